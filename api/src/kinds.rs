@@ -221,6 +221,28 @@ pub fn default(kind: &Kind, object: &mut Value) {
         }
     }
     (strategy.default)(kind, object);
+    if let Some(message) = kind.message().and_then(crate::schema::structure::message) {
+        crate::schema::zero_values::fill(message, object);
+    }
+}
+
+/// Returns the object's pod template, if its kind has one.
+#[must_use]
+pub fn pod_template<'a>(kind: &Kind, object: &'a Value) -> Option<&'a Value> {
+    strategy(kind).pod_template?.split('.').try_fold(object, |value, field| value.get(field))
+}
+
+/// Puts the `stored` pod template back into `new` if the update from `old` only added defaults to
+/// it. Otherwise a default that a later version introduces would replace all pods.
+pub fn keep_stored_template(kind: &Kind, stored: Value, old: &Value, new: &mut Value) {
+    let defaulted = pod_template(kind, old);
+    if defaulted == Some(&stored) || defaulted != pod_template(kind, new) || old == new {
+        return;
+    }
+    let mut path = strategy(kind).pod_template.unwrap_or_default().split('.');
+    if let Some(template) = path.try_fold(new, |value, field| value.get_mut(field)) {
+        *template = stored;
+    }
 }
 
 /// Returns the conversion that objects of `kind` need, or `None` if they are stored with the same

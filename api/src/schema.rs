@@ -3,6 +3,7 @@
 pub mod fields;
 pub mod structural;
 pub mod structure;
+pub(crate) mod zero_values;
 
 use crate::kind::{Kind, Schema};
 use crate::status::Status;

@@ -12,6 +12,7 @@ mod merge;
 pub mod schema_path;
 mod unowned;
 
+use crate::schema::zero_values;
 use crate::status::Status;
 use field_set::{Difference, FieldSet, PathElement};
 pub use managed_fields::FieldManager;
@@ -50,7 +51,7 @@ pub fn apply(
     managers.put(&own, wanted);
     let mut new = merge::merge(schema, live, config);
     if let Some(last) = last {
-        new = prune(schema, new, &last, &managers);
+        new = prune(schema, &new, &last, &managers);
     }
     let difference = without_unowned(merge::compare(schema, live, &new));
     let allowed = last_applied::allowed_conflicts(schema, live, writer.name);
@@ -67,7 +68,10 @@ pub fn record_update(
     new: &mut Value,
     writer: FieldManager<'_>,
 ) {
-    let unset = json!({});
+    let unset = match (old, schema) {
+        (None, SchemaPath::Message(message)) => zero_values::empty_object(message),
+        _ => json!({}),
+    };
     let old = old.unwrap_or(&unset);
     // Omitted managed fields are kept; one empty entry clears them. A subresource cannot set them.
     let sent =
@@ -93,7 +97,7 @@ pub fn check(schema: SchemaPath<'_>, config: &Value) -> Result<(), String> {
 /// Removes the fields of the previous configuration that no manager owns now.
 fn prune(
     schema: SchemaPath<'_>,
-    merged: Value,
+    merged: &Value,
     last: &FieldSet,
     managers: &ManagedFields<'_>,
 ) -> Value {
@@ -108,7 +112,7 @@ fn prune(
         managed = managed.union(set);
     }
     let mut present = FieldSet::default();
-    merge::collect_fields(schema, &merged, &mut present);
+    merge::collect_fields(schema, merged, &mut present);
     let removed = merge::with_named_fields(schema, &present)
         .intersection(&merge::with_named_fields(schema, last))
         .difference(&merge::with_named_fields(schema, &managed));

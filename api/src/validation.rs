@@ -12,9 +12,11 @@ pub(crate) mod resources;
 
 use crate::kind::Kind;
 use crate::kinds;
-use crate::status::Status;
+use crate::kinds::strategy::Validate;
+use crate::status::{Cause, Status};
 use errors::FieldErrors;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Validates a new object.
 ///
@@ -46,13 +48,31 @@ pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Resul
     metadata::validate_update(old, new, &mut errors);
     if matches!(subresource, "" | "scale") {
         if content_differs(old, new) {
-            (strategy.validate)(kind, new, &mut errors);
+            errors.causes.extend(new_causes(strategy.validate, kind, old, new));
         }
         (strategy.validate_update)(kind, old, new, &mut errors);
     } else {
         (strategy.subresource(subresource).validate_update)(kind, old, new, &mut errors);
     }
     errors.into_result(kind, checks::text(&new["metadata"], "name"))
+}
+
+/// The errors of `new` that `old` does not have. An object that an earlier version accepted can
+/// thus still be updated.
+fn new_causes(validate: Validate, kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
+    let causes = |object| {
+        let mut errors = FieldErrors::default();
+        validate(kind, object, &mut errors);
+        errors.causes
+    };
+    let mut found = causes(new);
+    if !found.is_empty() && !kind.custom() {
+        let before = causes(old);
+        let known: BTreeSet<_> =
+            before.iter().map(|cause| (&cause.field, &cause.message)).collect();
+        found.retain(|cause| !known.contains(&(&cause.field, &cause.message)));
+    }
+    found
 }
 
 /// Whether the objects differ in more than metadata and status.

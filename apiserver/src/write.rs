@@ -101,6 +101,7 @@ async fn create_object(
     validation::create(kind, &object)?;
     let mut warnings = admission.validate(&object)?;
     warnings.extend((strategy.warnings)(&object));
+    warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
     warnings.extend(unimplemented::warnings(kind, &object));
 
     if options.dry_run {
@@ -167,10 +168,14 @@ pub async fn guaranteed_update(
         number += 1;
         let (view, current) = read_current(request, number).await?;
         let mut old = crate::encoding::object::value(request, &current);
+        let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change.
         kinds::default(&request.kind, &mut old);
         let (mut new, mut warnings) = change(&current, &old)?;
         warnings.extend(before_update(request, &view, options, &old, &mut new)?);
+        if let Some(stored) = stored_template {
+            kinds::keep_stored_template(&request.kind, stored, &old, &mut new);
+        }
         let attempt = UpdateAttempt {
             number,
             conditional,
@@ -228,6 +233,7 @@ fn before_update(
     let mut warnings = admission.validate(new)?;
     if main_resource {
         warnings.extend((strategy.warnings)(new));
+        warnings.extend(kinds::core::pod::warnings::on_write(kind, Some(old), new));
         warnings.extend(unimplemented::warnings(kind, new));
     }
     Ok(warnings)

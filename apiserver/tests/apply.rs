@@ -334,3 +334,44 @@ async fn an_applied_null_keeps_the_map_entries_of_other_managers() {
     let applied = apply(&server, MAP, "first", &map(Value::Null)).await.json();
     assert_eq!(applied["data"], json!({"b": "2"}));
 }
+
+#[tokio::test]
+async fn an_applied_object_stays_when_its_last_field_is_removed() {
+    let server = serve::standalone().await;
+    let with = |source: Value| {
+        let mut deployment = web(&json!([]));
+        let spec = &mut deployment["spec"]["template"]["spec"];
+        spec["volumes"] = json!([{"name": "v", "downwardAPI": source}]);
+        spec["imagePullSecrets"] = json!([{}]);
+        deployment
+    };
+    let first = apply(&server, WEB, "first", &with(json!({"defaultMode": 256}))).await;
+    assert!(first.headers.contains_key("warning"), "the pull secret has no name");
+    let applied = apply(&server, WEB, "first", &with(json!({}))).await.json();
+    let volume = &applied["spec"]["template"]["spec"]["volumes"][0];
+    assert_eq!(volume["downwardAPI"], json!({"defaultMode": 420}));
+}
+
+#[tokio::test]
+async fn the_creator_of_a_service_does_not_own_its_families_and_a_dry_run_drops_node_ports() {
+    let server = serve::standalone().await;
+    let services = "/api/v1/namespaces/default/services";
+    let service = |spec: Value| {
+        json!({
+            "apiVersion": "v1", "kind": "Service",
+            "metadata": {"name": "s"},
+            "spec": spec,
+        })
+    };
+    let body = service(json!({"type": "NodePort", "ports": [{"port": 80}]})).to_string();
+    let created = ask(&server, "POST", services, &[], body).await.json();
+    assert_eq!(created["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"].get("."), None);
+
+    let path = format!("{services}/s");
+    let dual = service(json!({"ipFamilyPolicy": "PreferDualStack"}));
+    assert_eq!(apply(&server, &path, "first", &dual).await.code, 200);
+    let internal = service(json!({"type": "ClusterIP"}));
+    let tried = apply(&server, &path, "first&force=true&dryRun=All", &internal).await.json();
+    assert_eq!(tried["spec"]["ports"], json!([{"port": 80, "protocol": "TCP", "targetPort": 80}]));
+    assert_eq!(tried["spec"]["ipFamilyPolicy"], "PreferDualStack");
+}

@@ -47,7 +47,6 @@ const DIFFERS: &[(&str, &str)] = &[
     ("sar", "the reason is included; reviews have no managed fields"),
     ("ssr", "certificates give no uid"),
     ("oidc", "tokens are signed with ES256; each cluster has names of its own for issuer and keys"),
-    ("service create", "the field manager of a struct that Go always writes, and allocated values"),
 ];
 
 #[derive(serde::Deserialize)]

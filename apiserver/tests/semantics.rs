@@ -623,7 +623,7 @@ async fn server_side_apply_creates_merges_conflicts_and_removes_fields() {
         .flatten()
         .filter_map(|entry| entry["manager"].as_str())
         .collect();
-    assert_eq!(names, ["two", "kubectl"], "{managers}");
+    assert_eq!(names, ["one", "two", "kubectl"], "{managers}");
     let dry = ask(
         &server,
         "PATCH",

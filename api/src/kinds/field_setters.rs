@@ -1,14 +1,20 @@
 //! Helpers for setting defaults. They never replace a value that is set.
 use serde_json::{Map, Value};
 
-/// Sets the field to `default` if it is missing, null or an empty string.
+/// Sets the field to `default` if it is missing or null.
 pub(crate) fn set(value: &mut Value, member: &str, default: Value) {
     if let Some(fields) = value.as_object_mut()
-        && fields
-            .get(member)
-            .is_none_or(|present| present.is_null() || (present == "" && default.is_string()))
+        && fields.get(member).is_none_or(Value::is_null)
     {
         fields.insert(member.to_owned(), default);
+    }
+}
+
+/// Like [`set`], but also replaces `0` and `""`: for a field that is no pointer in Go.
+pub(crate) fn set_if_zero(value: &mut Value, member: &str, default: Value) {
+    match value.get_mut(member) {
+        Some(present) if *present == 0 || *present == "" => *present = default,
+        _ => set(value, member, default),
     }
 }
 

@@ -125,13 +125,16 @@ fn operation(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &
     let mut operation = json!({
         "tags": [tag],
         "operationId": operation_id(kind, verb, subresource, tail),
-        "parameters": if connects { json!([]) } else { query(verb) },
         "responses": responses(kind, verb, &answer, connects),
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": name},
     });
+    if connects {
+        return operation;
+    }
+
+    operation["parameters"] = query(verb);
     let content = match verb {
-        _ if connects => return operation,
         "create" | "update" => json!({"*/*": {"schema": body}}),
         "patch" => patches(kind),
         "delete" | "deletecollection" => {

@@ -169,7 +169,7 @@ impl FieldChecker {
             Type::Duration => value.is_string(),
             Type::Bytes => {
                 return is_base64(value)
-                    .then_some(true)
+                    .then_some(field.keeps_zero || !is_zero(value))
                     .ok_or_else(|| self.bad_bytes(value, owner));
             }
         };
@@ -229,7 +229,8 @@ impl FieldChecker {
     }
 }
 
-fn zero(kind: Type) -> Value {
+/// The value that Go gives an unset field of this type.
+pub(super) fn zero(kind: Type) -> Value {
     match kind {
         Type::Bool => Value::Bool(false),
         Type::Int32 | Type::Int64 | Type::Double | Type::IntOrString => Value::from(0),

@@ -4,8 +4,8 @@
 //! The file has a line per message (`api.core.v1.PodSpec`, with `atomic` if server-side apply
 //! treats it as one value), followed by a line per field: number, JSON name (`~` for an inlined
 //! message), type (`[]` list, `{}` map, `!` if zero differs from unset), then `p=` patch strategy
-//! and merge key, `l=` list type and keys, `m=` map type. A type without a dot is in the same
-//! package.
+//! and merge key, `l=` list type and keys, `m=` map type, `e=always` if Go encodes the field even
+//! when it is unset (not marked in a status). A type without a dot is in the same package.
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -37,6 +37,8 @@ pub struct MessageField {
     pub kind: Type,
     /// An explicit zero differs from unset.
     pub keeps_zero: bool,
+    /// Go encodes it even when it is unset, so unset and zero are the same.
+    pub always: bool,
     pub patch: Patch,
     pub list: &'static str,
     pub list_keys: &'static str,
@@ -210,6 +212,7 @@ fn field(
     };
     let (text, keeps_zero) = text.strip_suffix('!').map_or((text, false), |rest| (rest, true));
     let (mut patch, mut list, mut list_keys, mut map) = (Patch::default(), "", "", "");
+    let mut always = false;
     for cell in cells {
         let (what, value) = cell.split_once('=')?;
         let (value, keys) = value.split_once(':').unwrap_or((value, ""));
@@ -224,6 +227,7 @@ fn field(
                 };
             }
             "l" => (list, list_keys) = (value, keys),
+            "e" => always = true,
             _ => map = value,
         }
     }
@@ -234,6 +238,7 @@ fn field(
         shape,
         kind: kind(text, owner, names)?,
         keeps_zero,
+        always,
         patch,
         list,
         list_keys,

@@ -233,38 +233,26 @@ pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> Field
     FieldSet { member: set.member, below: below.collect() }
 }
 
-/// Removes a set of fields from `value`, and any object or list that becomes empty as a result.
-pub(super) fn remove(schema: SchemaPath<'_>, value: Value, removed: &FieldSet) -> Value {
-    remove_below(schema, &value, removed).unwrap_or(value)
-}
-
-/// Returns the remaining value, or `None` if nothing remains.
-fn remove_below(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Option<Value> {
+/// Returns `value` without a set of fields. An object that becomes empty stays, because it can have
+/// a meaning, as `emptyDir: {}` has.
+pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Value {
     let left =
         |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
             Some(below) if below.member => None,
-            Some(below) => remove_below(inner, value, below),
+            Some(below) => Some(remove(inner, value, below)),
             None => Some(value.clone()),
         };
     match form(schema, value) {
-        TypedValue::Leaf => Some(value.clone()),
+        TypedValue::Leaf => value.clone(),
         TypedValue::Members(fields) => {
-            let mut kept = Map::new();
-            for (name, value) in fields {
-                if let Some(value) =
-                    left(schema.field(name).0, &PathElement::Field(name.clone()), value)
-                {
-                    kept.insert(name.clone(), value);
-                }
-            }
-            (!kept.is_empty() || fields.is_empty()).then_some(Value::Object(kept))
+            let kept = fields.iter().filter_map(|(name, value)| {
+                let step = PathElement::Field(name.clone());
+                Some((name.clone(), left(schema.field(name).0, &step, value)?))
+            });
+            Value::Object(kept.collect())
         }
         TypedValue::Items(items) => {
-            let mut kept = Vec::new();
-            for (step, item) in &items {
-                kept.extend(left(schema.item(), step, item));
-            }
-            (!kept.is_empty() || items.is_empty()).then_some(Value::Array(kept))
+            items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect()
         }
     }
 }

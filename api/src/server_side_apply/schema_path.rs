@@ -119,7 +119,9 @@ impl<'s> SchemaPath<'s> {
         let mut found = Map::new();
         for &key in keys {
             let default = || match self {
-                // A port's protocol is the only key of a built-in list that has a default.
+                Self::List(field) if field.kind == Type::Message(LOCAL_REFERENCE) => {
+                    Some("".into())
+                }
                 Self::List(_) if key == "protocol" => Some(Value::from("TCP")),
                 Self::Custom(node, _) => {
                     node.items.as_deref()?.properties.get(key)?.default.clone()
@@ -135,3 +137,5 @@ impl<'s> SchemaPath<'s> {
 
 /// The key of an item that has none of its key fields.
 pub(crate) const NO_KEY: &str = "{}";
+/// Its key, the name, defaults to the empty string.
+const LOCAL_REFERENCE: &str = "api.core.v1.LocalObjectReference";

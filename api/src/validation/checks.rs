@@ -149,7 +149,7 @@ pub(crate) fn require_text<'a>(
     found
 }
 
-/// Validates an optional enum field.
+/// Validates an optional enum field. Decoding has removed an empty string that means unset.
 pub(crate) fn optional_one_of(
     value: &Value,
     field: &str,
@@ -157,8 +157,7 @@ pub(crate) fn optional_one_of(
     known: &[&str],
     errors: &mut FieldErrors,
 ) {
-    let found = text(value, field);
-    if !found.is_empty() {
+    if let Some(found) = value[field].as_str() {
         one_of(&child_path(path, field), found, known, errors);
     }
 }
@@ -171,9 +170,21 @@ pub(crate) fn optional_name(
     check: impl Fn(&str) -> Vec<String>,
     errors: &mut FieldErrors,
 ) {
-    let found = text(value, field);
-    if !found.is_empty() {
+    if let Some(found) = value[field].as_str() {
         invalid_each(&child_path(path, field), found, check(found), errors);
+    }
+}
+
+/// Like `optional_name`, for a field in which an empty string has a meaning.
+pub(crate) fn name_or_empty(
+    value: &Value,
+    field: &str,
+    path: &str,
+    check: impl Fn(&str) -> Vec<String>,
+    errors: &mut FieldErrors,
+) {
+    if value[field] != "" {
+        optional_name(value, field, path, check, errors);
     }
 }
 

@@ -375,7 +375,7 @@ fn services_are_validated() {
     assert_eq!(
         fields(created(
             "Service",
-            json!({"metadata": {"name": "1s"}, "spec": {"ports": [{"port": 1}]}})
+            json!({"metadata": {"name": "a.b"}, "spec": {"ports": [{"port": 1}]}})
         )),
         ["metadata.name"]
     );

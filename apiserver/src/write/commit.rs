@@ -171,6 +171,7 @@ pub(super) async fn update(
         charges => charges?,
     };
     if dry_run {
+        allocate(&AdmissionChain::new(request, view, true, Some(old)), &mut new)?;
         return Ok(Some(Written::NotStored(new)));
     }
     let key = current.key.clone();

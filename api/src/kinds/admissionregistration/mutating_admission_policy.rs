@@ -1,6 +1,9 @@
 //! MutatingAdmissionPolicy and its binding: changes to requests that are written in CEL.
-use crate::kinds::admissionregistration::{
-    validating_admission_policy as policy, validating_admission_policy_binding as binding,
+use crate::kinds::admissionregistration::validating_admission_policy::{
+    default as default_policy, validate_match_resources, validate_shared,
+};
+use crate::kinds::admissionregistration::validating_admission_policy_binding::{
+    default as default_binding, validate_param_ref,
 };
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Strategy;
@@ -13,7 +16,7 @@ use serde_json::Value;
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "mutatingadmissionpolicies.admissionregistration.k8s.io",
-    default: |_, object| policy::default(object_mut(object, "spec")),
+    default: |_, object| default_policy(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
     generation: true,
     ..Strategy::NONE
@@ -21,7 +24,7 @@ pub const STRATEGY: Strategy = Strategy {
 
 pub const BINDING_STRATEGY: Strategy = Strategy {
     resource: "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
-    default: |_, object| binding::default(object_mut(object, "spec")),
+    default: |_, object| default_binding(object_mut(object, "spec")),
     validate: |_, object, errors| validate_binding(&object["spec"], errors),
     generation: true,
     ..Strategy::NONE
@@ -32,7 +35,7 @@ const PATCH_TYPES: [(&str, &str); 2] =
     [("ApplyConfiguration", "applyConfiguration"), ("JSONPatch", "jsonPatch")];
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    policy::validate_shared(spec, errors);
+    validate_shared(spec, errors);
     validate_operations(spec, "matchConstraints", errors);
     if items(spec, "mutations").is_empty() {
         errors.required("spec.mutations", "mutations must contain at least one item");
@@ -70,10 +73,10 @@ fn validate_mutation(mutation: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_binding(spec: &Value, errors: &mut FieldErrors) {
     require_name(spec, "policyName", "spec", names::subdomain, errors);
     if spec["paramRef"].is_object() {
-        binding::validate_param_ref(&spec["paramRef"], errors);
+        validate_param_ref(&spec["paramRef"], errors);
     }
     if spec["matchResources"].is_object() {
-        policy::validate_match_resources(&spec["matchResources"], "spec.matchResources", errors);
+        validate_match_resources(&spec["matchResources"], "spec.matchResources", errors);
         validate_operations(spec, "matchResources", errors);
     }
 }

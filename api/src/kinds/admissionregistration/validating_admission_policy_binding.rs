@@ -2,14 +2,14 @@
 use crate::kinds::admissionregistration::validating_admission_policy::{
     default_match_resources, validate_match_resources,
 };
-use crate::kinds::field_setters::{is_missing, object_mut, set};
+use crate::kinds::field_setters::{is_missing, object_mut};
 use crate::kinds::strategy::Strategy;
 use crate::validation::checks::{
     child_path, invalid_each, one_of, require_name, require_text, text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub const STRATEGY: Strategy = Strategy {
@@ -24,9 +24,6 @@ pub const STRATEGY: Strategy = Strategy {
 pub(crate) fn default(spec: &mut Value) {
     if !is_missing(spec, "matchResources") {
         default_match_resources(object_mut(spec, "matchResources"));
-    }
-    if !is_missing(spec, "paramRef") {
-        set(object_mut(spec, "paramRef"), "parameterNotFoundAction", json!("Deny"));
     }
 }
 

@@ -196,7 +196,7 @@ fn validate_service(service: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid(child_path(path, "port"), &port.into(), detail);
         }
     }
-    let Some(entry) = service["path"].as_str() else { return };
+    let Some(entry) = service["path"].as_str().filter(|entry| !entry.is_empty()) else { return };
     let field = child_path(path, "path");
     if !entry.starts_with('/') {
         errors.invalid_text(field.as_str(), entry, "must start with a '/'");

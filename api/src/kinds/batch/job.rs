@@ -6,7 +6,7 @@ use crate::format::age;
 use crate::kinds::apps::workload;
 use crate::kinds::conditions;
 use crate::kinds::core::pod;
-use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set, set_if_zero};
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
 use crate::selector::LabelSelector;
@@ -80,6 +80,7 @@ fn default(spec: &mut Value) {
     set(spec, "backoffLimit", json!(limit));
     set(spec, "completionMode", json!("NonIndexed"));
     set(spec, "suspend", json!(false));
+    set(spec, "manualSelector", json!(false));
     let replaced =
         if is_missing(spec, "podFailurePolicy") { "TerminatingOrFailed" } else { "Failed" };
     set(spec, "podReplacementPolicy", json!(replaced));
@@ -94,7 +95,7 @@ pub(crate) fn default_pod_failure_policy(job: &mut Value) {
     }
     for rule in items_mut(object_mut(job, "podFailurePolicy"), "rules") {
         for pattern in items_mut(rule, "onPodConditions") {
-            set(pattern, "status", json!("True"));
+            set_if_zero(pattern, "status", json!("True"));
         }
     }
 }
@@ -136,7 +137,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
 /// Validates `completionMode` and the fields that depend on it.
 fn validate_completion_mode(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mode = text(spec, "completionMode");
-    if !mode.is_empty() {
+    if spec["completionMode"].is_string() {
         one_of(&format!("{path}.completionMode"), mode, &["NonIndexed", "Indexed"], errors);
     }
     match mode {

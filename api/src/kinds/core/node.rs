@@ -62,6 +62,14 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn default(value: &mut Value) {
+    // `podCIDR` is the first of `podCIDRs`, and a client may send either.
+    let spec = object_mut(value, "spec");
+    if let Some(range) = spec["podCIDR"].as_str().or(spec["podCIDRs"][0].as_str()).map(Value::from)
+    {
+        set(spec, "podCIDRs", json!([range]));
+        set(spec, "podCIDR", range);
+    }
+
     let capacity = value["status"]["capacity"].clone();
     if capacity.is_object() {
         set(object_mut(value, "status"), "allocatable", capacity);

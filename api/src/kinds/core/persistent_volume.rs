@@ -31,6 +31,16 @@ pub const STRATEGY: Strategy = Strategy {
         }),
     ],
     columns: COLUMNS,
+    prepare: |request, volume| {
+        if request.old.is_none() {
+            set(
+                object_mut(volume, "status"),
+                "lastPhaseTransitionTime",
+                json!(request.now.rfc3339()),
+            );
+        }
+        Ok(())
+    },
     ..Strategy::NONE
 };
 
@@ -131,6 +141,7 @@ pub fn node_secrets(volume: &Value) -> impl Iterator<Item = Key> {
 fn default(spec: &mut Value) {
     set(spec, "persistentVolumeReclaimPolicy", json!("Retain"));
     set(spec, "volumeMode", json!("Filesystem"));
+    pod::defaults::default_shared_sources(spec);
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {

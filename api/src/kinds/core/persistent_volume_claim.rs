@@ -7,7 +7,7 @@ use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    child_path, immutable, items, one_of, optional_name, require_text, text,
+    child_path, immutable, items, name_or_empty, one_of, require_text, text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names, resources};
@@ -79,8 +79,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         None => errors.required("spec.resources[storage]", ""),
         Some(amount) => validate_positive_quantity(amount, "spec.resources[storage]", errors),
     }
-    optional_name(spec, "storageClassName", "spec", names::subdomain, errors);
-    optional_name(spec, "volumeAttributesClassName", "spec", names::subdomain, errors);
+    name_or_empty(spec, "storageClassName", "spec", names::subdomain, errors);
+    name_or_empty(spec, "volumeAttributesClassName", "spec", names::subdomain, errors);
     validate_volume_mode(spec, errors);
     for source in
         ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object())
@@ -127,8 +127,7 @@ pub(crate) fn validate_positive_quantity(amount: &str, path: &str, errors: &mut 
 }
 
 pub(crate) fn validate_volume_mode(spec: &Value, errors: &mut FieldErrors) {
-    let mode = text(spec, "volumeMode");
-    if !mode.is_empty() {
+    if let Some(mode) = spec["volumeMode"].as_str() {
         one_of("spec.volumeMode", mode, &["Block", "Filesystem"], errors);
     }
 }

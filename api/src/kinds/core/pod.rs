@@ -19,6 +19,7 @@ mod status;
 mod update;
 pub(crate) mod validation;
 pub(crate) mod volumes;
+pub mod warnings;
 
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::object_mut;

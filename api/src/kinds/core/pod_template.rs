@@ -13,6 +13,7 @@ pub const STRATEGY: Strategy = Strategy {
     },
     columns: COLUMNS,
     pod_template: Some("template"),
+    generation: true,
     ..Strategy::NONE
 };
 

@@ -8,6 +8,7 @@ use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity};
+use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::items;
@@ -39,6 +40,7 @@ pub const STRATEGY: Strategy = Strategy {
     }),
     create_on_update: true,
     reset_fields,
+    prepare,
     allocate: Some(allocation::allocate),
     allocated_keys: |service| allocation::allocated(service).into_keys().collect(),
     ..Strategy::NONE
@@ -74,14 +76,14 @@ fn default(value: &mut Value) {
             json!(10_800),
         );
     }
+    if spec["sessionAffinity"] == "None"
+        && let Some(spec) = spec.as_object_mut()
+    {
+        spec.remove("sessionAffinityConfig");
+    }
     let kind = spec["type"].as_str().unwrap_or_default().to_owned();
     if kind != "ExternalName" {
         set(spec, "internalTrafficPolicy", json!("Cluster"));
-        if spec["clusterIP"].as_str().is_some_and(|ip| !ip.is_empty()) {
-            let list = json!([spec["clusterIP"]]);
-            set(spec, "clusterIPs", list);
-        }
-        default_ip_families(spec);
     }
     let outside = spec["externalIPs"].as_array().is_some_and(|ips| !ips.is_empty());
     if matches!(kind.as_str(), "NodePort" | "LoadBalancer") || kind == "ClusterIP" && outside {
@@ -98,6 +100,23 @@ fn default(value: &mut Value) {
             port["targetPort"] = port["port"].clone();
         }
     }
+}
+
+/// Completes the addresses and their families. These are no defaults, so the creator does not own
+/// them, and an applier can set them without a conflict.
+fn prepare(request: &AdmissionRequest<'_>, service: &mut Value) -> Result<(), Status> {
+    let spec = object_mut(service, "spec");
+    if spec["type"] != "ExternalName" {
+        if spec["clusterIP"].as_str().is_some_and(|ip| !ip.is_empty()) {
+            let list = json!([spec["clusterIP"]]);
+            set(spec, "clusterIPs", list);
+        }
+        if let Some(policy) = request.old.and_then(|old| old["spec"].get("ipFamilyPolicy")) {
+            set(spec, "ipFamilyPolicy", policy.clone());
+        }
+        default_ip_families(spec);
+    }
+    Ok(())
 }
 
 /// A headless Service without a selector defaults to both IP families, regardless of the cluster's.
@@ -186,7 +205,8 @@ fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
             || spec["externalIPs"].as_array().is_some_and(|ips| !ips.is_empty())
     };
     let is_load_balancer = |spec: &Value| spec["type"] == "LoadBalancer";
-    let rules: [(&str, &dyn Fn(&Value) -> bool); 6] = [
+    let rules: [(&str, &dyn Fn(&Value) -> bool); 7] = [
+        ("internalTrafficPolicy", &has_cluster_ip),
         ("ipFamilies", &has_cluster_ip),
         ("ipFamilyPolicy", &has_cluster_ip),
         ("healthCheckNodePort", &allocation::needs_health_check),

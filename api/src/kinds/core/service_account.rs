@@ -1,12 +1,20 @@
 //! ServiceAccount: the identity of a pod. This module also builds the token volume of pods, and the
 //! default account and CA bundle of a namespace.
+use crate::kinds::field_setters::items_mut;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use serde_json::{Value, json};
 
-pub const STRATEGY: Strategy =
-    Strategy { resource: "serviceaccounts", columns: COLUMNS, ..Strategy::NONE };
+pub const STRATEGY: Strategy = Strategy {
+    resource: "serviceaccounts",
+    prepare: |_, account| {
+        keep_secret_names(account);
+        Ok(())
+    },
+    columns: COLUMNS,
+    ..Strategy::NONE
+};
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
@@ -138,6 +146,13 @@ fn token_volume(name: &str) -> Value {
             ],
         },
     })
+}
+
+/// A reference in `secrets` has only a name.
+fn keep_secret_names(account: &mut Value) {
+    for secret in items_mut(account, "secrets").filter_map(Value::as_object_mut) {
+        secret.retain(|field, _| field == "name");
+    }
 }
 
 #[cfg(test)]

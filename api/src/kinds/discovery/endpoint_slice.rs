@@ -5,8 +5,8 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    immutable, invalid_each, items, number, one_of, optional_name, require_text, text, texts,
-    validate_port_number,
+    immutable, invalid_each, items, name_or_empty, number, one_of, optional_name, require_text,
+    text, texts, validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};
@@ -151,7 +151,7 @@ fn validate_ports(value: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
         let (path, name) = (format!("ports[{index}]"), text(port, "name"));
-        optional_name(port, "name", &path, names::label, errors);
+        name_or_empty(port, "name", &path, names::label, errors);
         if !seen.insert(name) {
             errors.duplicate(format!("{path}.name"), &name.into());
         }

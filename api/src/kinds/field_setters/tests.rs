@@ -91,8 +91,6 @@ fn a_service_is_defaulted() {
             "selector": {"a": "b"},
             "ports": [{"port": 80, "protocol": "TCP", "targetPort": 80}],
             "type": "ClusterIP", "sessionAffinity": "None", "internalTrafficPolicy": "Cluster",
-            "ipFamilies": ["IPv4"],
-            "ipFamilyPolicy": "SingleStack",
         })
     );
 }
@@ -185,4 +183,59 @@ fn a_stateful_set_gets_a_partition_only_without_a_type_or_with_rolling_update() 
         let set = filled("apps/v1", "StatefulSet", json!({"spec": {"updateStrategy": given}}));
         assert_eq!(&set["spec"]["updateStrategy"], wanted);
     }
+}
+
+#[test]
+fn defaults_match_kube_apiserver() {
+    let pod = |volume: Value| json!({"spec": {"volumes": [volume]}});
+    let claim = json!({"ephemeral": {"volumeClaimTemplate": {"spec": {}}}});
+    for (version, kind, given, path, wanted) in [
+        ("policy/v1", "PodDisruptionBudget", json!({}), "/spec/minAvailable", Value::Null),
+        ("batch/v1", "Job", json!({}), "/spec/manualSelector", json!(false)),
+        ("v1", "Node", json!({"spec": {"podCIDR": "a"}}), "/spec/podCIDRs", json!(["a"])),
+        ("v1", "Node", json!({"spec": {"podCIDRs": ["a"]}}), "/spec/podCIDR", json!("a")),
+        ("v1", "PersistentVolume", json!({"spec": {"rbd": {}}}), "/spec/rbd/pool", json!("rbd")),
+        (
+            "v1",
+            "Pod",
+            pod(json!({"image": {"reference": "i"}})),
+            "/spec/volumes/0/image/pullPolicy",
+            json!("Always"),
+        ),
+        (
+            "v1",
+            "Pod",
+            pod(claim),
+            "/spec/volumes/0/ephemeral/volumeClaimTemplate/spec/volumeMode",
+            json!("Filesystem"),
+        ),
+        (
+            "flowcontrol.apiserver.k8s.io/v1",
+            "FlowSchema",
+            json!({"spec": {"matchingPrecedence": 0}}),
+            "/spec/matchingPrecedence",
+            json!(1_000),
+        ),
+    ] {
+        let found = filled(version, kind, given).pointer(path).cloned().unwrap_or_default();
+        assert_eq!(found, wanted, "{kind} {path}");
+    }
+}
+
+#[test]
+fn a_template_stored_without_a_newer_default_stays_as_it_is_until_it_changes() {
+    let kinds = KindRegistry::new([]);
+    let kind = kinds.by_api_version("apps/v1", "Deployment").expect("built in");
+    let stored = json!({"spec": {"containers": [{"name": "c"}]}});
+    let old = filled("apps/v1", "Deployment", json!({"spec": {"template": stored}}));
+
+    let mut scaled = old.clone();
+    scaled["spec"]["replicas"] = 2.into();
+    kinds::keep_stored_template(kind, stored.clone(), &old, &mut scaled);
+    assert_eq!(scaled["spec"]["template"], stored);
+
+    let mut changed = old.clone();
+    changed["spec"]["template"]["spec"]["hostname"] = "h".into();
+    kinds::keep_stored_template(kind, stored, &old, &mut changed);
+    assert_eq!(changed["spec"]["template"]["spec"]["hostname"], "h");
 }

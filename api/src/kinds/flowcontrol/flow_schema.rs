@@ -1,5 +1,5 @@
 //! FlowSchema: assigns requests to a priority level (API Priority and Fairness).
-use crate::kinds::field_setters::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set_if_zero};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
@@ -50,7 +50,7 @@ const VERBS: [&str; 9] =
     ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
 
 fn default(spec: &mut Value) {
-    set(spec, "matchingPrecedence", json!(1_000));
+    set_if_zero(spec, "matchingPrecedence", json!(1_000));
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {

@@ -1,5 +1,5 @@
 //! PriorityLevelConfiguration: the concurrency share and the queues of a priority level.
-use crate::kinds::field_setters::{object_mut, set};
+use crate::kinds::field_setters::{object_mut, set, set_if_zero};
 use crate::kinds::flowcontrol::flow_schema;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{child_path, number, one_of, text};
@@ -38,7 +38,7 @@ fn default(spec: &mut Value) {
     if response["queuing"].is_object() {
         let queuing = object_mut(response, "queuing");
         for (field, default) in [("handSize", 8), ("queues", 64), ("queueLengthLimit", 50)] {
-            set(queuing, field, json!(default));
+            set_if_zero(queuing, field, json!(default));
         }
     }
 }

@@ -1,5 +1,4 @@
 //! PodDisruptionBudget: limits how many pods of a set may be evicted at a time.
-use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
@@ -10,7 +9,6 @@ use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "poddisruptionbudgets.policy",
-    default: |_, object| default(object_mut(object, "spec")),
     default_status: |_| {
         json!({
             "currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0,
@@ -40,12 +38,6 @@ const COLUMNS: &[Column] = &[
     }),
     Column::AGE,
 ];
-
-fn default(spec: &mut Value) {
-    if spec["maxUnavailable"].is_null() {
-        set(spec, "minAvailable", json!(1));
-    }
-}
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {

@@ -1,6 +1,6 @@
 //! RoleBinding: grants a role to subjects in one namespace. ClusterRoleBinding grants it in the
 //! whole cluster.
-use crate::kinds::field_setters::{items_mut, object_mut, set};
+use crate::kinds::field_setters::{items_mut, object_mut, set, set_if_zero};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
@@ -44,7 +44,7 @@ const COLUMNS: &[Column] = &[
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 fn default(value: &mut Value) {
-    set(object_mut(value, "roleRef"), "apiGroup", json!("rbac.authorization.k8s.io"));
+    set_if_zero(object_mut(value, "roleRef"), "apiGroup", json!("rbac.authorization.k8s.io"));
     for subject in items_mut(value, "subjects") {
         if subject["kind"] != "ServiceAccount" {
             set(subject, "apiGroup", json!("rbac.authorization.k8s.io"));

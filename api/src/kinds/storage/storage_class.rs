@@ -1,5 +1,5 @@
 //! StorageClass: the provisioner and the parameters for a class of volumes.
-use crate::kinds::field_setters::set;
+use crate::kinds::field_setters::{set, set_if_zero};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
@@ -91,7 +91,7 @@ fn warnings(class: &Value) -> Vec<String> {
 }
 
 fn default(value: &mut Value) {
-    set(value, "reclaimPolicy", json!("Delete"));
+    set_if_zero(value, "reclaimPolicy", json!("Delete"));
     set(value, "volumeBindingMode", json!("Immediate"));
 }
 

@@ -392,7 +392,11 @@ fn admission_policies_and_api_services_are_validated() {
                 ("/spec/policyName", json!(""), &["spec.policyName"]),
                 ("/spec/validationActions", json!([]), &["spec.validationActions"]),
                 ("/spec/validationActions", json!(["Deny", "Warn"]), &["spec.validationActions"]),
-                ("/spec/paramRef", json!({}), &["spec.paramRef"]),
+                (
+                    "/spec/paramRef",
+                    json!({}),
+                    &["spec.paramRef", "spec.paramRef.parameterNotFoundAction"],
+                ),
             ],
         ),
         (

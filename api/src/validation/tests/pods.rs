@@ -1,5 +1,5 @@
 //! Validation tests for pod fields and pod subresources.
-use super::{created, fields, kind, message, read, update};
+use super::{changed, created, fields, kind, message, read, update};
 use crate::status::Status;
 use serde_json::{Value, json};
 
@@ -454,4 +454,23 @@ fn a_hostname_override_is_a_short_subdomain_and_excludes_other_host_names() {
         one["spec"][other] = true.into();
         assert_eq!(fields(created("Pod", one)), vec!["spec.hostnameOverride"; errors], "{name}");
     }
+}
+
+#[test]
+fn the_zeros_that_a_go_client_adds_are_no_change_of_a_pod() {
+    let with = |reference: Value| {
+        let variable = json!({"name": "A", "valueFrom": {"resourceFieldRef": reference}});
+        pod(json!({}), json!({"env": [variable]}))
+    };
+    let old = with(json!({"resource": "limits.cpu"}));
+    let new = with(json!({"resource": "limits.cpu", "divisor": "0"}));
+    assert_eq!(message(changed("Pod", &old, &new)), "");
+}
+
+#[test]
+fn an_empty_optional_name_is_invalid_unless_the_stored_object_has_it() {
+    let old = pod(json!({"runtimeClassName": ""}), json!({}));
+    assert_eq!(fields(created("Pod", old.clone())), ["spec.runtimeClassName"]);
+    let new = pod(json!({"runtimeClassName": ""}), json!({"image": "other"}));
+    assert_eq!(message(changed("Pod", &old, &new)), "");
 }

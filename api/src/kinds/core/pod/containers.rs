@@ -349,6 +349,8 @@ fn validate_mounts(
         }
         let modes = ["Bidirectional", "HostToContainer", "None"];
         optional_one_of(mount, "mountPropagation", &path, &modes, errors);
+        let modes = ["Disabled", "Enabled", "IfPossible"];
+        optional_one_of(mount, "recursiveReadOnly", &path, &modes, errors);
         let privileged = container["securityContext"]["privileged"] == true;
         if mount["mountPropagation"] == "Bidirectional" && !privileged {
             let detail =

@@ -2,7 +2,7 @@
 use crate::kinds::core::pod::resources::{
     aggregate_containers, container_requests, is_supported_at_pod_level,
 };
-use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
+use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set, set_if_zero};
 use serde_json::{Value, json};
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
@@ -61,20 +61,17 @@ fn default_container(container: &mut Value) {
     set(container, "terminationMessagePath", json!("/dev/termination-log"));
     set(container, "terminationMessagePolicy", json!("File"));
     set(container, "resources", json!({}));
-    let image = container["image"].as_str().unwrap_or_default().to_owned();
-    if !image.is_empty() {
-        set(
-            container,
-            "imagePullPolicy",
-            json!(if is_latest(&image) { "Always" } else { "IfNotPresent" }),
-        );
-    }
+    let policy = pull_policy(&container["image"]);
+    set(container, "imagePullPolicy", policy);
     for port in items_mut(container, "ports") {
         set(port, "protocol", json!("TCP"));
     }
     for variable in items_mut(container, "env") {
         if let Some(field) = variable.pointer_mut("/valueFrom/fieldRef") {
             set(field, "apiVersion", json!("v1"));
+        }
+        if let Some(file) = variable.pointer_mut("/valueFrom/fileKeyRef") {
+            set(file, "optional", json!(false));
         }
     }
     for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
@@ -107,10 +104,7 @@ fn default_probe(probe: &mut Value) {
         ("successThreshold", 1),
         ("failureThreshold", 3),
     ] {
-        if probe[field] == 0 {
-            probe[field] = Value::Null;
-        }
-        set(probe, field, json!(default));
+        set_if_zero(probe, field, json!(default));
     }
     if let Some(get) = probe.get_mut("httpGet").filter(|get| get.is_object()) {
         default_http_get(get);
@@ -123,6 +117,10 @@ fn default_probe(probe: &mut Value) {
 fn default_http_get(get: &mut Value) {
     set(get, "path", json!("/"));
     set(get, "scheme", json!("HTTP"));
+}
+
+fn pull_policy(image: &Value) -> Value {
+    json!(if image.as_str().is_some_and(is_latest) { "Always" } else { "IfNotPresent" })
 }
 
 /// Whether the image has no digest, and either no tag or the tag `latest`.
@@ -181,8 +179,36 @@ fn default_volume(volume: &mut Value) {
             }
         }
     }
-    if let Some(path) = volume.get_mut("hostPath").filter(|path| path.is_object()) {
-        set(path, "type", json!(""));
+    if let Some(image) = volume.get_mut("image") {
+        let policy = pull_policy(&image["reference"]);
+        set(image, "pullPolicy", policy);
+    }
+    if let Some(claim) = volume.pointer_mut("/ephemeral/volumeClaimTemplate/spec") {
+        set(claim, "volumeMode", json!("Filesystem"));
+    }
+    default_shared_sources(volume);
+}
+
+/// Sets the defaults of the sources that both a pod's volume and a PersistentVolume can have.
+pub(crate) fn default_shared_sources(volume: &mut Value) {
+    for (source, field, default) in [
+        ("azureDisk", "cachingMode", "ReadWrite"),
+        ("azureDisk", "fsType", "ext4"),
+        ("azureDisk", "kind", "Shared"),
+        ("hostPath", "type", ""),
+        ("iscsi", "iscsiInterface", "default"),
+        ("rbd", "keyring", "/etc/ceph/keyring"),
+        ("rbd", "pool", "rbd"),
+        ("rbd", "user", "admin"),
+        ("scaleIO", "fsType", "xfs"),
+        ("scaleIO", "storageMode", "ThinProvisioned"),
+    ] {
+        if let Some(source) = volume.get_mut(source) {
+            set(source, field, json!(default));
+        }
+    }
+    if let Some(disk) = volume.get_mut("azureDisk") {
+        set(disk, "readOnly", json!(false));
     }
 }
 

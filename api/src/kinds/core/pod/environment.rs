@@ -91,6 +91,12 @@ fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
             invalid_each(&child_path(&path, "key"), key, names::config_key(key), errors);
         }
     }
+    if from["fileKeyRef"].is_object() {
+        let path = child_path(&path, "fileKeyRef");
+        for field in ["key", "volumeName", "path"] {
+            require_text(&from["fileKeyRef"], field, &path, errors);
+        }
+    }
     let sources = from.as_object().map_or(0, serde_json::Map::len);
     if sources == 0 {
         let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or \

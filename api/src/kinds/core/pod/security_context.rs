@@ -27,6 +27,7 @@ pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
     }
     optional_one_of(context, "fsGroupChangePolicy", &path, &["Always", "OnRootMismatch"], errors);
     optional_one_of(context, "supplementalGroupsPolicy", &path, &["Merge", "Strict"], errors);
+    optional_one_of(context, "seLinuxChangePolicy", &path, &["MountOption", "Recursive"], errors);
     validate_profiles(context, &path, errors);
     validate_sysctls(spec, context, &child_path(&path, "sysctls"), errors);
 }
