@@ -27,6 +27,7 @@ SUITES = {
     "node": ["node", str(HERE / "node/run.mjs")],
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
     "coredns": [sys.executable, str(HERE / "coredns/run.py")],
+    "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
 }
 # Timeouts in seconds.

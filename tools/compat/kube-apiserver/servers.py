@@ -1,0 +1,158 @@
+"""The two servers of the comparison: the cluster of KUBECONFIG, and a kube-apiserver with its
+etcd."""
+
+import base64
+import contextlib
+import http.client
+import json
+import socket
+import ssl
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[3]
+PACKAGES = ["kubernetes-server=1.34.3", "etcd=3.4.16"]
+# The features of this kube-apiserver that Kubernetes 1.36 enables by default.
+FEATURES = [
+    "ContainerRestartRules",
+    "DRAConsumableCapacity",
+    "DRADeviceBindingConditions",
+    "DRADeviceTaints",
+    "DRAExtendedResource",
+    "DRAPartitionableDevices",
+    "EnvFiles",
+    "HPAConfigurableTolerance",
+    "HostnameOverride",
+    "ImageVolume",
+    "MutableCSINodeAllocatableCount",
+    "RelaxedServiceNameValidation",
+    "StrictIPCIDRValidation",
+]
+START_SECONDS = 240
+TOKEN = "comparison"
+
+
+class Unavailable(Exception):
+    """The peer's programs cannot be installed."""
+
+
+class Server:
+    """One connection to an API server."""
+
+    def __init__(self, url, context, token):
+        self.connection = http.client.HTTPSConnection(urlsplit(url).netloc, context=context)
+        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
+
+    def send(self, method, path, content_type="application/json", body=""):
+        """Returns the answer's code, warnings and body."""
+        headers = self.headers | {"Content-Type": content_type}
+        self.connection.request(method, path, body.encode(), headers)
+        response = self.connection.getresponse()
+        text = response.read()
+        return {
+            "code": response.status,
+            "warnings": response.headers.get_all("Warning", []),
+            "body": json.loads(text) if text.startswith(b"{") else {},
+        }
+
+
+def unverified():
+    """TLS settings for a local server with a certificate of its own."""
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def cluster(kubeconfig):
+    """The first cluster of a kubeconfig, as its first user."""
+    config = yaml.safe_load(Path(kubeconfig).read_text())
+    user, context = config["users"][0]["user"], unverified()
+    if "client-key-data" in user:
+        with tempfile.NamedTemporaryFile() as file:
+            for part in ("client-certificate-data", "client-key-data"):
+                file.write(base64.b64decode(user[part]) + b"\n")
+            file.flush()
+            context.load_cert_chain(file.name)
+    return Server(config["clusters"][0]["cluster"]["server"], context, user.get("token"))
+
+
+def install(package):
+    """The directory of a package's programs."""
+    line = [ROOT / "tools/scripts/conda-package", package]
+    done = subprocess.run(line, check=False, capture_output=True, text=True)
+    if done.returncode:
+        raise Unavailable(done.stderr.strip().splitlines()[-1])
+    return Path(done.stdout.strip())
+
+
+def free_ports(count):
+    """Ports that nothing listens on."""
+    with contextlib.ExitStack() as stack:
+        sockets = [
+            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
+        ]
+        return [listener.getsockname()[1] for listener in sockets]
+
+
+def command_lines(home, port, etcd_port):
+    """The command lines of etcd and kube-apiserver."""
+    kubernetes, etcd = map(install, PACKAGES)
+    key, tokens, url = home / "key.pem", home / "tokens.csv", f"http://127.0.0.1:{etcd_port}"
+    generate = ["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", key]
+    subprocess.run(generate, check=True)
+    tokens.write_text(f"{TOKEN},admin,admin,system:masters\n")
+    return [
+        etcd / "etcd",
+        f"--data-dir={home}/etcd",
+        f"--listen-client-urls={url}",
+        f"--advertise-client-urls={url}",
+        "--listen-peer-urls=http://127.0.0.1:0",
+        "--unsafe-no-fsync",
+    ], [
+        kubernetes / "kube-apiserver",
+        f"--etcd-servers={url}",
+        f"--cert-dir={home}",
+        f"--secure-port={port}",
+        "--bind-address=127.0.0.1",
+        "--advertise-address=192.0.2.254",
+        f"--token-auth-file={tokens}",
+        f"--service-account-key-file={key}",
+        f"--service-account-signing-key-file={key}",
+        "--service-account-issuer=https://kubernetes.default.svc",
+        "--service-cluster-ip-range=10.96.0.0/16",
+        "--allow-privileged",
+        "--watch-cache=false",
+        "--feature-gates=" + ",".join(f"{feature}=true" for feature in FEATURES),
+    ]
+
+
+@contextlib.contextmanager
+def kube_apiserver():
+    """Runs a kube-apiserver without controllers. Raises Unavailable if it cannot be installed."""
+    with contextlib.ExitStack() as stack:
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kube-apiserver-")))
+        log = stack.enter_context((home / "log").open("w"))
+        port, etcd_port = free_ports(2)
+        processes = []
+        for line in command_lines(home, port, etcd_port):
+            processes.append(stack.enter_context(subprocess.Popen(line, stdout=log, stderr=log)))
+            stack.callback(processes[-1].kill)
+
+        deadline = time.monotonic() + START_SECONDS
+        while time.monotonic() < deadline and all(child.poll() is None for child in processes):
+            server = Server(f"https://127.0.0.1:{port}", unverified(), TOKEN)
+            try:
+                ready = server.send("GET", "/readyz")["code"] == 200
+            except OSError:
+                ready = False
+            if ready:
+                yield server
+                return
+            time.sleep(0.5)
+        raise RuntimeError(f"kube-apiserver does not start: {(home / 'log').read_text()[-2000:]}")
