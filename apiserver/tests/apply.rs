@@ -336,20 +336,35 @@ async fn an_applied_null_keeps_the_map_entries_of_other_managers() {
 }
 
 #[tokio::test]
-async fn an_applied_object_stays_when_its_last_field_is_removed() {
+async fn an_applied_null_removes_an_object_and_keeps_its_parent() {
     let server = serve::standalone().await;
-    let with = |source: Value| {
+    let with = |hook: Value| {
         let mut deployment = web(&json!([]));
         let spec = &mut deployment["spec"]["template"]["spec"];
-        spec["volumes"] = json!([{"name": "v", "downwardAPI": source}]);
+        spec["containers"][0]["lifecycle"] = json!({"preStop": hook});
         spec["imagePullSecrets"] = json!([{}]);
         deployment
     };
-    let first = apply(&server, WEB, "first", &with(json!({"defaultMode": 256}))).await;
+    let first = apply(&server, WEB, "first", &with(json!({"sleep": {"seconds": 1}}))).await;
     assert!(first.headers.contains_key("warning"), "the pull secret has no name");
-    let applied = apply(&server, WEB, "first", &with(json!({}))).await.json();
-    let volume = &applied["spec"]["template"]["spec"]["volumes"][0];
-    assert_eq!(volume["downwardAPI"], json!({"defaultMode": 420}));
+    let applied = apply(&server, WEB, "first", &with(Value::Null)).await.json();
+    assert_eq!(applied["spec"]["template"]["spec"]["containers"][0]["lifecycle"], json!({}));
+}
+
+#[tokio::test]
+async fn a_load_balancer_that_stops_allocating_keeps_its_node_ports() {
+    let server = serve::standalone().await;
+    let service = |allocate: bool| {
+        json!({"apiVersion": "v1", "kind": "Service", "spec": {
+            "type": "LoadBalancer", "ports": [{"port": 80}],
+            "allocateLoadBalancerNodePorts": allocate,
+        }})
+    };
+    let path = "/api/v1/namespaces/default/services/s";
+    let before = apply(&server, path, "first", &service(true)).await.json();
+    let after = apply(&server, path, "first", &service(false)).await.json();
+    assert!(before["spec"]["ports"][0]["nodePort"].is_number());
+    assert_eq!(after["spec"]["ports"], before["spec"]["ports"]);
 }
 
 #[tokio::test]

@@ -233,8 +233,8 @@ pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> Field
     FieldSet { member: set.member, below: below.collect() }
 }
 
-/// Returns `value` without a set of fields. An object that becomes empty stays, because it can have
-/// a meaning, as `emptyDir: {}` has.
+/// Returns `value` without a set of fields. An object or list that becomes empty becomes null, so
+/// that applying null removes it. Its parent stays.
 pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Value {
     let left =
         |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
@@ -249,10 +249,13 @@ pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) 
                 let step = PathElement::Field(name.clone());
                 Some((name.clone(), left(schema.field(name).0, &step, value)?))
             });
-            Value::Object(kept.collect())
+            let kept: Map<_, _> = kept.collect();
+            if kept.is_empty() && !fields.is_empty() { Value::Null } else { Value::Object(kept) }
         }
         TypedValue::Items(items) => {
-            items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect()
+            let kept: Vec<_> =
+                items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect();
+            if kept.is_empty() && !items.is_empty() { Value::Null } else { Value::Array(kept) }
         }
     }
 }

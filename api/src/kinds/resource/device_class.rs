@@ -7,6 +7,7 @@ use serde_json::Value;
 pub const STRATEGY: Strategy = Strategy {
     resource: "deviceclasses.resource.k8s.io",
     validate: |_, object, errors| validate(&object["spec"], errors),
+    generation: true,
     ..Strategy::NONE
 };
 

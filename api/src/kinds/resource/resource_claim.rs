@@ -20,7 +20,6 @@ pub const STRATEGY: Strategy = Strategy {
         validate_update: |_, old, new, errors| validate_status(old, new, errors),
         ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
-    generation: true,
     ..Strategy::NONE
 };
 

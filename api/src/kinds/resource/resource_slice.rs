@@ -17,6 +17,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     selectable_fields: &[SelectableField::at("spec.driver"), SelectableField::at("spec.nodeName")],
+    generation: true,
     ..Strategy::NONE
 };
 

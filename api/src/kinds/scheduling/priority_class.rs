@@ -15,6 +15,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
     delete: DeleteStrategy { protection, ..DeleteStrategy::NONE },
+    generation: true,
     ..Strategy::NONE
 };
 

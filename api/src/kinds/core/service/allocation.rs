@@ -129,7 +129,10 @@ fn keep_allocated(old: &Value, new: &mut Value) {
         new["healthCheckNodePort"] = old["healthCheckNodePort"].clone();
     }
     if !needs_node_ports(new) {
-        if !needs_node_ports(old) {
+        // A load balancer that stops allocating keeps the node ports that it names.
+        if service_type(new) == "LoadBalancer"
+            || !matches!(service_type(old), "NodePort" | "LoadBalancer")
+        {
             return;
         }
         // The new type has no node ports, so they are released.
