@@ -5,18 +5,20 @@ pub mod request;
 pub(crate) mod websocket;
 
 use crate::authentication::x509;
+use crate::filters::holder::Holder;
 use crate::http::request::{Chunks, Content, Duplex, Request, Response};
 use crate::limits::{
-    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_READ_TIMEOUT, CONNECTIONS_MAX,
-    DISCARD_BYTES_MAX, DISCARD_TIMEOUT, GZIP_BYTES_MIN, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX,
-    HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX, STREAMS_MAX,
+    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_BYTES_PER_SECOND_MIN,
+    BODY_RATE_GRACE, BODY_READ_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT, GZIP_BYTES_MIN,
+    HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX,
+    STREAMS_MAX,
 };
 use crate::server::ApiServer;
 use api::status::Status;
 use api::user::UserInfo;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{
@@ -25,6 +27,7 @@ use hyper::header::{
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::limits::REQUEST_BYTES_MAX;
+use rt::fair::{Busy, Slot, Slots};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
@@ -38,7 +41,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, mpsc};
 use tokio_rustls::TlsAcceptor;
 
 /// The serving certificate, its key and the client CA, all PEM.
@@ -156,25 +159,31 @@ where
 }
 
 async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>, api: ApiServer) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Slots::new(api.state().config.connections_max.min(files_for_connections()));
+    // Each connection has a sender until it closes.
+    let (open, mut all_closed) = mpsc::channel::<()>(1);
     loop {
-        let next = async {
-            // The semaphore is never closed.
-            let permit = permits.clone().acquire_owned().await.ok();
-            (listener.accept().await, permit)
-        };
         let stopped = std::pin::pin!(stop.notified());
-        let (accepted, permit) = match futures::future::select(stopped, std::pin::pin!(next)).await
-        {
-            futures::future::Either::Left(_) => break,
-            futures::future::Either::Right((next, _)) => next,
+        let accepted = match select(stopped, std::pin::pin!(listener.accept())).await {
+            Either::Left(_) => break,
+            Either::Right((accepted, _)) => accepted,
         };
         match accepted {
             Ok((socket, peer)) => {
-                let (acceptor, api) = (acceptor.clone(), api.clone());
+                let Some(slot) = slots.acquire(Holder::of(None, Some(peer.ip()))) else {
+                    tracing::debug!(%peer, "all connections are busy; closing the new one");
+                    continue;
+                };
+                let client = Client { peer, user: None, slot: slot.clone() };
+                let serving = Box::pin(connection(socket, client, acceptor.clone(), api.clone()));
+                let open = open.clone();
                 drop(rt::spawn("apiserver connection", async move {
-                    connection(socket, peer, acceptor, api).await;
-                    drop(permit);
+                    if slot.run(serving).await.is_none() {
+                        tracing::debug!(
+                            %peer, "closed a connection because a new one took its slot"
+                        );
+                    }
+                    drop(open);
                 }));
             }
             Err(error) => {
@@ -186,14 +195,34 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>,
     }
     // Refuse new connections instead of leaving them in the backlog.
     drop(listener);
-    // Each connection holds a permit until it closes.
-    let all = permits.acquire_many(u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX));
-    if rt::timeout(SHUTDOWN_MAX, all).await.is_none() {
+    drop(open);
+    if rt::timeout(SHUTDOWN_MAX, all_closed.recv()).await.is_none() {
         tracing::info!("the API server stopped before all requests had finished");
     }
 }
 
-async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, api: ApiServer) {
+/// How many file descriptors connections may use. Without a reserve, one client could keep the
+/// server from accepting others, and the log from opening its next segment.
+fn files_for_connections() -> usize {
+    // Without `/proc`, only the fixed limit applies.
+    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
+    let files = line.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
+    files.map_or(usize::MAX, |files| files - files / 4)
+}
+
+/// The other end of a connection.
+#[derive(Clone)]
+struct Client {
+    peer: SocketAddr,
+    /// The user of the client certificate.
+    user: Option<UserInfo>,
+    /// It is busy while a request is open.
+    slot: Slot<Holder>,
+}
+
+async fn connection(socket: TcpStream, mut client: Client, acceptor: TlsAcceptor, api: ApiServer) {
+    let peer = client.peer;
     // Nagle's algorithm would delay small responses. A failure here only costs latency.
     let _ = socket.set_nodelay(true);
     let stream = match rt::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await {
@@ -201,32 +230,30 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
         Some(Err(error)) => return tracing::debug!(%peer, %error, "TLS handshake failed"),
         None => return tracing::debug!(%peer, "TLS handshake timed out"),
     };
-    let user = stream.get_ref().1.peer_certificates().and_then(|chain| x509::user(chain.first()?));
+    client.user =
+        stream.get_ref().1.peer_certificates().and_then(|chain| x509::user(chain.first()?));
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
-        return serve_http(Box::new(stream), peer, user, &api).await;
+        return serve_http(Box::new(stream), client, &api).await;
     }
     if let Err(error) =
-        coalesce::run(stream, |stream| serve_http(Box::new(stream), peer, user, &api)).await
+        coalesce::run(stream, |stream| serve_http(Box::new(stream), client, &api)).await
     {
         tracing::debug!(%peer, %error, "connection ended");
     }
 }
 
 /// Serves one connection until the client closes it, the server stops, or it is idle for too long.
-async fn serve_http(
-    stream: Box<dyn Duplex>,
-    peer: SocketAddr,
-    user: Option<UserInfo>,
-    api: &ApiServer,
-) {
+async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
+    let peer = client.peer;
     let activity = Arc::new(ConnectionActivity::default());
     let (server, counted) = (api.clone(), activity.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
-        let (api, user, open) = (server.clone(), user.clone(), counted.open());
+        let (api, client) = (server.clone(), client.clone());
+        let open = (counted.open(), client.slot.busy());
         // hyper reserves memory for this future for the life of the connection or stream. A box is
         // freed with the response.
         Box::pin(async move {
-            let response = serve(&api, user, peer, request).await;
+            let response = serve(&api, client, request).await;
             Ok::<_, Infallible>(response.map(|content| TrackedBody { content, open }))
         })
     });
@@ -296,14 +323,14 @@ impl ConnectionActivity {
 
 async fn serve(
     api: &ApiServer,
-    user: Option<UserInfo>,
-    peer: SocketAddr,
+    client: Client,
     mut incoming: hyper::Request<Incoming>,
 ) -> hyper::Response<ResponseBody> {
+    let Client { peer, user, slot } = client;
     let upgrade = incoming
         .headers()
         .contains_key(hyper::header::UPGRADE)
-        .then(|| hyper::upgrade::on(&mut incoming));
+        .then(|| (hyper::upgrade::on(&mut incoming), slot.clone()));
     let (head, mut body) = incoming.into_parts();
     let gzip = head
         .headers
@@ -313,7 +340,7 @@ async fn serve(
     let (method, uri, headers) = (head.method, head.uri, head.headers);
     let no_credentials = user.is_none() && !headers.contains_key(AUTHORIZATION);
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
-    let response = api.handle_with(request, Box::pin(read_body(&mut body))).await;
+    let response = api.handle_on(Some(&slot), request, Box::pin(read_body(&mut body))).await;
     if !body.is_end_stream() {
         // Unauthenticated clients get tighter limits.
         let unknown = no_credentials || response.code == StatusCode::UNAUTHORIZED;
@@ -327,23 +354,29 @@ async fn serve(
     to_hyper_response(response, gzip, upgrade)
 }
 
+/// Reads a body that is within the limits of size, time and rate.
 async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
-    if body.is_end_stream() {
-        return Ok(Bytes::new());
-    }
-    let read =
-        rt::timeout(BODY_READ_TIMEOUT, Limited::new(body, REQUEST_BYTES_MAX).collect()).await;
-    match read {
-        Some(Ok(collected)) => Ok(collected.to_bytes()),
-        Some(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
+    let (began, mut chunks, mut length) = (rt::now(), Vec::<Bytes>::new(), 0);
+    while !body.is_end_stream() {
+        let earned = Duration::from_millis(length as u64 * 1_000 / BODY_BYTES_PER_SECOND_MIN);
+        let allowed = (BODY_RATE_GRACE + earned).min(BODY_READ_TIMEOUT);
+        let frame = rt::timeout(allowed.saturating_sub(rt::now().since(began)), body.frame()).await;
+        let late = || Status::new(408, "Timeout", "timed out reading the request body");
+        let Some(frame) = frame.ok_or_else(late)? else { break };
+        let frame = frame.map_err(|error| {
+            Status::bad_request(format!("the body of the request could not be read: {error}"))
+        })?;
+
+        let Ok(chunk) = frame.into_data() else { continue };
+        length += chunk.len();
+        if length > REQUEST_BYTES_MAX {
             let message = format!("Request entity too large: limit is {REQUEST_BYTES_MAX}");
-            Err(Status::new(413, "RequestEntityTooLarge", message))
+            return Err(Status::new(413, "RequestEntityTooLarge", message));
         }
-        Some(Err(error)) => {
-            Err(Status::bad_request(format!("the body of the request could not be read: {error}")))
-        }
-        None => Err(Status::new(408, "Timeout", "timed out reading the request body")),
+        chunks.push(chunk);
     }
+    // Most bodies are one chunk, which needs no copy.
+    Ok(if chunks.len() == 1 { chunks.remove(0) } else { chunks.concat().into() })
 }
 
 /// Discards the unread rest of a body, within limits. A client that is still sending may not read
@@ -364,7 +397,7 @@ async fn discard_body(mut body: Incoming, bytes_max: usize, time_max: Duration) 
 fn to_hyper_response(
     response: Response,
     gzip: bool,
-    upgrade: Option<hyper::upgrade::OnUpgrade>,
+    upgrade: Option<(hyper::upgrade::OnUpgrade, Slot<Holder>)>,
 ) -> hyper::Response<ResponseBody> {
     let Response { code, mut headers, content } = response;
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
@@ -380,10 +413,15 @@ fn to_hyper_response(
         Content::Whole(bytes) => ResponseBody::Whole(Some(bytes)),
         Content::Chunks(chunks) => ResponseBody::Chunks(chunks),
         Content::Upgrade(run) => {
-            if let Some(upgrade) = upgrade {
+            if let Some((upgrade, slot)) = upgrade {
+                // The stream outlives the connection's task, and keeps its slot.
+                let busy = slot.busy();
                 drop(rt::spawn("apiserver stream", async move {
+                    let _busy = busy;
                     match upgrade.await {
-                        Ok(upgraded) => run(Box::new(TokioIo::new(upgraded))).await,
+                        Ok(upgraded) => {
+                            slot.run(run(Box::new(TokioIo::new(upgraded)))).await;
+                        }
                         Err(error) => tracing::debug!(%error, "connection upgrade failed"),
                     }
                 }));
@@ -416,7 +454,7 @@ enum ResponseBody {
 struct TrackedBody {
     content: ResponseBody,
     #[expect(dead_code, reason = "held until the body is dropped")]
-    open: Arc<()>,
+    open: (Arc<()>, Busy<Holder>),
 }
 
 impl Body for TrackedBody {

@@ -1,9 +1,9 @@
 //! The API server's limits and timeouts. Exceeding a limit causes an error response, never a panic.
 use std::time::Duration;
 
-/// Open connections; more wait in the kernel's queue.
+/// Open connections, shared fairly between clients.
 pub const CONNECTIONS_MAX: usize = 16_384;
-/// Open watches on one member.
+/// Open watches on one member, shared fairly between clients.
 pub const WATCHES_MAX: usize = 65_536;
 /// Bytes of request line and headers of one HTTP/1 request.
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
@@ -18,6 +18,13 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for reading the request body.
 pub const BODY_READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// A body must keep up with this rate, after `BODY_RATE_GRACE`.
+pub const BODY_BYTES_PER_SECOND_MIN: u64 = 1_024;
+/// How far a body may fall behind that rate.
+pub const BODY_RATE_GRACE: Duration = Duration::from_secs(10);
+/// How long a write may continue after another client has taken its place among the requests in
+/// flight.
+pub const EVICTED_WRITE_GRACE: Duration = Duration::from_secs(5);
 /// Timeout of a request that is not long-running (kube-apiserver's `--request-timeout`).
 pub const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// Idle timeout of a connection, as in kube-apiserver. Detection can take twice as long.

@@ -2,7 +2,7 @@
 //!
 //! A request for a resource passes these steps, in the order of this file:
 //!
-//! 1. `handle_with`: the tracing span and panic recovery; on the way back indentation, metrics,
+//! 1. `handle_on`: the tracing span and panic recovery; on the way back indentation, metrics,
 //!    flow control headers and the audit event.
 //! 2. `serve`: authentication, impersonation, parsing of path and query.
 //! 3. `serve_resource`: timeout.
@@ -11,6 +11,7 @@
 //! 5. `handlers::dispatch`: the handler of the verb.
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
+use crate::filters::holder::Holder;
 use crate::filters::max_in_flight::InFlightGuard;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
@@ -33,7 +34,9 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use hyper::Method;
 use hyper::header::ACCEPT;
+use rt::fair::Slot;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use store::view::View;
 use tracing::Instrument as _;
@@ -63,6 +66,16 @@ impl ApiServer {
         request: Request,
         body: PendingBody<'a>,
     ) -> BoxFuture<'a, Response> {
+        self.handle_on(None, request, body)
+    }
+
+    /// As `handle_with`. If the request authenticates, `connection` then counts for its user.
+    pub(crate) fn handle_on<'a>(
+        &'a self,
+        connection: Option<&'a Slot<Holder>>,
+        request: Request,
+        body: PendingBody<'a>,
+    ) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             let state = &self.state;
             let mut context = RequestContext::new(&request);
@@ -70,7 +83,7 @@ impl ApiServer {
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
             let indent = pretty::is_requested(&request);
             let span = context.span.clone();
-            let serving = serve(state, &mut context, request, body).instrument(span);
+            let serving = serve(state, &mut context, connection, request, body).instrument(span);
             // A panic must not abort the other requests on the connection.
             let result = AssertUnwindSafe(serving).catch_unwind().await;
             let response = match result {
@@ -131,6 +144,7 @@ struct ParsedRequest<'a> {
 async fn serve(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
+    connection: Option<&Slot<Holder>>,
     http: Request,
     body: PendingBody<'_>,
 ) -> Result<Response, Status> {
@@ -141,6 +155,9 @@ async fn serve(
     let authenticated = context
         .user
         .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
+    if let Some(connection) = connection {
+        connection.reassign(Holder::of(Some(authenticated), http.from));
+    }
     context.impersonated = impersonation::impersonated_user(state, authenticated, &http).await?;
     let user = context.impersonated.as_ref().unwrap_or(authenticated).clone();
     context.span.record("user", &*user.name);
@@ -185,8 +202,8 @@ async fn serve_resource(
         return dispatch(request, context.verb).await;
     }
     let serving = async {
-        let (request, _in_flight) = filter(state, context, request, target, body).await?;
-        dispatch(request, context.verb).await
+        let (request, in_flight) = filter(state, context, request, target, body).await?;
+        in_flight.handle(pin!(dispatch(request, context.verb))).await
     };
     timeout::within(limit, serving).await
 }
@@ -199,7 +216,7 @@ async fn filter(
     request: ParsedRequest<'_>,
     target: Arc<RequestInfo>,
     body: PendingBody<'_>,
-) -> Result<(ResourceRequest, Option<InFlightGuard>), Status> {
+) -> Result<(ResourceRequest, InFlightGuard), Status> {
     let ParsedRequest { mut http, user, path, query, as_of } = request;
     audit::request_received(state, context);
     // An unhealthy member does not even serve stale reads: its state may be wrong, or may never
@@ -230,16 +247,16 @@ async fn filter(
         history::authorize(state, &user, &attributes).await?;
     }
 
-    let in_flight = limit_in_flight(state, context, path, &user, reads_history).await?;
+    let mut in_flight = limit_in_flight(state, context, path, &user, reads_history).await?;
 
     let past = match &as_of {
         Some(moment) if reads_history => {
-            Some(history::view_at(state, moment, &user, &attributes).await?)
+            Some(in_flight.read(pin!(history::view_at(state, moment, &user, &attributes))).await?)
         }
         Some(_) => Some(state.member().view()),
         None => None,
     };
-    http.body = body.await?;
+    http.body = in_flight.receive(body).await?;
     context.body = http.body.clone();
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
     context.kind_served = true;
@@ -251,6 +268,7 @@ async fn filter(
             state: state.clone(),
             http,
             user,
+            holder: context.holder(),
             target,
             kind,
             query,
@@ -269,16 +287,19 @@ async fn limit_in_flight(
     path: &str,
     user: &UserInfo,
     reads_history: bool,
-) -> Result<Option<InFlightGuard>, Status> {
+) -> Result<InFlightGuard, Status> {
     // Health checks are exempt, so that an overloaded server is not reported as dead.
     let counted =
         (reads_history || !context.long_running()) && !authorization::allows_anonymous(path);
-    let guard = counted
-        .then(|| state.in_flight.enter(context.mutating(), user.is_administrator()))
-        .transpose()?;
+    let guard = if counted {
+        let holder = (!user.is_administrator()).then(|| context.holder());
+        state.in_flight.enter(context.mutating(), holder)?
+    } else {
+        InFlightGuard::default()
+    };
     // Wait with the guard held, so that the limit also bounds the requests that wait for the audit
     // log.
-    audit::wait_for_sink(state, context).await;
+    guard.read(audit::wait_for_sink(state, context).map(Ok)).await?;
     Ok(guard)
 }
 
@@ -295,7 +316,7 @@ async fn serve_non_resource(
     let limit = timeout::of(&query)?;
     audit::request_received(state, context);
     context.rule = Some(non_resource::authorize(state, &user, &http.method, path).await?);
-    let _in_flight = limit_in_flight(state, context, path, &user, false).await?;
+    let mut in_flight = limit_in_flight(state, context, path, &user, false).await?;
     // If the past view is forbidden or unavailable, discovery shows the current kinds. The client
     // then continues to its real request, which reports the reason.
     let past = match &as_of {
@@ -303,20 +324,17 @@ async fn serve_non_resource(
             if !authorization::allows_anonymous(path)
                 && history::allowed_in_any_namespace(state, &user) =>
         {
-            timeout::within(limit, consistency::past(state, moment)).await.ok()
+            let past = pin!(timeout::within(limit, consistency::past(state, moment)));
+            in_flight.read(past).await.ok()
         }
         _ => None,
     };
     if !matches!(http.method, Method::GET | Method::HEAD) {
-        http.body = body.await?;
+        http.body = in_flight.receive(body).await?;
         context.body = http.body.clone();
     }
-    non_resource::serve(
-        state,
-        route,
-        NonResourceRequest { http: &http, user: &user, path, query: &query, past },
-    )
-    .await
+    let request = NonResourceRequest { http: &http, user: &user, path, query: &query, past };
+    in_flight.handle(pin!(non_resource::serve(state, route, request))).await
 }
 
 /// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a
@@ -342,8 +360,8 @@ async fn serve_moment(
     if context.verb != "get" || request.as_of.is_some() {
         return Err(not_allowed());
     }
-    let _in_flight = limit_in_flight(state, context, request.path, user, true).await?;
-    history::resolve_moment(state, target).await
+    let in_flight = limit_in_flight(state, context, request.path, user, true).await?;
+    in_flight.read(pin!(history::resolve_moment(state, target))).await
 }
 
 /// Watches, streams and fixed documents are never reformatted.

@@ -8,9 +8,10 @@ pub(crate) mod served_kinds;
 use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
+use crate::filters::holder::Holder;
 use crate::filters::max_in_flight::MaxInFlight;
 use crate::filters::priority_and_fairness::FlowClassifier;
-use crate::limits::{PAGED_VIEWS_MAX, WATCH_SHARDS, WATCHES_MAX};
+use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, WATCH_SHARDS, WATCHES_MAX};
 use crate::metrics::Metrics;
 use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::state::metrics_source::MetricsSource;
@@ -22,6 +23,7 @@ use api::status::Status;
 use consensus::Member;
 use dashmap::DashMap;
 use model::revision::Revision;
+use rt::fair::{Slot, Slots};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,6 +47,10 @@ pub struct ServerConfig {
     pub authentication: AuthenticationConfig,
     /// `None`: no audit log. The Raft log still records the author of each write.
     pub audit: Option<AuditConfig>,
+    /// Open connections, which clients share fairly.
+    pub connections_max: usize,
+    /// Open watches, which clients share fairly.
+    pub watches_max: usize,
 }
 
 impl ServerConfig {
@@ -58,6 +64,8 @@ impl ServerConfig {
             metrics: None,
             authentication: AuthenticationConfig::default(),
             audit: None,
+            connections_max: CONNECTIONS_MAX,
+            watches_max: WATCHES_MAX,
         }
     }
 }
@@ -70,12 +78,13 @@ pub(crate) struct ServerState {
     pub flows: FlowClassifier,
     /// The resource of each open watch.
     watches: DashMap<u64, Arc<str>, WatchIdHasher>,
+    watch_slots: Slots<Holder>,
     pub encoded_events: EncodedEventCache,
     watch_ids: AtomicU64,
     stopping: AtomicBool,
     stop: Notify,
     pub metrics: Metrics,
-    pub in_flight: Arc<MaxInFlight>,
+    pub in_flight: MaxInFlight,
     /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
 }
@@ -85,6 +94,7 @@ impl ServerState {
     pub fn new(config: ServerConfig) -> Self {
         Self {
             authenticators: TokenAuthenticators::new(&config.member, &config.authentication),
+            watch_slots: Slots::new(config.watches_max),
             config,
             served: KindCache::default(),
             rbac: RbacAuthorizer::default(),
@@ -95,7 +105,7 @@ impl ServerState {
             stopping: AtomicBool::new(false),
             stop: Notify::new(),
             metrics: Metrics::default(),
-            in_flight: Arc::default(),
+            in_flight: MaxInFlight::default(),
             pages: Mutex::default(),
         }
     }
@@ -142,20 +152,21 @@ impl ServerState {
     /// Registers an open watch until the guard is dropped.
     ///
     /// # Errors
-    /// 429 if there are too many.
-    pub(crate) fn enter_watch(self: &Arc<Self>, resource: Arc<str>) -> Result<WatchGuard, Status> {
-        if self.watches.len() >= WATCHES_MAX {
-            let mut status = Status::new(
-                429,
-                "TooManyRequests",
-                format!("this member already serves {WATCHES_MAX} watches"),
-            );
+    /// 429 if there are too many, and `holder` already has its share.
+    pub(crate) fn enter_watch(
+        self: &Arc<Self>,
+        holder: Holder,
+        resource: Arc<str>,
+    ) -> Result<WatchGuard, Status> {
+        let Some(slot) = self.watch_slots.acquire_busy(holder) else {
+            let message = format!("this member already serves {} watches", self.config.watches_max);
+            let mut status = Status::new(429, "TooManyRequests", message);
             status.retry_after_seconds = 1;
             return Err(status);
-        }
+        };
         let id = self.watch_ids.fetch_add(1, Ordering::Relaxed);
         self.watches.insert(id, resource);
-        Ok(WatchGuard { state: self.clone(), id })
+        Ok(WatchGuard { state: self.clone(), id, slot })
     }
 
     /// Open watches by resource.
@@ -195,6 +206,8 @@ impl ServerState {
 pub(crate) struct WatchGuard {
     state: Arc<ServerState>,
     id: u64,
+    /// The watch must end if another client takes it.
+    pub slot: Slot<Holder>,
 }
 
 impl Drop for WatchGuard {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
-async fn tls(
+pub async fn tls(
     https: &serve::Https,
     known: bool,
 ) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {

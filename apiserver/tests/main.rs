@@ -9,6 +9,7 @@ mod custom_resources;
 mod discovery;
 mod evictions;
 mod external_authenticators;
+mod fairness;
 mod flow_control;
 mod golden;
 mod history;

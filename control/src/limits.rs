@@ -55,6 +55,11 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Sessions that one member serves.
 pub const SESSIONS_MAX: usize = 100_000;
+/// Sessions of peers without a certificate, shared fairly between addresses.
+pub const JOINS_MAX: usize = 1_024;
+/// Logs, execs and port-forwards on one session, shared fairly between namespaces. The session's
+/// other streams stay free for Raft, and for streams that are closing.
+pub const POD_STREAMS_MAX: usize = link::limits::MEMBER_STREAMS_MAX as usize * 3 / 4;
 /// Default lifetimes of join tokens in milliseconds. A member's is shorter, because it grants
 /// control of the cluster.
 pub const NODE_TOKEN_MS: u64 = 24 * 3_600 * 1_000;

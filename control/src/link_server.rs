@@ -1,6 +1,6 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
-use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT};
+use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt,
 };
@@ -15,14 +15,14 @@ use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::join::{JoinRequest, JoinResponse};
-use link::limits::HANDSHAKES_MAX;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
 use link::token::{Role, Token};
+use rt::fair::{Slots, address_holder};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use store::view::View;
-use tokio::sync::Semaphore;
 
 /// Serves the link port. Clones share their state.
 #[derive(Clone)]
@@ -30,6 +30,8 @@ pub struct LinkServer {
     pub member: Member,
     pub cluster: Arc<str>,
     node_services: Arc<OnceLock<NodeServices>>,
+    /// The sessions of peers without a certificate, by address.
+    joins: Slots<Option<IpAddr>>,
 }
 
 /// The services for nodes and joining machines. They need the CA, so a new member serves only other
@@ -76,7 +78,12 @@ fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
 impl LinkServer {
     #[must_use]
     pub fn new(member: Member, cluster: &str) -> Self {
-        Self { member, cluster: cluster.into(), node_services: Arc::default() }
+        Self {
+            member,
+            cluster: cluster.into(),
+            node_services: Arc::default(),
+            joins: Slots::new(JOINS_MAX),
+        }
     }
 
     /// Starts serving nodes and joining machines.
@@ -95,15 +102,10 @@ impl LinkServer {
 
     /// Accepts sessions until `stop`.
     pub async fn run(self, sessions: Arc<dyn Sessions>, stop: Stop) {
-        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         while let Some(Some(incoming)) = stop.unless(sessions.accept()).await {
-            // Drop handshakes above the limit; the peer retries.
-            let Ok(permit) = handshakes.clone().try_acquire_owned() else { continue };
             let link_server = self.clone();
             rt::spawn("session", async move {
-                let session = incoming.await;
-                drop(permit);
-                match session {
+                match incoming.await {
                     Ok(session) => link_server.serve(session).await,
                     Err(error) => tracing::info!(%error, "session handshake failed"),
                 }
@@ -133,8 +135,17 @@ impl LinkServer {
                 }
             }
             Peer::Anonymous => {
-                if rt::timeout(HELLO_TIMEOUT, self.serve_join(&session)).await.is_none() {
-                    session.close("timed out waiting for the join request");
+                let remote: Option<SocketAddr> = session.remote().parse().ok();
+                let holder = remote.map(|remote| address_holder(remote.ip()));
+                let joining = rt::timeout(HELLO_TIMEOUT, self.serve_join(&session));
+                let joined = match self.joins.acquire_busy(holder) {
+                    Some(slot) => slot.run(joining).await,
+                    None => None,
+                };
+                match joined {
+                    Some(Some(())) => {}
+                    Some(None) => session.close("timed out waiting for the join request"),
+                    None => session.close("too many machines are joining; try again"),
                 }
             }
         }

@@ -2,6 +2,7 @@
 //! reports. Nodes connect only to the leader. The session is the node's heartbeat, so liveness
 //! causes no writes until it changes.
 mod certificate;
+mod evictable_stream;
 mod liveness;
 mod metrics_source;
 mod report;
@@ -15,7 +16,8 @@ mod validation;
 mod writes;
 
 use crate::limits::{
-    HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN,
+    HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, POD_STREAMS_MAX, SESSIONS_MAX, THROUGH_EVERY,
+    THROUGH_PAUSE_MIN,
 };
 use crate::peers::Peers;
 use crate::stop::Stop;
@@ -32,6 +34,7 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
 use routes::{ROUTES, RouteCache};
+use rt::fair::Slots;
 use rt::race;
 use sessions::SessionTable;
 use std::collections::BTreeSet;
@@ -55,6 +58,8 @@ pub struct Nodes {
     /// Connections to the other members, if there are any.
     peers: Option<Peers>,
     table: Arc<SessionTable>,
+    /// The streams to pods that the leader relays for this member, by namespace.
+    relayed: Slots<String>,
     routes: Arc<RouteCache>,
     usage: Arc<UsageTable>,
     /// Signs the service account tokens of pods.
@@ -72,6 +77,7 @@ impl Nodes {
             name: name.into(),
             peers,
             table: Arc::default(),
+            relayed: Slots::new(POD_STREAMS_MAX),
             routes: Arc::default(),
             usage: Arc::default(),
             signer,

@@ -9,6 +9,7 @@ mod encoder;
 
 use crate::authorization::history::{self, SecretRedactor};
 use crate::encoding::negotiation::ResponseFormat;
+use crate::filters::holder::Holder;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::{
@@ -32,6 +33,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
+use rt::fair::Slot;
 use std::sync::Arc;
 use std::time::Duration;
 use store::watch::{Batch, RevisionTooOld};
@@ -43,7 +45,8 @@ use tokio_tungstenite::tungstenite::Message;
 pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(&request, options)?;
     let encoder = EventEncoder::of(&request)?;
-    let guard = request.state.enter_watch(request.kind.resource.clone().into())?;
+    let guard =
+        request.state.enter_watch(request.holder.clone(), request.kind.resource.clone().into())?;
     let (initial, from) = start(&request, options, &selection).await?;
     let (source, namespace) = source(&request, &selection, from).await?;
     let seconds = options
@@ -67,7 +70,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         deadline,
         alarms: FuturesUnordered::from_iter([
             timer(deadline, options.bookmarks),
-            stopped(state.clone()),
+            stopped(state.clone(), guard.slot.clone()),
             ended(definition),
         ]),
         waiting: Vec::new().into_iter(),
@@ -221,7 +224,6 @@ struct WatchStream {
     last: Option<Revision>,
     finished: bool,
     state: Arc<ServerState>,
-    #[expect(dead_code, reason = "held until the stream is dropped")]
     guard: WatchGuard,
 }
 
@@ -235,7 +237,8 @@ enum WakeReason {
 
 impl WatchStream {
     async fn next(&mut self) -> Option<Bytes> {
-        if self.finished {
+        // A watch that always has events never looks at its alarms.
+        if self.finished || self.guard.slot.is_evicted() {
             return None;
         }
         let mut chunk = Chunk::default();
@@ -359,8 +362,10 @@ fn timer(deadline: rt::Instant, bookmarks: bool) -> BoxFuture<'static, WakeReaso
     rt::sleep_until(next_wake(deadline, bookmarks)).map(|()| WakeReason::Timer).boxed()
 }
 
-fn stopped(state: Arc<ServerState>) -> BoxFuture<'static, WakeReason> {
-    async move { state.stopped().map(|()| WakeReason::Stopped).await }.boxed()
+/// Fires when the server stops, or when another client takes the watch's slot.
+fn stopped(state: Arc<ServerState>, slot: Slot<Holder>) -> BoxFuture<'static, WakeReason> {
+    async move { rt::race(state.stopped(), slot.evicted()).map(|()| WakeReason::Stopped).await }
+        .boxed()
 }
 
 fn ended(mut definition: DefinitionWatch) -> BoxFuture<'static, WakeReason> {

@@ -1,6 +1,7 @@
 //! The facts that the filters collect about a request: user, source address, verb, target and the
 //! authorizing rule. Audit events, metrics and the notes of commands are built from them.
 use crate::authorization::attributes;
+use crate::filters::holder::Holder;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
 use crate::request::info::RequestInfo;
@@ -100,6 +101,11 @@ impl RequestContext {
                 verb = Empty,
             ),
         }
+    }
+
+    /// The client whose share of the limits the request uses.
+    pub(crate) fn holder(&self) -> Holder {
+        Holder::of(self.user.as_ref(), self.from)
     }
 
     /// The path and query, without the scheme and host that HTTP/2 URIs include.

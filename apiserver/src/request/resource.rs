@@ -1,5 +1,6 @@
 //! An authorized request for a resource whose kind is known: the input of every handler.
 use crate::encoding::negotiation::ResponseFormat;
+use crate::filters::holder::Holder;
 use crate::http::request::Request;
 use crate::request::context::RequestOrigin;
 use crate::request::info::RequestInfo;
@@ -16,6 +17,8 @@ pub struct ResourceRequest {
     pub state: Arc<ServerState>,
     pub http: Request,
     pub user: UserInfo,
+    /// The client whose share of the limits the request uses.
+    pub holder: Holder,
     pub target: Arc<RequestInfo>,
     pub kind: Arc<Kind>,
     pub query: Parameters,

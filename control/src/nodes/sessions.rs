@@ -1,6 +1,8 @@
 //! Tracks which nodes have a session with this member, and when the others disconnected.
+use crate::limits::POD_STREAMS_MAX;
 use link::session::Session;
 use model::revision::Millis;
+use rt::fair::Slots;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,6 +28,8 @@ pub(crate) struct ConnectedNode {
     pub(crate) session: Session,
     pub(crate) since: Millis,
     pub(crate) version: String,
+    /// The streams to its pods, by namespace.
+    pub(crate) streams: Slots<String>,
     generation: u64,
 }
 
@@ -40,7 +44,8 @@ impl SessionTable {
         let mut inner = self.lock();
         inner.generations += 1;
         let generation = inner.generations;
-        let connected = ConnectedNode { session, since: now, version, generation };
+        let streams = Slots::new(POD_STREAMS_MAX);
+        let connected = ConnectedNode { session, since: now, version, streams, generation };
         let older = inner.sessions.insert(node.to_owned(), connected);
         inner.left.remove(node);
         drop(inner);

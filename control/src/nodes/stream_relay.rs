@@ -1,8 +1,9 @@
 //! Opens streams to nodes for the API server: logs, exec, attach and port-forward. A stream uses
 //! the node's session with this member, or is relayed by the leader.
-use crate::limits::REQUEST_TIMEOUT;
+use crate::limits::{POD_STREAMS_MAX, REQUEST_TIMEOUT};
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
+use crate::nodes::evictable_stream::EvictableStream;
 use api::status::Status;
 use apiserver::http::request::Duplex;
 use apiserver::state::nodes::{PodStream, StreamKind};
@@ -11,9 +12,7 @@ use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::message::{NodeStream, StreamReply};
 use link::session::{Receiver, Sender};
-use std::pin::Pin;
-use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rt::fair::{Slot, Slots};
 
 impl apiserver::state::nodes::Nodes for Nodes {
     fn open(
@@ -22,11 +21,8 @@ impl apiserver::state::nodes::Nodes for Nodes {
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
         let (nodes, node) = (self.clone(), node.to_owned());
-        async move {
-            let (sender, receiver) = nodes.open_ready(&node, head(stream)).await?;
-            Ok(Box::new(DuplexStream { sender, receiver }) as Box<dyn Duplex>)
-        }
-        .boxed()
+        async move { Ok(Box::new(nodes.open_ready(&node, head(stream)).await?) as Box<dyn Duplex>) }
+            .boxed()
     }
 }
 
@@ -39,26 +35,26 @@ impl Nodes {
         sender: Sender,
         receiver: Receiver,
     ) -> Result<(), LinkError> {
-        let mut client = DuplexStream { sender, receiver };
-        let Some(connected) = self.table.get(node) else {
-            let message = no_session(node).message.clone();
-            return client.sender.json(&StreamReply::Refused { code: 503, message }).await;
+        let mut client = tokio::io::join(receiver, sender);
+        let mut node = match self.open_direct(node, &stream).await {
+            Ok((sender, receiver, slot)) => EvictableStream::new(sender, receiver, slot),
+            Err(status) => {
+                let (code, message) = (status.code, status.message.clone());
+                return client.writer_mut().json(&StreamReply::Refused { code, message }).await;
+            }
         };
-        let (mut sender, receiver) = connected.session.open().await?;
-        sender.json(&stream).await?;
-        let mut node = DuplexStream { sender, receiver };
         // Each direction closes independently; an error closes both.
         let copied = tokio::io::copy_bidirectional(&mut client, &mut node).await;
         copied.map(|_| ()).map_err(|error| LinkError::Closed(error.to_string()))
     }
 
-    async fn open_ready(&self, node: &str, head: NodeStream) -> Result<(Sender, Receiver), Status> {
-        let unavailable = |error: LinkError| Status::unavailable(format!("node {node}: {error}"));
+    async fn open_ready(&self, node: &str, head: NodeStream) -> Result<EvictableStream, Status> {
+        let unavailable = |error| unavailable(node, &error);
         let opening = async {
-            let (sender, mut receiver) = self.open_any(node, head).await?;
-            let reply: Option<StreamReply> = receiver.json().await.map_err(unavailable)?;
-            match reply {
-                Some(StreamReply::Ready) => Ok((sender, receiver)),
+            let (sender, mut receiver, slot) = self.open_any(node, head).await?;
+            let reply = slot.run(receiver.json::<StreamReply>()).await;
+            match reply.ok_or_else(|| too_many_streams(node))?.map_err(unavailable)? {
+                Some(StreamReply::Ready) => Ok(EvictableStream::new(sender, receiver, slot)),
                 Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
                 None => {
                     Err(unavailable(LinkError::Closed("the stream ended without a reply".into())))
@@ -74,22 +70,50 @@ impl Nodes {
         rt::timeout(REQUEST_TIMEOUT, opening).await.ok_or_else(late)?
     }
 
-    async fn open_any(&self, node: &str, head: NodeStream) -> Result<(Sender, Receiver), Status> {
-        let unavailable = |error: LinkError| Status::unavailable(format!("node {node}: {error}"));
-        if let Some(connected) = self.table.get(node) {
-            let (mut sender, receiver) = connected.session.open().await.map_err(unavailable)?;
-            sender.json(&head).await.map_err(unavailable)?;
-            return Ok((sender, receiver));
-        }
-        let elsewhere = if self.member.leading().is_some() { None } else { self.leader_address() };
-        let (Some(peers), Some(leader)) = (&self.peers, elsewhere) else {
-            return Err(no_session(node));
+    async fn open_any(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {
+        let relayed = self.table.get(node).is_none() && self.member.leading().is_none();
+        let (true, Some(peers), Some(leader)) = (relayed, &self.peers, self.leader_address())
+        else {
+            return self.open_direct(node, &head).await;
         };
-        peers
-            .open(&leader, &MemberRequest::NodeStream { node: node.to_owned(), stream: head })
-            .await
-            .map_err(unavailable)
+        let slot = acquire(&self.relayed, node, &head)?;
+        let request = MemberRequest::NodeStream { node: node.to_owned(), stream: head };
+        let (sender, receiver) =
+            peers.open(&leader, &request).await.map_err(|error| unavailable(node, &error))?;
+        Ok((sender, receiver, slot))
     }
+
+    /// Opens a stream on the node's session with this member.
+    async fn open_direct(&self, node: &str, head: &NodeStream) -> Result<OpenedStream, Status> {
+        let unavailable = |error| unavailable(node, &error);
+        let connected = self.table.get(node).ok_or_else(|| no_session(node))?;
+        let slot = acquire(&connected.streams, node, head)?;
+        let (mut sender, receiver) = connected.session.open().await.map_err(unavailable)?;
+        sender.json(head).await.map_err(unavailable)?;
+        Ok((sender, receiver, slot))
+    }
+}
+
+type OpenedStream = (Sender, Receiver, Slot<String>);
+
+/// Takes a slot for the namespace of the stream's pod.
+fn acquire(slots: &Slots<String>, node: &str, head: &NodeStream) -> Result<Slot<String>, Status> {
+    let (NodeStream::Logs { namespace, .. }
+    | NodeStream::Exec { namespace, .. }
+    | NodeStream::Attach { namespace, .. }
+    | NodeStream::Forward { namespace, .. }) = head;
+    slots.acquire_busy(namespace.clone()).ok_or_else(|| too_many_streams(node))
+}
+
+fn too_many_streams(node: &str) -> Status {
+    Status::unavailable(format!(
+        "this namespace has its share of the {POD_STREAMS_MAX} logs, execs and port-forwards that \
+         can be open towards node {node}; close some of them"
+    ))
+}
+
+fn unavailable(node: &str, error: &LinkError) -> Status {
+    Status::unavailable(format!("node {node}: {error}"))
 }
 
 fn no_session(node: &str) -> Status {
@@ -144,45 +168,5 @@ fn head(stream: PodStream) -> NodeStream {
         StreamKind::Proxy { port } => {
             NodeStream::Forward { namespace, pod, uid, port, pod_address: true }
         }
-    }
-}
-
-/// Both halves of a stream as one.
-struct DuplexStream {
-    sender: Sender,
-    receiver: Receiver,
-}
-
-impl AsyncRead for DuplexStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.receiver).poll_read(context, into)
-    }
-}
-
-impl AsyncWrite for DuplexStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.sender).poll_write(context, bytes)
-    }
-
-    fn poll_flush(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.sender).poll_flush(context)
-    }
-
-    fn poll_shutdown(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.sender).poll_shutdown(context)
     }
 }

@@ -5,7 +5,6 @@ use quinn::crypto::HandshakeTokenKey;
 use quinn::{ServerConfig, TimeSource};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 /// Derives the key of Retry tokens from a random seed.
@@ -23,26 +22,5 @@ struct TokenClock;
 impl TimeSource for TokenClock {
     fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_millis(rt::wall().0)
-    }
-}
-
-/// Counts the handshakes that are under way.
-#[derive(Clone, Default)]
-pub(crate) struct HandshakeCounter(Arc<AtomicUsize>);
-
-/// Counts as one handshake until it is dropped.
-pub(crate) struct HandshakeGuard(HandshakeCounter);
-
-impl HandshakeCounter {
-    /// Registers a handshake. Returns its guard and the new count.
-    pub(crate) fn begin(&self) -> (HandshakeGuard, usize) {
-        let before = self.0.fetch_add(1, Ordering::Relaxed);
-        (HandshakeGuard(self.clone()), before + 1)
-    }
-}
-
-impl Drop for HandshakeGuard {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -19,7 +19,7 @@ pub const KEEP_ALIVE: Duration = Duration::from_secs(2);
 pub const IDLE_MAX: Duration = Duration::from_secs(7);
 /// How long connecting to one address, handshake included, may take.
 pub const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Incoming sessions whose handshake is in progress.
+/// Incoming sessions whose handshake is in progress, shared fairly between addresses.
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// Above this number of handshakes, new peers must pass address validation first.
 pub const UNVALIDATED_HANDSHAKES_MAX: usize = 64;

@@ -1,12 +1,12 @@
 //! Implements `Sessions` and `SessionTransport` with QUIC. One UDP socket both accepts and opens
 //! connections.
-use crate::address_validation::{self, HandshakeCounter, HandshakeGuard};
+use crate::address_validation;
 use crate::authority::{AuthorityPin, Identity};
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
-    CONNECT_MAX, DATAGRAM_BYTES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX, NODE_STREAMS_MAX,
-    SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
+    CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX,
+    NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
 };
 use crate::peer::{Peer, is_new_node};
 use crate::quinn_runtime::QuinnRuntime;
@@ -18,6 +18,7 @@ use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
     Runtime as _, ServerConfig, TransportConfig, VarInt,
 };
+use rt::fair::{Slot, Slots, address_holder};
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
@@ -28,13 +29,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct Endpoint {
     quinn: quinn::Endpoint,
     client: Arc<Mutex<ClientConfig>>,
-    handshakes: HandshakeCounter,
+    handshakes: Slots,
 }
 
 /// An incoming connection before its handshake.
 pub struct IncomingConnection {
     incoming: quinn::Incoming,
-    handshake: HandshakeGuard,
+    handshake: Slot,
 }
 
 impl Endpoint {
@@ -126,7 +127,7 @@ impl Endpoint {
         Ok(Self {
             quinn,
             client: Arc::new(Mutex::new(client(crypto)?)),
-            handshakes: HandshakeCounter::default(),
+            handshakes: Slots::new(HANDSHAKES_MAX),
         })
     }
 
@@ -196,12 +197,17 @@ impl Endpoint {
     pub async fn accept(&self) -> Option<IncomingConnection> {
         loop {
             let incoming = self.quinn.accept().await?;
-            let (handshake, under_way) = self.handshakes.begin();
-            if under_way <= UNVALIDATED_HANDSHAKES_MAX || incoming.remote_address_validated() {
-                return Some(IncomingConnection { incoming, handshake });
+            if self.handshakes.taken() >= UNVALIDATED_HANDSHAKES_MAX
+                && !incoming.remote_address_validated()
+            {
+                // The peer reconnects with the Retry token. If no Retry can be sent, it is refused.
+                let _ = incoming.retry();
+                continue;
             }
-            // The peer reconnects with the Retry token. If no Retry can be sent, it is refused.
-            let _ = incoming.retry();
+            match self.handshakes.acquire_busy(address_holder(incoming.remote_address().ip())) {
+                Some(handshake) => return Some(IncomingConnection { incoming, handshake }),
+                None => incoming.refuse(),
+            }
         }
     }
 
@@ -229,11 +235,12 @@ impl IncomingConnection {
     /// # Errors
     /// If the peer disconnects, or its certificate is not from this cluster.
     pub async fn session(self) -> Result<Session, LinkError> {
-        let Self { incoming, handshake: _handshake } = self;
+        let Self { incoming, handshake } = self;
         let address = incoming.remote_address();
         let unreachable =
             |why: String| LinkError::Unreachable { address: address.to_string(), why };
-        match rt::timeout(CONNECT_MAX, incoming.into_future()).await {
+        let finished = handshake.run(rt::timeout(CONNECT_MAX, incoming.into_future())).await;
+        match finished.ok_or_else(|| unreachable("its address has too many handshakes".into()))? {
             None => Err(unreachable("its handshake took too long".into())),
             Some(Err(ConnectionError::TransportError(why))) => {
                 Err(LinkError::ForeignCluster(format!("{address}: {}", why.reason)))
@@ -379,6 +386,33 @@ fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkErro
 mod tests {
     use super::*;
     use crate::authority::{Authority, CertificateSubject};
+
+    #[tokio::test]
+    async fn the_handshakes_of_one_address_do_not_block_another() {
+        let authority = Authority::generate("c1", rt::wall()).expect("founds");
+        let member = CertificateSubject::Member { name: "m1".into() };
+        let member = authority.issue(&member, rt::wall()).expect("issues");
+        let endpoint = |address: &str| {
+            let address = address.parse().expect("an address");
+            Endpoint::serve(address, &member, authority.reset_secret("m1")).expect("serves")
+        };
+        let serving = Endpoint { handshakes: Slots::new(2), ..endpoint("127.0.0.1:0") };
+        let address = serving.local_address().expect("an address");
+        let dial = |from: &str| {
+            let dialling = endpoint(from);
+            rt::spawn("dial", async move { dialling.connect_to(address).await })
+        };
+        let mut stalled = Vec::new();
+        for _ in 0..2 {
+            let _never = dial("127.0.0.2:0");
+            stalled.push(serving.accept().await.expect("open"));
+        }
+
+        let _second = dial("127.0.0.3:0");
+        let connection = serving.accept().await.expect("open");
+        assert_eq!(connection.incoming.remote_address().ip().to_string(), "127.0.0.3");
+        assert!(stalled[0].handshake.is_evicted() && !stalled[1].handshake.is_evicted());
+    }
 
     /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address
     /// validation first.
