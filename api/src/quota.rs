@@ -108,11 +108,20 @@ impl Quota {
             && names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
     }
 
+    /// Whether the quota has the scope `name`, and the object is in all its scopes.
+    #[must_use]
+    pub fn covers(&self, name: &str, resource: &str, object: &Value) -> bool {
+        self.scopes.iter().any(|scope| scope.name == name) && self.is_in_scopes(resource, object)
+    }
+
     /// Whether the quota counts the resource, and the object is in all its scopes.
     fn applies_to(&self, resource: &str, object: &Value) -> bool {
+        self.counts(resource) && self.is_in_scopes(resource, object)
+    }
+
+    fn is_in_scopes(&self, resource: &str, object: &Value) -> bool {
         let matches = usage::evaluator(resource).and_then(|evaluator| evaluator.matches_scope);
-        self.counts(resource)
-            && self.scopes.iter().all(|scope| matches.is_some_and(|matches| matches(scope, object)))
+        self.scopes.iter().all(|scope| matches.is_some_and(|matches| matches(scope, object)))
     }
 
     /// Checks that a new object specifies the resources that the quota limits.

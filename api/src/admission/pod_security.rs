@@ -11,12 +11,19 @@ pub use baseline::is_safe_sysctl;
 
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::status::Status;
+use model::object::Object;
 use policy::{LevelVersion, NamespacePolicies, SecurityLevel, violations};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use violation::{PodParts, Violation};
 
 pub const PLUGIN: Plugin = Plugin { name: "PodSecurity", admit: None, validate: Some(validate) };
+
+/// Whether the namespace enforces the level `baseline` or `restricted`.
+pub(super) fn is_enforced(namespace: &Object) -> bool {
+    let level = namespace.facet.label("pod-security.kubernetes.io/enforce");
+    level.is_some_and(|level| level != "privileged")
+}
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 /// Subresources that cannot change a pod's privileges.

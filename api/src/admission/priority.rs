@@ -1,5 +1,7 @@
 //! Priority: sets a pod's priority from its PriorityClass or the default class, and allows only one
-//! default class.
+//! default class. `limited_scopes` restricts the system classes.
+mod limited_scopes;
+
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
@@ -80,9 +82,25 @@ fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
 
 fn validate(
     request: &AdmissionRequest<'_>,
-    class: &Value,
-    _: &mut AdmissionResponse,
+    object: &Value,
+    response: &mut AdmissionResponse,
 ) -> Result<(), Status> {
+    if request.is(Operation::Create, "pods") {
+        let refusal = limited_scopes::check(request, object);
+        return refusal.map_or(Ok(()), |detail| Err(request.forbidden(object, &detail)));
+    }
+    if matches!(request.operation, Operation::Create | Operation::Update)
+        && request.subresource.is_empty()
+        && let Some(path) = crate::kinds::strategy(request.kind).pod_template
+    {
+        let template = path.split('.').fold(object, |value, field| &value[field]);
+        let refusal = limited_scopes::check(request, template);
+        response.warnings.extend(refusal.map(|detail| format!("pods would be refused: {detail}")));
+    }
+    check_single_default(request, object)
+}
+
+fn check_single_default(request: &AdmissionRequest<'_>, class: &Value) -> Result<(), Status> {
     let changes = matches!(request.operation, Operation::Create | Operation::Update);
     if !request.is_for(CLASSES) || !changes || class["globalDefault"] != true {
         return Ok(());
