@@ -36,6 +36,23 @@ pub struct ClaimMapping {
     pub prefix: String,
 }
 
+impl ClaimMapping {
+    /// Adds the prefix to a value of the claim. The issuer may not name Kubernetes' own users and
+    /// groups, such as `system:masters`, unless the prefix itself begins with `system:`.
+    fn apply(&self, value: &str) -> Result<String, String> {
+        const RESERVED: &str = "system:";
+        let name = format!("{}{value}", self.prefix);
+        if name.starts_with(RESERVED) && !self.prefix.starts_with(RESERVED) {
+            return Err(format!(
+                "oidc: claim {:?} gives the reserved name {name:?}; to allow such names, let the \
+                 prefix in claimMappings begin with {RESERVED}",
+                self.name
+            ));
+        }
+        Ok(name)
+    }
+}
+
 pub struct Oidc {
     issuer: IssuerConfig,
     client: HttpsClient,
@@ -139,8 +156,8 @@ impl IssuerConfig {
     /// Maps verified claims to a user. `now` is in seconds since the epoch.
     ///
     /// # Errors
-    /// If the audience is wrong, the token is expired or not yet valid, or a required claim is
-    /// missing.
+    /// If the audience is wrong, the token is expired or not yet valid, a required claim is
+    /// missing, or a name is reserved.
     pub fn user(&self, claims: &Value, now: u64) -> Result<UserInfo, String> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
@@ -174,9 +191,9 @@ impl IssuerConfig {
         }
         let groups = self.groups(&claims[&self.groups.name])?;
         let groups: Vec<String> =
-            groups.iter().map(|group| format!("{}{group}", self.groups.prefix)).collect();
+            groups.iter().map(|group| self.groups.apply(group)).collect::<Result<_, _>>()?;
         let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-        let mut user = UserInfo::new(&format!("{}{name}", self.username.prefix), &groups);
+        let mut user = UserInfo::new(&self.username.apply(name)?, &groups);
         user.uid =
             claims[&self.uid].as_str().filter(|_| !self.uid.is_empty()).unwrap_or_default().into();
         Ok(user)
@@ -198,6 +215,34 @@ impl IssuerConfig {
                 .map(|group| group.as_str().map(str::to_owned).ok_or_else(wrong))
                 .collect(),
             _ => Err(wrong()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_issuer_names_system_users_and_groups_only_through_the_prefix() {
+        for (prefix, name, group, accepted) in [
+            ("", "jane", "dev", true),
+            ("", "system:node:n1", "dev", false),
+            ("", "jane", "system:masters", false),
+            ("sys", "jane", "tem:masters", false),
+            ("oidc:", "system:node:n1", "system:masters", true),
+            ("system:", "jane", "masters", true),
+        ] {
+            let claim = |name: &str| ClaimMapping { name: name.into(), prefix: prefix.into() };
+            let issuer = IssuerConfig {
+                audiences: vec!["app".into()],
+                username: claim("sub"),
+                groups: claim("groups"),
+                ..IssuerConfig::default()
+            };
+            let claims = json!({"aud": "app", "exp": 9, "sub": name, "groups": [group]});
+            assert_eq!(issuer.user(&claims, 1).is_ok(), accepted, "{prefix} {name} {group}");
         }
     }
 }
