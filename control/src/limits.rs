@@ -45,6 +45,8 @@ pub const MAJORITY_GRACE: Duration = Duration::from_secs(4);
 pub const NODE_POLL: Duration = Duration::from_secs(1);
 /// The timeout for a peer's first message in a session.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes of the version that a node reports.
+pub const VERSION_BYTES_MAX: usize = 128;
 /// Messages queued for one node. Further updates wait in the log.
 pub const NODE_QUEUE_MAX: usize = 256;
 /// Attempts to write a node's report after write conflicts.

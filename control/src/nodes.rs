@@ -17,7 +17,7 @@ mod writes;
 
 use crate::limits::{
     HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, POD_STREAMS_MAX, SESSIONS_MAX, THROUGH_EVERY,
-    THROUGH_PAUSE_MIN,
+    THROUGH_PAUSE_MIN, VERSION_BYTES_MAX,
 };
 use crate::peers::Peers;
 use crate::stop::Stop;
@@ -138,6 +138,10 @@ impl Nodes {
         let Some(FromNode::Hello { node: named, seen, version }) = hello else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
+        // The version is written to the log with each of the node's commands.
+        if version.len() > VERSION_BYTES_MAX {
+            return Err(FrameError::Malformed("the node's version is too long".into()).into());
+        }
         if named != node {
             return Err(LinkError::ForeignCluster(format!(
                 "its certificate is for node {node}, but it claims to be {named}"

@@ -5,7 +5,7 @@ use apiserver::authentication::signer::Signer;
 use apiserver::state::metrics_source::MetricsSource as _;
 use apiserver::state::nodes::{Nodes as _, PodStream, StreamKind};
 use consensus::Member;
-use control::limits::{NODE_GRACE, NODE_POLL};
+use control::limits::{NODE_GRACE, NODE_POLL, POD_STREAMS_MAX};
 use control::nodes::Nodes;
 use control::stop::Stop;
 use link::authority::{Authority, Key};
@@ -66,14 +66,14 @@ fn settings(data: &str) -> Value {
 }
 
 /// The agent's side of a session.
-struct Agent {
+pub struct Agent {
     session: Session,
     sender: Sender,
-    receiver: Receiver,
+    pub receiver: Receiver,
 }
 
 impl Agent {
-    async fn connect(nodes: &Nodes, node: &str, seen: u64) -> Self {
+    pub async fn connect(nodes: &Nodes, node: &str, seen: u64) -> Self {
         let (session, theirs) =
             link::memory::pair(Peer::Node(node.into()), Peer::Member("m1".into()));
         let nodes = nodes.clone();
@@ -115,7 +115,7 @@ impl Agent {
         assert_eq!(heard, expected);
     }
 
-    async fn send(&mut self, message: FromNode) {
+    pub async fn send(&mut self, message: FromNode) {
         self.sender.json(&message).await.expect("sends");
     }
 
@@ -127,7 +127,7 @@ impl Agent {
     }
 }
 
-fn raw(value: &Value) -> Box<RawValue> {
+pub fn raw(value: &Value) -> Box<RawValue> {
     to_raw_value(value).expect("JSON")
 }
 
@@ -356,6 +356,36 @@ async fn streams_reach_the_node() {
         .map(|_| ())
         .expect_err("no session");
     assert_eq!(absent.code, 503);
+}
+
+#[tokio::test]
+async fn the_streams_of_one_namespace_do_not_block_another() {
+    let nodes = Nodes::new(Member::standalone(), "m1", None);
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
+    let (session, (accepted, mut at_node)) =
+        (agent.session.clone(), tokio::sync::mpsc::unbounded_channel());
+    rt::spawn("agent", async move {
+        while let Ok((mut sender, receiver)) = session.accept().await {
+            sender.json(&StreamReply::Ready).await.expect("sends");
+            accepted.send((sender, receiver)).expect("the test keeps the stream");
+        }
+    });
+    let open = |namespace: &str| {
+        let (namespace, what) = (namespace.into(), StreamKind::Forward { port: 80 });
+        nodes.open("n1", PodStream { namespace, pod: "p".into(), uid: String::new(), what })
+    };
+    let mut first = Vec::new();
+    for _ in 0..POD_STREAMS_MAX {
+        first.push(open("first").await.expect("opens"));
+    }
+    assert_eq!(open("first").await.err().map(|status| status.code), Some(503));
+
+    assert!(open("second").await.is_ok());
+    let (_sender, mut oldest) = at_node.recv().await.expect("a stream");
+    let ended = rt::timeout(Duration::from_secs(60), oldest.read_to_end(&mut Vec::new())).await;
+    assert!(ended.is_some(), "the oldest stream ends although its client does not read");
+    assert!(first[0].read_u8().await.is_err());
 }
 
 #[tokio::test]

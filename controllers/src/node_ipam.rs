@@ -9,14 +9,13 @@ use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, remove, replace};
 use api::event_recorder::{KubernetesEvent, reference};
-use api::typed::core_v1::{ConfigMap, Event, Node, NodeSpec};
-use core::net::Ipv4Addr;
-use core::ops::RangeInclusive;
+use api::kinds::core::node::{POD_POOL, pod_cidrs};
+use api::typed::core_v1::{ConfigMap, Event, Node};
 use ipnet::{Ipv4Net, Ipv4Subnets};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
+use model::object::Object;
 use model::object::key::Key;
-use model::object::{Object, raw};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::json;
@@ -24,9 +23,6 @@ use std::collections::BTreeSet;
 use store::context::Context;
 use store::view::View;
 
-/// The addresses of all pod CIDRs. They are enough for 3,072 nodes.
-const POOL: RangeInclusive<Ipv4Addr> =
-    Ipv4Addr::new(10, 244, 0, 0)..=Ipv4Addr::new(10, 255, 255, 255);
 const PREFIX_BITS: u8 = 24;
 /// The namespace and name of the ConfigMap that exists while no CIDR is free.
 const EXHAUSTED: (&str, &str) = ("kube-system", "pod-cidrs-exhausted");
@@ -56,7 +52,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         (Node::RESOURCE, EventType::Added) if waits(object) => {
             vec![exhausted(view).map_or_else(allocator, |_| key.clone())]
         }
-        (Node::RESOURCE, EventType::Deleted) if ranges(object).any(is_in_pool) => vec![allocator()],
+        (Node::RESOURCE, EventType::Deleted) if pod_cidrs(object).any(is_in_pool) => {
+            vec![allocator()]
+        }
         (ConfigMap::RESOURCE, _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
         // An expired Event is recorded again. Its name is that of its object, a dot and a hash.
         (Event::RESOURCE, EventType::Deleted) if exhausted(view).is_some() => key
@@ -97,13 +95,13 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
     for node in view.list(Node::RESOURCE, None) {
         let known = taken.len();
-        taken.extend(ranges(node));
+        taken.extend(pod_cidrs(node));
         if taken.len() == known && node.facet.deleting.is_none() {
             waiting.push(node);
         }
     }
     let taken = BTreeSet::from_iter(taken);
-    let mut free = Ipv4Subnets::new(*POOL.start(), *POOL.end(), PREFIX_BITS)
+    let mut free = Ipv4Subnets::new(*POD_POOL.start(), *POD_POOL.end(), PREFIX_BITS)
         .map(|range| range.to_string())
         .filter(|range| injected(Bug::PodCidrAssignedTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
@@ -134,20 +132,10 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
 }
 
 fn waits(node: &Object) -> bool {
-    node.facet.deleting.is_none() && ranges(node).next().is_none()
+    node.facet.deleting.is_none() && pod_cidrs(node).next().is_none()
 }
 
 fn is_in_pool(range: &[u8]) -> bool {
     let range = str::from_utf8(range).ok().and_then(|range| range.parse::<Ipv4Net>().ok());
-    range.is_some_and(|range| POOL.contains(&range.addr()))
-}
-
-/// Returns the pod CIDRs of a node without decoding it, because an allocation reads all nodes.
-fn ranges(node: &Object) -> impl Iterator<Item = &[u8]> {
-    let spec = raw::get(&node.bytes, &Node::FIELD.spec()).unwrap_or_default();
-    let quoted = raw::items(raw::get(spec, &NodeSpec::FIELD.pod_cidrs()).unwrap_or_default())
-        .chain(raw::get(spec, &NodeSpec::FIELD.pod_cidr()));
-    quoted
-        .filter_map(|range| range.strip_prefix(b"\"")?.strip_suffix(b"\""))
-        .filter(|range| !range.is_empty())
+    range.is_some_and(|range| POD_POOL.contains(&range.addr()))
 }

@@ -2,15 +2,16 @@
 //! few related objects, and no field that would attract other pods. The plug-in never changes an
 //! object.
 pub mod addresses;
+pub mod events;
 mod labels;
 mod pods;
+pub mod tokens;
 
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::Status;
 use api::user::{AGENT, MASTERS, UserInfo};
 use base64::Engine as _;
 use serde_json::Value;
-use store::view::View;
 use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
 pub(crate) const PLUGIN: Plugin =
@@ -45,7 +46,8 @@ fn validate(
     forbid(request, check_delete(request, node, object))
 }
 
-fn restricted_node(user: &UserInfo) -> Option<&str> {
+/// The name of the node to which these restrictions apply.
+pub(crate) fn restricted_node(user: &UserInfo) -> Option<&str> {
     user.node().filter(|_| !user.in_group(MASTERS))
 }
 
@@ -72,6 +74,7 @@ fn check_create(
         "nodes" => {
             check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new))
         }
+        "events" => events::check(request.cluster, node, None, new),
         "pods" => pods::check_create(request.cluster, node, new)?,
         "leases.coordination.k8s.io" => check_lease(request, node, name),
         "csinodes.storage.k8s.io" if name != node => Some(OWN_CSI_NODE.into()),
@@ -150,9 +153,10 @@ fn check_update(
         ("nodes", _) => {
             check_node_update(node, name, old, new).or_else(|| check_addresses(request, old, new))
         }
-        ("pods", "status") => {
-            pods::check_status(node, old, new).or_else(|| check_addresses(request, old, new))
-        }
+        ("pods", "status") => pods::check_status(node, old, new)
+            .or_else(|| check_addresses(request, old, new))
+            .or_else(|| addresses::check_pod(request.cluster, node, old, new)),
+        ("events", _) => events::check(request.cluster, node, Some(old), new),
         ("pods", "") => Some(format!(
             "unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"
         )),
@@ -257,43 +261,6 @@ fn check_delete(request: &AdmissionRequest<'_>, node: &str, object: &Value) -> O
         ),
         _ => None,
     }
-}
-
-/// A node may request only tokens that are bound to one of its pods. `request` is a TokenRequest
-/// for the service account `name`.
-///
-/// # Errors
-/// 403 for any other token; 404 if the pod does not exist.
-pub(crate) fn token(
-    user: &UserInfo,
-    view: &View,
-    namespace: &str,
-    name: &str,
-    request: &Value,
-) -> Result<(), Status> {
-    let Some(node) = restricted_node(user) else { return Ok(()) };
-    let refuse = |reason: &str| Err(Status::forbidden("", "serviceaccounts", name, reason));
-    let bound = &request["spec"]["boundObjectRef"];
-    let text = |field: &str| bound[field].as_str().unwrap_or_default();
-    if text("apiVersion") != "v1" || text("kind") != "Pod" || text("name").is_empty() {
-        return refuse("node requested token not bound to a pod");
-    }
-    if text("uid").is_empty() {
-        return refuse("node requested token with a pod binding without a uid");
-    }
-    let pod = view.get("pods", namespace, text("name"));
-    let pod = pod.ok_or_else(|| Status::not_found("", "pods", text("name")))?;
-    if pod.uid.to_string() != text("uid") {
-        let uid = text("uid");
-        return refuse(&format!(
-            "the UID in the bound object reference ({uid}) does not match the UID in record. The \
-             object might have been deleted and then recreated"
-        ));
-    }
-    if pod.facet.field("spec.nodeName") != Some(node) {
-        return refuse("node requested token bound to a pod scheduled on a different node");
-    }
-    Ok(())
 }
 
 #[cfg(test)]

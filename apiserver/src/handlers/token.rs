@@ -1,11 +1,14 @@
 //! The `token` subresource of a ServiceAccount. A TokenRequest is not stored.
+use crate::admission::node_restriction;
 use crate::authentication::token_request;
+use crate::authorization;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
+use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::{Value, json};
 
@@ -18,13 +21,12 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     let ResourceRequest { target, state, .. } = request;
     let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;
     let view = consistency::for_write(state).await?;
-    crate::admission::node_restriction::token(
-        &request.user,
-        &view,
-        &target.namespace,
-        &target.name,
-        &body,
-    )?;
+    if let Some(node) = node_restriction::restricted_node(&request.user) {
+        let may = |attributes: &AuthorizationAttributes<'_>| {
+            authorization::authorize_at(state, &view, &request.user, attributes).is_ok()
+        };
+        node_restriction::tokens::check(&view, node, &spec, &may)?;
+    }
     let now = rt::wall();
     let seconds = spec.seconds;
     let issued =

@@ -10,14 +10,16 @@ use api::typed::core_v1::{
     ContainerStatus, Event, Namespace, Node, NodeCondition, NodeStatus, PersistentVolume, Pod,
     PodCondition, PodStatus,
 };
-use api::typed::{AnyObject, ConditionStatus, Field, PodPhase, VolumePhase};
+use api::typed::{Amount, AnyObject, ConditionStatus, Field, Map, PodPhase, VolumePhase};
 use api::volume_binding::objects::{VOLUMES, set_phase};
-use apiserver::admission::node_restriction::{check_new_node, check_node_update};
+use apiserver::admission::node_restriction::{
+    addresses, check_new_node, check_node_update, events,
+};
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use store::view::View;
 
 /// Marks a Node whose agent connects over link, so that its session is its heartbeat.
@@ -38,6 +40,8 @@ pub(crate) fn register(
         return Err(format!("node {node} may only register the Node {node}"));
     }
 
+    validation::check_types(Node::RESOURCE, &mut reported)?;
+
     let key = Key::new(Node::RESOURCE, "", node);
     let metadata = Node::FIELD.metadata();
     let Some(old) = view.get_key(&key) else {
@@ -51,7 +55,9 @@ pub(crate) fn register(
 
     let (before, mut new) = (old.value(), old.value());
     for map in [metadata.labels(), metadata.annotations()] {
-        merge(entry(map, &mut new), map.json(&reported));
+        for (name, value) in map.get(&reported).iter() {
+            map.insert(&mut new, name, value);
+        }
     }
     metadata.annotations().insert(&mut new, LINK_ANNOTATION, "true");
     let status = Node::FIELD.status();
@@ -90,9 +96,12 @@ pub(crate) fn update_status(
     if !reported.is_object() {
         return Err(format!("the status of {key} is not a JSON object"));
     }
+    let mut reported = json!({"status": reported});
+    validation::check_types(&key.resource, &mut reported)?;
+
     let (before, mut new) = (old.value(), old.value());
     let old_status = Pod::new(&before).status();
-    let mut status = merge_status(old_status.json(), reported);
+    let mut status = merge_status(old_status.json(), Pod::FIELD.status().json(&reported).clone());
     if old_status.phase().is_terminal() {
         // A terminal phase never changes, and neither do its reason and message.
         copy(PodStatus::FIELD.phase(), old_status.json(), &mut status);
@@ -101,6 +110,7 @@ pub(crate) fn update_status(
     }
     Pod::FIELD.status().set(&mut new, status);
     validation::updated(&key.resource, &before, &mut new)?;
+    addresses::check_pod(view, node, &before, &new).map_or(Ok(()), Err)?;
     put_if_changed(old, &new)
 }
 
@@ -122,7 +132,9 @@ pub(crate) fn remove_pod(
     }
     let mut new = old.value();
     Pod::FIELD.metadata().deletion_grace_period_seconds().set(&mut new, 0);
-    set_terminal_phase(entry(Pod::FIELD.status(), &mut new));
+    if let Some(status) = Pod::FIELD.status().json_mut(&mut new) {
+        set_terminal_phase(status);
+    }
     put_if_changed(old, &new)
 }
 
@@ -139,7 +151,7 @@ fn set_terminal_phase(status: &mut Value) {
     fields.pod_ips().remove(status);
 
     for list in [fields.init_container_statuses(), fields.container_statuses()] {
-        for container in entry(list, status).as_array_mut().into_iter().flatten() {
+        for container in list.items_mut(status) {
             ContainerStatus::FIELD.ready().set(container, false);
             ContainerStatus::FIELD.started().set(container, false);
             if ContainerStatus::new(container).state().terminated().present().is_none() {
@@ -152,7 +164,7 @@ fn set_terminal_phase(status: &mut Value) {
         }
     }
 
-    for condition in entry(fields.conditions(), status).as_array_mut().into_iter().flatten() {
+    for condition in fields.conditions().items_mut(status) {
         if matches!(PodCondition::new(condition).r#type(), POD_READY | CONTAINERS_READY) {
             PodCondition::FIELD.status().set(condition, ConditionStatus::False);
             PodCondition::FIELD.reason().set(condition, "PodFailed");
@@ -188,7 +200,7 @@ pub(crate) fn reclaimed(
     put_if_changed(old, &new)
 }
 
-/// Creates an Event, or replaces the one of the same name to update its count.
+/// Creates an Event, or replaces the node's Event of the same name to update its count.
 pub(crate) fn event(view: &View, node: &str, reported: &Value) -> Result<Option<Write>, Rejection> {
     let object = AnyObject::new(reported);
     let (namespace, name) = (object.metadata().namespace(), object.metadata().name());
@@ -204,10 +216,17 @@ pub(crate) fn event(view: &View, node: &str, reported: &Value) -> Result<Option<
         return Err(format!("namespace {namespace} does not exist or is terminating"));
     }
     let key = Key::new(Event::RESOURCE, namespace, name);
-    let condition =
-        view.get_key(&key).map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+    let old = view.get_key(&key);
     let mut event = reported.clone();
+    // Finalizers, owners and a deletion timestamp are not the node's to choose.
+    Event::FIELD.metadata().set(&mut event, json!({"namespace": namespace, "name": name}));
     validation::created(&key.resource, &mut event)?;
+    if events::reporter(&event).is_none() {
+        Event::FIELD.source().host().set(&mut event, node);
+    }
+    let before = old.map(|old| old.value());
+    events::check(view, node, before.as_ref(), &event).map_or(Ok(()), Err)?;
+    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     put(key, condition, &event).map(Some)
 }
 
@@ -261,10 +280,10 @@ fn merge_status(old: &Value, mut new: Value) -> Value {
     }
 
     if node.capacity().json(&new).is_object() {
-        add_missing(entry(node.capacity(), &mut new), node.capacity().json(old));
+        add_missing(node.capacity(), node.capacity().json(old), &mut new);
         // Capacity that other writers added is allocatable too.
         let capacity = node.capacity().json(&new).clone();
-        add_missing(entry(node.allocatable(), &mut new), &capacity);
+        add_missing(node.allocatable(), &capacity, &mut new);
     }
     new
 }
@@ -274,27 +293,12 @@ fn copy<T>(field: Field<T>, from: &Value, to: &mut Value) {
     field.set_or_remove(to, Some(field.json(from).clone()).filter(|value| !value.is_null()));
 }
 
-/// Returns a field of `message`. A missing field is inserted as null.
-fn entry<T>(field: Field<T>, message: &mut Value) -> &mut Value {
-    field.iter().fold(message, |value, name| &mut value[*name])
-}
-
-/// Adds the resources of `from` that `amounts` does not name.
-fn add_missing(amounts: &mut Value, from: &Value) {
+/// Adds the resources of `from` that the field `amounts` of `status` does not name.
+fn add_missing(amounts: Field<Map<'_, Amount<'_>>>, from: &Value, status: &mut Value) {
     for (resource, amount) in from.as_object().into_iter().flatten() {
-        if amounts.get(resource).is_none() {
-            amounts[resource] = amount.clone();
+        if amounts.json(status).get(resource).is_none() {
+            amounts.insert(status, resource, amount.clone());
         }
-    }
-}
-
-/// Adds the entries of `reported` to `map`, and creates the map if necessary.
-fn merge(map: &mut Value, reported: &Value) {
-    if !map.is_object() {
-        *map = Map::new().into();
-    }
-    for (name, value) in reported.as_object().into_iter().flatten() {
-        map[name] = value.clone();
     }
 }
 

@@ -36,3 +36,9 @@ pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<()
     (api::kinds::strategy(kind).subresource("status").reset_fields)(old, new);
     api::validation::update(kind, old, new, "status").map_err(message)
 }
+
+/// Checks the types of the fields that a node has reported. The code that merges them into a stored
+/// object relies on that.
+pub(crate) fn check_types(resource: &str, value: &mut Value) -> Result<(), String> {
+    schema::check_fields(kind(resource)?, value).map(drop).map_err(message)
+}

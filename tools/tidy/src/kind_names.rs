@@ -26,6 +26,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/admission/pod_security.rs", "Namespace Pod", PLUGIN),
     ("api/src/admission/pod_topology_labels.rs", "Pod", PLUGIN),
     ("api/src/admission/priority.rs", "Pod PriorityClass", PLUGIN),
+    ("api/src/admission/priority/limited_scopes.rs", "Pod", PLUGIN),
     ("api/src/admission/runtime_class.rs", "Pod", PLUGIN),
     ("api/src/admission/service_account.rs", "Pod", PLUGIN),
     ("api/src/admission/storage_object_in_use_protection.rs", "PersistentVolume \
@@ -52,11 +53,14 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/admission/certificates.rs", "CertificateSigningRequest", PLUGIN),
     ("apiserver/src/admission/namespace_lifecycle.rs", "Namespace", PLUGIN),
     ("apiserver/src/admission/node_restriction.rs",
-        "CSINode CertificateSigningRequest Lease Node PersistentVolumeClaim Pod ResourceSlice",
+        "CSINode CertificateSigningRequest Event Lease Node PersistentVolumeClaim Pod \
+        ResourceSlice",
         "all limits on a node's writes are one security policy"),
     ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim \
         Secret",
         "checks the owner of a mirror pod, and names its forbidden references"),
+    ("apiserver/src/admission/node_restriction/tokens.rs", "Pod",
+        "a node's token must be bound to a pod"),
     ("apiserver/src/authentication/token_request.rs", "Node Pod Secret",
         "the objects that a token can be bound to"),
     ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which \

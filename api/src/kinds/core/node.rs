@@ -6,11 +6,40 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::typed::core_v1::{Node, NodeSpec};
 use crate::validation::checks::{invalid_each, items, one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
+use core::net::{IpAddr, Ipv4Addr};
+use core::ops::RangeInclusive;
+use model::object::{Object, raw};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+
+/// The addresses from which Rutter allocates pod CIDRs. They are enough for 3,072 nodes.
+pub const POD_POOL: RangeInclusive<Ipv4Addr> =
+    Ipv4Addr::new(10, 244, 0, 0)..=Ipv4Addr::new(10, 255, 255, 255);
+
+/// Returns the pod CIDRs of a node without decoding it, for callers that read all nodes.
+pub fn pod_cidrs(node: &Object) -> impl Iterator<Item = &[u8]> {
+    let spec = raw::get(&node.bytes, &Node::FIELD.spec()).unwrap_or_default();
+    let quoted = raw::items(raw::get(spec, &NodeSpec::FIELD.pod_cidrs()).unwrap_or_default())
+        .chain(raw::get(spec, &NodeSpec::FIELD.pod_cidr()));
+    quoted
+        .filter_map(|range| range.strip_prefix(b"\"")?.strip_suffix(b"\""))
+        .filter(|range| !range.is_empty())
+}
+
+/// Whether `address` is in a pod CIDR of `node`.
+#[must_use]
+pub fn has_pod_address(node: &Object, address: IpAddr) -> bool {
+    let mut ranges =
+        pod_cidrs(node).filter_map(|range| ip::parse_cidr(str::from_utf8(range).ok()?));
+    ranges.any(|(first, bits)| {
+        first.is_ipv4() == address.is_ipv4()
+            && ip::network_address(first, bits) == ip::network_address(address, bits)
+    })
+}
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "nodes",

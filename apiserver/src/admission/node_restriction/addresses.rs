@@ -1,8 +1,59 @@
 //! Checks the addresses that a node reports for itself and its pods. Other nodes send traffic to
-//! them, so a loopback address would lead each node to itself. Ownership of an address is not
-//! checked.
+//! them, so a loopback address would lead each node to itself. The owner of a node's own address
+//! is not checked.
+use super::labels::is_exempt;
+use api::kinds::core::node::{POD_POOL, has_pod_address};
+use api::typed::core_v1::{Node, Pod};
+use model::object::reader::ObjectReader;
 use serde_json::Value;
 use std::net::IpAddr;
+
+/// The label of a Node whose pods get addresses regardless of pod CIDRs, as from some CNI plug-ins.
+const ANY_POD_ADDRESS: &str = "node-restriction.kubernetes.io/any-pod-address";
+
+/// The reason why `node` may not make this change to its pod, over HTTPS or link: a new address is
+/// in the pod CIDR of another node, so the pod's Services would lead to a foreign pod.
+#[must_use]
+pub fn check_pod(
+    cluster: &dyn ObjectReader,
+    node: &str,
+    old: &Value,
+    new: &Value,
+) -> Option<String> {
+    let known = pod_addresses(old);
+    let mut added = pod_addresses(new).into_iter().filter(|address| !known.contains(address));
+    let (address, owner) =
+        added.find_map(|address| Some((address, foreign_owner(cluster, node, address)?)))?;
+    Some(format!(
+        "node {node:?} may not report the pod address {address}, which is in the podCIDR of node \
+         {owner:?}; the label {ANY_POD_ADDRESS}=true on Node {node} allows it"
+    ))
+}
+
+/// The addresses of `podIP` and `podIPs`. Validation allows two in the list.
+fn pod_addresses(pod: &Value) -> Vec<IpAddr> {
+    let status = Pod::new(pod).status();
+    let all = status.pod_ips().iter().take(2).map(|item| item.ip()).chain([status.pod_ip()]);
+    all.filter_map(|address| Some(address.parse::<IpAddr>().ok()?.to_canonical())).collect()
+}
+
+/// The other node whose pod CIDR contains `address`. The usual addresses need no search: those of
+/// the node's own range, and that of its machine.
+fn foreign_owner(cluster: &dyn ObjectReader, node: &str, address: IpAddr) -> Option<String> {
+    if let Some(own) = cluster.get(Node::RESOURCE, "", node) {
+        if has_pod_address(&own, address) || is_exempt(cluster, node, ANY_POD_ADDRESS) {
+            return None;
+        }
+        let in_pool = matches!(address, IpAddr::V4(address) if POD_POOL.contains(&address));
+        let status = Node::FIELD.status().decode(&own);
+        if !in_pool && reported(&status).iter().any(|own| own.parse() == Ok(address)) {
+            return None;
+        }
+    }
+    let nodes = cluster.list(Node::RESOURCE, None);
+    let owner = nodes.iter().find(|other| has_pod_address(other, address))?;
+    Some(owner.key.name.to_string())
+}
 
 /// The reason why a node may not report this Node or pod status. `local`: the node runs on the API
 /// server's machine, where a cluster without a network uses loopback.

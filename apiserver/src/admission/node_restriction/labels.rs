@@ -1,4 +1,6 @@
 //! The labels that a node may not set on itself, because they can restrict pods to trusted nodes.
+use api::typed::core_v1::Node;
+use model::object::reader::ObjectReader;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -28,6 +30,13 @@ pub(super) fn forbidden(new: &Value, old: &Value) -> String {
     let all: BTreeSet<String> = keys(new).into_iter().chain(keys(old)).collect();
     let changed = all.into_iter().filter(|key| new.get(key) != old.get(key) && !may_set(key));
     changed.collect::<Vec<_>>().join(", ")
+}
+
+/// Whether an administrator has set `label` to `true` on the Node. A node cannot set these labels.
+pub(super) fn is_exempt(cluster: &dyn ObjectReader, node: &str, label: &str) -> bool {
+    cluster
+        .get(Node::RESOURCE, "", node)
+        .is_some_and(|node| node.facet.label(label) == Some("true"))
 }
 
 fn may_set(label: &str) -> bool {

@@ -88,6 +88,10 @@ pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<Strin
     if labels(old) != labels(new) {
         return Some(format!("node {node:?} cannot update labels through pod status"));
     }
+    // Without the annotation, a pod that the node has created itself would give it tokens.
+    if references::is_mirror(old) != references::is_mirror(new) {
+        return Some(format!("node {node:?} cannot add or remove the {MIRROR:?} annotation"));
+    }
     let claims = |pod: &Value| -> Vec<(Value, Value)> {
         let claims = pod["status"]["resourceClaimStatuses"].as_array().into_iter().flatten();
         claims.map(|claim| (claim["name"].clone(), claim["resourceClaimName"].clone())).collect()

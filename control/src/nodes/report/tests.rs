@@ -295,3 +295,69 @@ fn a_node_cannot_add_resource_claims_to_a_pod_status() {
             && merged["extendedResourceClaimStatus"].is_null()
     );
 }
+
+#[test]
+fn removing_a_pod_with_a_finalizer_adds_no_null_fields() {
+    let mut pod = pod("n1");
+    pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    pod["metadata"]["finalizers"] = json!(["a/b"]);
+    pod["status"] = json!({"phase": "Pending"});
+    let (view, objects) = view(&[("pods", pod)]);
+    let removed = remove_pod(&view, "n1", &objects[0].key, &objects[0].uid.to_string());
+    assert_eq!(text(removed.expect("allowed"))["status"], json!({"phase": "Failed"}));
+}
+
+/// Copies of `value` in which one part, at any depth, is replaced by a value of another type.
+fn mutations(value: &Value) -> Vec<Value> {
+    let others =
+        json!([null, true, -1, u64::MAX, 1e300, "", "\0/", [], [null], [7], {}, {"a": []}]);
+    let mut all = others.as_array().cloned().unwrap_or_default();
+    for (name, part) in value.as_object().into_iter().flatten() {
+        all.extend(mutations(part).into_iter().map(|part| {
+            let mut changed = value.clone();
+            changed[name] = part;
+            changed
+        }));
+    }
+    all.extend(value.get(0).into_iter().flat_map(mutations).map(|item| json!([item])));
+    all
+}
+
+#[test]
+fn no_report_causes_a_panic() {
+    let conditions = json!([{"type": "Ready", "status": "True"}]);
+    let node = json!({
+        "apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": "n1", "labels": {"a": "b"}, "annotations": {"a": "b"}},
+        "spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]},
+        "status": {
+            "capacity": {"cpu": "1"}, "allocatable": {"cpu": "1"}, "conditions": conditions,
+            "addresses": [{"type": "InternalIP", "address": "192.0.2.1"}],
+        },
+    });
+    let status = json!({
+        "phase": "Running", "conditions": conditions, "podIPs": [{"ip": "10.244.0.2"}],
+        "containerStatuses": [{"name": "c", "state": {"terminated": {"exitCode": 0}}}],
+        "capacity": {"cpu": "1"}, "allocatable": {},
+    });
+    let reported = json!({
+        "apiVersion": "v1", "kind": "Event", "metadata": {"namespace": "ns", "name": "e"},
+        "involvedObject": {"kind": "Pod", "namespace": "ns"}, "source": {"host": "n1"}, "count": 1,
+    });
+    let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns"}});
+    let (empty, _) = view(&[]);
+    let (view, objects) =
+        view(&[("nodes", node.clone()), ("pods", pod("n1")), ("namespaces", space)]);
+
+    let mut results = Vec::new();
+    for node in mutations(&node) {
+        results.extend([register(&empty, "n1", node.clone()), register(&view, "n1", node)]);
+    }
+    for (object, status) in objects.iter().zip([&node["status"], &status]) {
+        let update =
+            |status| update_status(&view, "n1", &object.key, &object.uid.to_string(), status);
+        results.extend(mutations(status).into_iter().map(update));
+    }
+    results.extend(mutations(&reported).iter().map(|reported| event(&view, "n1", reported)));
+    assert!(results.iter().any(Result::is_ok) && results.iter().any(Result::is_err));
+}
