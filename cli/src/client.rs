@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Full};
 use https::{Identity, Tls, Trust};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use std::sync::Arc;
@@ -21,10 +21,39 @@ pub(crate) struct ApiClient {
     tls: Option<Tls>,
     host: String,
     port: u16,
+    /// The name that the server's certificate must have.
+    server_name: String,
     /// The path prefix in the server's URL, such as `/asof/48123`.
     base: String,
     token: Option<String>,
     shared: Option<Arc<ConnectionPool>>,
+}
+
+/// The parts of a kubeconfig's `server`.
+struct ServerUrl {
+    secure: bool,
+    /// An IPv6 address has no brackets.
+    host: String,
+    port: u16,
+    base: String,
+}
+
+impl ServerUrl {
+    /// The default scheme is `https`.
+    fn parse(server: &str) -> Option<Self> {
+        let scheme = if server.contains("://") { "" } else { "https://" };
+        let url: Uri = format!("{scheme}{server}").parse().ok()?;
+        let (secure, default_port) = match url.scheme_str()? {
+            "https" => (true, 443),
+            "http" => (false, 80),
+            _ => return None,
+        };
+        let host = url.host().filter(|host| !host.is_empty())?;
+        // `Uri` does not tell an invalid port from a missing one.
+        let port = if url.authority()?.as_str() == host { default_port } else { url.port_u16()? };
+        let base = url.path().trim_end_matches('/').to_owned();
+        Some(Self { secure, host: host.trim_matches(['[', ']']).to_owned(), port, base })
+    }
 }
 
 /// HTTP/2 connections that `connect` assigns round-robin.
@@ -53,27 +82,19 @@ const NEXT: &str =
 
 impl ApiClient {
     pub(crate) fn new(config: &Kubeconfig) -> Result<Self, Failure> {
-        let (scheme, rest) = config.server.split_once("://").unwrap_or(("https", &config.server));
-        let (authority, base) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-        let default = if scheme == "http" { 80 } else { 443 };
-        let (host, port) = match authority.rsplit_once(':') {
-            Some((host, port)) => {
-                let port = port.parse().map_err(|_| {
-                    Failure::new(
-                        format!("{}: invalid port", config.server),
-                        "fix the server URL in the kubeconfig",
-                    )
-                })?;
-                (host.trim_matches(['[', ']']).to_owned(), port)
-            }
-            None => (authority.to_owned(), default),
-        };
-        let tls = if scheme == "http" { None } else { Some(tls(config)?) };
+        let ServerUrl { secure, host, port, base } =
+            ServerUrl::parse(&config.server).ok_or_else(|| {
+                Failure::new(
+                    format!("{} is not a URL such as https://HOST:PORT", config.server),
+                    "fix the server URL in the kubeconfig",
+                )
+            })?;
         Ok(Self {
-            tls,
+            tls: secure.then(|| tls(config)).transpose()?,
+            server_name: config.server_name.clone().unwrap_or_else(|| host.clone()),
             host,
             port,
-            base: base.trim_end_matches('/').to_owned(),
+            base,
             token: config.token.clone(),
             shared: None,
         })
@@ -117,7 +138,7 @@ impl ApiClient {
             .map_err(|error| self.unreachable(&error))?;
         tcp.set_nodelay(true).map_err(|error| self.unreachable(&error))?;
         let Some(tls) = &self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
-        let stream = tls.connect(&self.host, tcp).await;
+        let stream = tls.connect(&self.server_name, tcp).await;
         Ok(TokioIo::new(Box::new(stream.map_err(|error| self.unreachable(&error))?)))
     }
 
@@ -253,5 +274,27 @@ impl Connection {
             _ => "check the arguments; see `rutter help`",
         };
         Err(Failure::new(message, next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ServerUrl;
+
+    #[test]
+    fn a_server_url_is_split_into_its_parts() {
+        for (server, expected) in [
+            ("https://a.test:6443/asof/7/", Some((true, "a.test", 6443, "/asof/7"))),
+            ("https://[::1]", Some((true, "::1", 443, ""))),
+            ("http://[::1]:8080", Some((false, "::1", 8080, ""))),
+            ("a.test:6443", Some((true, "a.test", 6443, ""))),
+            ("https://a.test:99999", None),
+            ("https://:1", None),
+            ("ftp://a.test", None),
+        ] {
+            let url = ServerUrl::parse(server);
+            let parts = url.as_ref().map(|url| (url.secure, &*url.host, url.port, &*url.base));
+            assert_eq!(parts, expected, "{server}");
+        }
     }
 }

@@ -1,4 +1,5 @@
 //! Formats a log entry as text for `rutter log` and `rutter replay`.
+use crate::escape::escape;
 use crate::output::field;
 use serde_json::Value;
 
@@ -40,7 +41,8 @@ pub(crate) fn format_entry(entry: &Value) -> String {
                 .collect();
             let (act, key, revision) =
                 (field(change, "act"), field(change, "key"), field(change, "revision"));
-            lines += format!("    {revision} {act} {key} {}", changed.join(" ")).trim_end();
+            lines +=
+                format!("    {revision} {act} {key} {}", escape(&changed.join(" "))).trim_end();
             lines.push('\n');
         }
         match command["result"].as_str() {
@@ -49,7 +51,8 @@ pub(crate) fn format_entry(entry: &Value) -> String {
             _ => {}
         }
         if let Some(note) = command["note"].as_str().filter(|note| !note.is_empty()) {
-            lines += &format_origin(note).unwrap_or_else(|| format!("    note: {note}\n"));
+            lines +=
+                &format_origin(note).unwrap_or_else(|| format!("    note: {}\n", escape(note)));
         }
     }
     lines
@@ -68,11 +71,24 @@ fn format_origin(note: &str) -> Option<String> {
             line += text;
         }
     }
-    Some(line + "\n")
+    Some(escape(&line) + "\n")
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn no_text_of_an_entry_starts_a_line() {
+        let text = "x\nrevision 9\u{1b}[2J";
+        let command = |note: String| {
+            let change = serde_json::json!({"key": text, "changed": [text]});
+            serde_json::json!({"actor": text, "agent": text, "note": note, "changes": [change]})
+        };
+        let origin = serde_json::json!({"rule": text, "by": text, "audit": text}).to_string();
+        let entry = serde_json::json!({"commands": [command(text.into()), command(origin)]});
+        let printed = super::format_entry(&entry);
+        assert!(printed.lines().count() == 7 && !printed.contains('\u{1b}'), "{printed}");
+    }
+
     #[test]
     fn an_entry_shows_its_actor_cause_and_changes() {
         let entry = serde_json::json!({

@@ -66,5 +66,5 @@ impl Failure {
 }
 
 fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    crate::escape::escape(&text.split_whitespace().collect::<Vec<_>>().join(" "))
 }

@@ -1,7 +1,12 @@
-//! Reads a kubeconfig as kubectl does: the current context's server, authority and client
-//! certificate.
+//! Reads a kubeconfig as kubectl does: the current context's server, authority and
+//! credentials.
+// The integration tests include this file by its path, which changes where modules are looked up.
+#[path = "kubeconfig/exec.rs"]
+mod exec;
+
 use crate::failure::Failure;
 use base64::Engine as _;
+use exec::{Credential, text};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -10,6 +15,8 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Kubeconfig {
     /// `https://host:port`, without a trailing slash.
     pub(crate) server: String,
+    /// The name in the server's certificate, if it is not the host of `server`.
+    pub(crate) server_name: Option<String>,
     pub(crate) namespace: String,
     /// PEM.
     pub(crate) authority: Option<Vec<u8>>,
@@ -37,6 +44,15 @@ pub(crate) fn is_rutter_context(path: &Path) -> bool {
     current(path).is_ok_and(|current| {
         current.context["cluster"].as_str().is_some_and(|name| name.starts_with("rutter-"))
     })
+}
+
+/// A field of any user in the file that makes a client run a program or send another file. An
+/// unreadable file has none.
+pub(crate) fn external_credential(path: &Path) -> Option<&'static str> {
+    let file: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).ok()?).ok()?;
+    let users = file["users"].as_array()?;
+    let is_set = |field: &&str| users.iter().any(|user| !user["user"][*field].is_null());
+    ["exec", "auth-provider", "tokenFile"].into_iter().find(is_set)
 }
 
 /// The current context of a file, with its cluster and user.
@@ -87,25 +103,86 @@ fn current(path: &Path) -> Result<CurrentContext, Failure> {
     Ok(CurrentContext { name, context, cluster, user, folder })
 }
 
-/// Reads the current context of the file.
+/// Reads the current context of a file that Rutter has written. It runs no program.
 pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
-    let CurrentContext { context, cluster, user, folder, .. } = current(path)?;
-    let pem = |from: &Value, member: &str| -> Option<Vec<u8>> {
-        if let Some(data) = from.get(format!("{member}-data")).and_then(Value::as_str) {
-            return base64::engine::general_purpose::STANDARD.decode(data).ok();
-        }
-        std::fs::read(folder.join(from.get(member)?.as_str()?)).ok()
+    parse(path, &current(path)?)
+}
+
+/// Reads the current context of a file that the user has chosen, and gets its credentials as
+/// client-go does: `tokenFile` replaces `token`, and `exec` runs if there is no other credential.
+pub(crate) fn log_in(path: &Path) -> Result<Kubeconfig, Failure> {
+    let current = current(path)?;
+    let (mut config, user) = (parse(path, &current)?, &current.user);
+    if let Some(file) = text(user, "tokenFile") {
+        let token = read_file(path, "tokenFile", &current.folder.join(file))?;
+        config.token = Some(String::from_utf8_lossy(&token).trim().to_owned());
+    }
+    if config.token.is_none() && config.certificate.is_none() && user["exec"].is_object() {
+        let cluster = cluster_info(&current.cluster, &config);
+        let Credential { token, certificate, key } =
+            exec::run(&user["exec"], &current.folder, cluster)?;
+        config = Kubeconfig { token, certificate, key, ..config };
+    }
+
+    // Without `as`, the command would have more rights than the file intends.
+    let anonymous = config.token.is_none() && config.certificate.is_none();
+    let unsupported: &[&str] =
+        if anonymous { &["as", "auth-provider", "username"] } else { &["as"] };
+    match unsupported.iter().find(|field| !user[**field].is_null()) {
+        None => Ok(config),
+        Some(field) => Err(Failure::new(
+            format!("{}: the user's field {field} is not supported", path.display()),
+            "use a context with only a certificate, a token, a tokenFile or exec",
+        )),
+    }
+}
+
+fn parse(path: &Path, current: &CurrentContext) -> Result<Kubeconfig, Failure> {
+    let CurrentContext { context, cluster, user, folder, .. } = current;
+    let pem = |from: &Value, field: &str| -> Result<Option<Vec<u8>>, Failure> {
+        let Some(data) = text(from, &format!("{field}-data")) else {
+            return text(from, field)
+                .map(|file| read_file(path, field, &folder.join(file)))
+                .transpose();
+        };
+        let decoded = base64::engine::general_purpose::STANDARD.decode(data);
+        decoded.map(Some).map_err(|_| bad(path, &format!("{field}-data is not base64")))
     };
-    let server = cluster.get("server").and_then(Value::as_str);
-    let server = server.ok_or_else(|| bad(path, "its current context has no server"))?;
+    let server =
+        text(cluster, "server").ok_or_else(|| bad(path, "its current context has no server"))?;
     Ok(Kubeconfig {
         server: server.trim_end_matches('/').to_owned(),
-        namespace: context.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned(),
-        authority: pem(&cluster, "certificate-authority"),
-        insecure: cluster.get("insecure-skip-tls-verify").and_then(Value::as_bool).unwrap_or(false),
-        certificate: pem(&user, "client-certificate"),
-        key: pem(&user, "client-key"),
-        token: user.get("token").and_then(Value::as_str).map(str::to_owned),
+        server_name: text(cluster, "tls-server-name").map(str::to_owned),
+        namespace: text(context, "namespace").unwrap_or("default").to_owned(),
+        authority: pem(cluster, "certificate-authority")?,
+        insecure: cluster["insecure-skip-tls-verify"] == true,
+        certificate: pem(user, "client-certificate")?,
+        key: pem(user, "client-key")?,
+        token: text(user, "token").map(str::to_owned),
+    })
+}
+
+/// The description of the cluster that a credential plug-in may ask for.
+fn cluster_info(cluster: &Value, config: &Kubeconfig) -> Value {
+    const EXTENSION: &str = "client.authentication.k8s.io/exec";
+    let mut extensions = cluster["extensions"].as_array().into_iter().flatten();
+    let settings = extensions.find(|extension| extension["name"] == EXTENSION);
+    let base64 = |pem| base64::engine::general_purpose::STANDARD.encode(pem);
+    json!({
+        "server": config.server, "tls-server-name": config.server_name,
+        "insecure-skip-tls-verify": config.insecure,
+        "certificate-authority-data": config.authority.as_ref().map(base64),
+        "config": settings.map(|settings| &settings["extension"]),
+    })
+}
+
+/// Reads the file that `field` of the kubeconfig at `path` names.
+fn read_file(path: &Path, field: &str, file: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(file).map_err(|error| {
+        Failure::new(
+            format!("cannot read {}: {error}", file.display()),
+            format!("correct {field} in {}", path.display()),
+        )
     })
 }
 
@@ -175,6 +252,54 @@ mod tests {
             assert!(read(&path).is_err(), "{bad}");
         }
     }
+
+    #[test]
+    fn credentials_come_from_a_token_file_or_a_plug_in() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("config");
+        std::fs::write(dir.path().join("token"), "from-file\n").expect("writes");
+        let version = "client.authentication.k8s.io/v1";
+        let plug_in = |script: &str, status: Value| {
+            let answer = json!({"apiVersion": version, "kind": "ExecCredential", "status": status});
+            json!({"exec": {
+                "apiVersion": version, "command": "sh", "args": ["-c", script],
+                "env": [{"name": "ANSWER", "value": answer.to_string()}],
+                "interactiveMode": "Never", "provideClusterInfo": true,
+            }})
+        };
+        let answer = r#"echo "$KUBERNETES_EXEC_INFO" | grep -q https://h && echo "$ANSWER""#;
+        let missing = json!({"apiVersion": version, "command": "./none", "installHint": "get it"});
+        for (user, expected) in [
+            (json!({"token": "old", "tokenFile": "token"}), Ok("from-file")),
+            (json!({"tokenFile": "none"}), Err("correct tokenFile")),
+            (json!({"client-key": "none"}), Err("correct client-key")),
+            (plug_in(answer, json!({"token": "from-plug-in"})), Ok("from-plug-in")),
+            (plug_in(answer, json!({"clientCertificateData": "c", "clientKeyData": "k"})), Ok("k")),
+            (plug_in(answer, json!({"clientKeyData": "k"})), Err("neither a token nor")),
+            (plug_in("echo text", Value::Null), Err("not an ExecCredential")),
+            (plug_in("exit 3", Value::Null), Err("exit status: 3")),
+            (json!({"exec": missing}), Err("get it")),
+            (json!({"exec": missing, "token": "static"}), Ok("static")),
+            (json!({"auth-provider": {"name": "oidc"}}), Err("not supported")),
+        ] {
+            let file = json!({
+                "current-context": "x", "users": [{"name": "u", "user": user}],
+                "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
+                "clusters": [{"name": "c", "cluster": {"server": "https://h"}}],
+            });
+            std::fs::write(&path, file.to_string()).expect("writes");
+            match (log_in(&path), expected) {
+                (Ok(config), Ok(secret)) => {
+                    assert_eq!(config.token.map(Vec::from).or(config.key), Some(secret.into()));
+                }
+                (Err(failure), Err(part)) => {
+                    assert!(failure.to_string().contains(part), "{failure}")
+                }
+                (found, _) => panic!("{user}: {found:?}"),
+            }
+        }
+    }
+
     #[test]
     fn an_asof_kubeconfig_keeps_the_files_of_its_context() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -201,6 +326,6 @@ mod tests {
             ("shop".into(), Some(1))
         );
         std::fs::write(&path, moved.to_string()).expect("writes");
-        assert_eq!(read(&path).expect("the kubeconfig is valid").server, "https://h:1/asof/12");
+        assert_eq!(as_of(&path, "12").expect("the kubeconfig is valid"), moved);
     }
 }

@@ -4,6 +4,7 @@ mod allocator;
 mod client;
 mod commands;
 mod entry_text;
+mod escape;
 mod failure;
 mod flags;
 mod kubeconfig;
@@ -18,6 +19,7 @@ use crate::flags::cluster;
 use clap::{CommandFactory as _, Parser};
 use failure::{EXIT_USAGE, Failure, Output};
 use std::process::ExitCode;
+use tracing_subscriber::field::MakeExt as _;
 
 /// A Kubernetes-compatible cluster manager built on one replicated event log.
 #[derive(Debug, Parser)]
@@ -216,7 +218,16 @@ fn init_logging(simulating: bool) {
     let filter = tracing_subscriber::EnvFilter::try_from_env("RUTTER_LOG")
         .unwrap_or_else(|_| default.into());
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    // A value may come from a tenant, a node or a registry, and must not forge lines of the log.
+    let fields = tracing_subscriber::fmt::format::debug_fn(|writer, field, value| {
+        let value = escape::escape(&format!("{value:?}"));
+        match field.name() {
+            "message" => write!(writer, "{value}"),
+            name => write!(writer, "{name}={value}"),
+        }
+    });
     tracing_subscriber::fmt()
+        .fmt_fields(fields.delimited(" "))
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(colours)

@@ -1,19 +1,22 @@
 //! Prints the results of commands, as text or JSON.
+use crate::escape::{escape, escape_except};
 use crate::failure::{Failure, Output};
 use serde_json::Value;
 use std::io::Write as _;
 
-/// A JSON field as plain text; `-` if it is missing.
+/// A JSON field as escaped text; `-` if it is missing.
 pub(crate) fn field(value: &Value, name: &str) -> String {
     match &value[name] {
-        Value::String(text) => text.clone(),
+        Value::String(text) => escape(text),
         Value::Null => "-".into(),
         other => other.to_string(),
     }
 }
 
-/// Formats rows as aligned columns.
+/// Formats rows as aligned columns of escaped text.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| escape(cell)).collect()).collect();
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)
     };
@@ -36,11 +39,13 @@ pub(crate) fn print(output: Output, value: &Value, text: impl Fn(&Value) -> Stri
     }
 }
 
-/// Writes to standard output. On a closed pipe (`rutter log | head`) the process exits silently; on
-/// any other error it exits with a failure.
+/// Writes to standard output, with all control characters escaped except line feed and tab. On a
+/// closed pipe (`rutter log | head`) the process exits silently; on any other error it exits with a
+/// failure.
 ///
 /// SIGPIPE stays ignored, because a closed connection would otherwise kill a benchmark.
 pub(crate) fn write(output: Output, text: &str) {
+    let text = escape_except(text, &['\n', '\t']);
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => {}
@@ -56,6 +61,16 @@ pub(crate) fn write(output: Output, text: &str) {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn control_characters_are_escaped_and_json_stays_valid() {
+        let hostile = "\u{e9}\n\r\u{1b}[2J\u{9b}\u{202e}";
+        let escaped = "\u{e9}\\n\\u000d\\u001b[2J\\u009b\\u202e";
+        assert_eq!(super::columns(&[vec![hostile.to_owned()]]), format!("{escaped}\n"));
+        let json = super::escape(&serde_json::json!(hostile).to_string());
+        assert_eq!(serde_json::from_str::<String>(&json).expect("JSON"), hostile);
+        assert!(!crate::failure::Failure::new(hostile, "").to_string().contains('\u{1b}'));
+    }
+
     #[test]
     fn columns_align() {
         let rows =

@@ -9,6 +9,8 @@ mod cluster;
 mod command_line;
 mod crash;
 mod disk;
+#[path = "../src/escape.rs"]
+mod escape;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/failure.rs"]
 mod failure;

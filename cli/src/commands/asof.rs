@@ -90,7 +90,7 @@ fn normalize_moment(when: &str) -> Result<String, Failure> {
 
 /// The revision of `moment`, from the cluster of the kubeconfig at `path`.
 async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> {
-    let mut config = kubeconfig::read(path)?;
+    let mut config = kubeconfig::log_in(path)?;
     config.server = kubeconfig::without_as_of(&config.server).to_owned();
     let url =
         format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);

@@ -21,7 +21,7 @@ pub(crate) struct Export {
 }
 
 pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
-    let source = flags.cluster.named().map_or_else(cluster::local_kubeconfig, Ok)?;
+    let source = flags.cluster.named()?.map_or_else(cluster::local_kubeconfig, Ok)?;
     let config = kubeconfig::extract(&source)?;
     if !flags.merge {
         output::print(output, &config, yaml);

@@ -59,10 +59,16 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let target = flags.cluster.target()?;
+    let mut target = flags.cluster.target()?;
     let (mut from, mut after, mut shown) = (flags.from, None, 0_u64);
     loop {
-        let page = fetch_page(&target, from, flags.to, after).await?;
+        let mut page = fetch_page(&target, from, flags.to, after).await;
+        if page.is_err() && flags.follow {
+            // The token of a credential plug-in or of a token file may have expired.
+            target = flags.cluster.target()?;
+            page = fetch_page(&target, from, flags.to, after).await;
+        }
+        let page = page?;
         for entry in &page {
             if shown == 0 && flags.from.is_none() {
                 hint_at_earlier_entries(entry, output);

@@ -22,6 +22,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
             "set --dir to the directory of `rutter up` or `rutter node`",
         ));
     }
+    crate::flags::cluster::check_default_dir(&flags.dir)?;
     let _lock = up::lock::lock(&flags.dir)?;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(

@@ -15,7 +15,7 @@ use crate::client::ApiClient;
 use crate::failure::{Failure, Output};
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
-use crate::flags::cluster::{DEFAULT_DIR, Registration};
+use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
 use crate::flags::parts::PartFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
@@ -28,6 +28,7 @@ use node_linux::runtime::handler::HandlerFlag;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use tokio::net::TcpListener;
 
@@ -98,6 +99,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         );
         return Err(Failure::new(error, "omit --nodes or --runtime"));
     }
+    check_default_dir(&up.dir)?;
     let dir = absolute(&up.dir)?;
     let _lock = lock(&dir)?;
     let _registration = Registration::new(&dir);
@@ -194,7 +196,8 @@ fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
             "choose a writable directory with --dir",
         )
     };
-    std::fs::create_dir_all(dir).map_err(bad)?;
+    // Commands do not trust a directory that anyone may write to, whatever the umask is.
+    std::fs::DirBuilder::new().recursive(true).mode(0o775).create(dir).map_err(bad)?;
     dir.canonicalize().map_err(bad)
 }
 

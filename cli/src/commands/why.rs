@@ -1,5 +1,6 @@
 //! `rutter why`: why a pod runs on its node, or what would have to change for it to run.
 use crate::client::ApiClient;
+use crate::escape::escape;
 use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::{kubeconfig, output};
@@ -43,7 +44,7 @@ fn valid_name(name: &str) -> Result<String, String> {
 pub(crate) async fn run(why: &Why, output: Output) -> Result<(), Failure> {
     let pod = pod_name(&why.words.join("/"))
         .map_err(|error| Failure::new(error, "see `rutter help why`").with_code(EXIT_USAGE))?;
-    let config = kubeconfig::read(&why.cluster.path()?)?;
+    let config = kubeconfig::log_in(&why.cluster.path()?)?;
     let namespace = why.namespace.as_ref().unwrap_or(&config.namespace);
     let path = format!("/rutter/v1/why/pods/{namespace}/{pod}");
     let (status, body) =
@@ -97,12 +98,16 @@ fn report_text(report: &PodReport) -> String {
         if !explanation.remedies.is_empty() {
             sections.push(format!(
                 "What would have to change:\n- {}\n",
-                explanation.remedies.join("\n- ")
+                join_escaped(&explanation.remedies, "\n- ")
             ));
         }
     }
-    sections.insert(0, lines.join("\n") + "\n");
+    sections.insert(0, join_escaped(&lines, "\n") + "\n");
     sections.join("\n")
+}
+
+fn join_escaped(lines: &[String], separator: &str) -> String {
+    lines.iter().map(|line| escape(line)).collect::<Vec<_>>().join(separator)
 }
 
 /// Says what the scheduler decided, unless that is the node to which the pod is bound.

@@ -5,6 +5,7 @@ use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig;
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The default directory of `rutter up`.
@@ -28,13 +29,13 @@ pub(crate) struct ClusterFlags {
 
 impl ClusterFlags {
     /// The kubeconfig selected by the flags, if any.
-    pub(crate) fn named(&self) -> Option<PathBuf> {
-        self.kubeconfig.clone().or_else(|| self.dir.as_deref().map(kubeconfig_in))
+    pub(crate) fn named(&self) -> Result<Option<PathBuf>, Failure> {
+        Ok(self.dir.as_deref().map(kubeconfig_in).transpose()?.or_else(|| self.kubeconfig.clone()))
     }
 
     /// The kubeconfig of the cluster. The file may not exist.
     pub(crate) fn path(&self) -> Result<PathBuf, Failure> {
-        if let Some(path) = self.named().or_else(kubeconfig::path_from_environment) {
+        if let Some(path) = self.named()?.or_else(kubeconfig::path_from_environment) {
             return Ok(path);
         }
         let local = local_kubeconfig()?;
@@ -46,13 +47,13 @@ impl ClusterFlags {
     }
 
     pub(crate) fn target(&self) -> Result<ApiClient, Failure> {
-        ApiClient::new(&kubeconfig::read(&self.path()?)?)
+        ApiClient::new(&kubeconfig::log_in(&self.path()?)?)
     }
 }
 
 /// The kubeconfig of the cluster on this machine. The file may not exist.
 pub(crate) fn local_kubeconfig() -> Result<PathBuf, Failure> {
-    local_dir(MEMBER_SERVICE_DIR).map(|dir| kubeconfig_in(&dir))
+    local_dir(MEMBER_SERVICE_DIR).and_then(|dir| kubeconfig_in(&dir))
 }
 
 /// The directory that contains this machine's nodes. It may not exist.
@@ -60,10 +61,45 @@ pub(crate) fn local_nodes() -> Result<PathBuf, Failure> {
     local_dir(NODE_SERVICE_DIR)
 }
 
-fn kubeconfig_in(dir: &Path) -> PathBuf {
-    Some(dir.join("admin.kubeconfig"))
+/// Refuses `.rutter` if another user controls it, as in `/tmp`. Any other name for a directory,
+/// including `./.rutter`, is the user's own choice.
+pub(crate) fn check_default_dir(dir: &Path) -> Result<(), Failure> {
+    let user = nix::unistd::geteuid();
+    let caller = std::env::var("SUDO_UID").ok().filter(|_| user.is_root());
+    let trusted = [0, user.as_raw(), caller.and_then(|uid| uid.parse().ok()).unwrap_or(0)];
+    if dir != Path::new(DEFAULT_DIR) || is_controlled_by(dir, &trusted) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!(
+            "{DEFAULT_DIR} in this directory belongs to another user, or anyone may write to it"
+        ),
+        format!("if you trust it, name it with --dir ./{DEFAULT_DIR}"),
+    ))
+}
+
+/// A directory that does not exist passes.
+fn is_controlled_by(dir: &Path, users: &[u32]) -> bool {
+    const OTHERS_WRITE: u32 = 0o002;
+    let link_and_target = [dir.symlink_metadata(), dir.metadata()];
+    link_and_target.iter().flatten().all(|found| {
+        users.contains(&found.uid()) && (found.is_symlink() || found.mode() & OTHERS_WRITE == 0)
+    })
+}
+
+/// The kubeconfig in a cluster's directory. Rutter never writes one that runs a program or sends a
+/// file, so such a one is refused: the directory may have come with a repository or an archive.
+fn kubeconfig_in(dir: &Path) -> Result<PathBuf, Failure> {
+    let path = Some(dir.join("admin.kubeconfig"))
         .filter(|path| path.exists())
-        .unwrap_or_else(|| dir.join("kubeconfig"))
+        .unwrap_or_else(|| dir.join("kubeconfig"));
+    match kubeconfig::external_credential(&path) {
+        None => Ok(path),
+        Some(field) => Err(Failure::new(
+            format!("{} has the field {field}, which Rutter did not write", path.display()),
+            "if you trust the file, name it with --kubeconfig",
+        )),
+    }
 }
 
 /// Prefers a running `rutter up`, then the directory `service`, then a stopped `rutter up`.
@@ -71,6 +107,7 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
     let chosen =
         kubeconfig::path_from_environment().and_then(|path| path.parent().map(Path::to_owned));
     if let Some(dir) = chosen.into_iter().chain([DEFAULT_DIR.into()]).find(|dir| is_locked(dir)) {
+        check_default_dir(&dir)?;
         return Ok(dir);
     }
     let known = links().chain([SERVICE_DIR.into()]).filter_map(|dir| dir.canonicalize().ok());
@@ -82,7 +119,9 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
     }
     let existing =
         [service, DEFAULT_DIR, SERVICE_DIR].into_iter().find(|dir| Path::new(dir).is_dir());
-    Ok(running.pop_first().unwrap_or_else(|| existing.unwrap_or(DEFAULT_DIR).into()))
+    let dir = running.pop_first().unwrap_or_else(|| existing.unwrap_or(DEFAULT_DIR).into());
+    check_default_dir(&dir)?;
+    Ok(dir)
 }
 
 /// The folder in which each `rutter up` of this user has a symbolic link to its directory (XDG Base
@@ -129,5 +168,34 @@ impl Drop for Registration {
     fn drop(&mut self) {
         // A stale link is harmless, because only locked directories are used.
         let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn a_directory_that_another_user_controls_is_not_trusted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (dir, user) = (dir.path(), nix::unistd::geteuid().as_raw());
+        assert!(is_controlled_by(dir, &[user]) && is_controlled_by(&dir.join("none"), &[]));
+        assert!(!is_controlled_by(dir, &[user + 1]));
+        std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o777)).expect("sets");
+        assert!(!is_controlled_by(dir, &[user]));
+    }
+
+    #[test]
+    fn the_kubeconfig_of_a_directory_may_not_run_a_program_or_send_a_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let flags = ClusterFlags { kubeconfig: None, dir: Some(dir.path().into()) };
+        for (user, trusted) in
+            [("{token: t}", true), ("{exec: {command: id}}", false), ("{tokenFile: /key}", false)]
+        {
+            let text = format!("users: [{{name: u, user: {user}}}]");
+            std::fs::write(dir.path().join("kubeconfig"), text).expect("writes");
+            assert_eq!(flags.path().is_ok(), trusted, "{user}");
+        }
     }
 }

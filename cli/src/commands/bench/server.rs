@@ -15,7 +15,7 @@ pub(crate) struct BenchServer {
 }
 
 pub(crate) async fn find_server(path: &Path, pids: &[u32]) -> Result<BenchServer, Failure> {
-    let mut config = kubeconfig::read(path)?;
+    let mut config = kubeconfig::log_in(path)?;
     let target = ApiClient::new(&config)?;
     let known = BenchServer { target: target.clone(), config: config.clone(), pids: pids.to_vec() };
     // Other servers do not have this path. If the server is unreachable, the benchmark reports that
