@@ -1,18 +1,23 @@
 //! OCI images: manifests, configuration and digests. The submodules pull, load, unpack and store
 //! them.
 pub mod archive;
+mod attributes;
+mod budget;
 pub mod builtin;
 pub mod endpoint;
 pub mod garbage_collection;
+pub(crate) mod layers;
 pub mod progress;
 pub mod registry;
 pub mod store;
-pub mod unpack;
+mod tar_reader;
+mod unpack;
 mod zstd;
 
-use node::image::architecture;
+use crate::limits::IMAGE_LAYERS_MAX;
+use node::image::{ImageError, architecture};
 use node::runtime::ImageInfo;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -39,13 +44,20 @@ pub struct ImageConfig {
     pub cmd: Option<Vec<String>>,
     #[serde(rename = "Env")]
     pub env: Option<Vec<String>>,
-    #[serde(rename = "WorkingDir")]
+    #[serde(rename = "WorkingDir", deserialize_with = "nullable")]
     pub working_dir: String,
-    #[serde(rename = "User")]
+    #[serde(rename = "User", deserialize_with = "nullable")]
     pub user: String,
-    #[serde(rename = "StopSignal")]
+    #[serde(rename = "StopSignal", deserialize_with = "nullable")]
     pub stop_signal: String,
+    /// The keys are paths.
+    #[serde(rename = "Volumes", deserialize_with = "nullable")]
+    pub volumes: BTreeMap<String, Option<EmptyObject>>,
 }
+
+/// `{}`, with which Go's JSON marks the members of a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EmptyObject {}
 
 impl Image {
     #[must_use]
@@ -94,8 +106,23 @@ impl Image {
 #[derive(Clone, Debug, Deserialize)]
 pub struct Manifest {
     pub config: Descriptor,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub layers: Vec<Descriptor>,
+}
+
+impl Manifest {
+    /// Checks that overlayfs can mount the layers.
+    fn check_layer_count(&self) -> Result<(), ImageError> {
+        match self.layers.len() {
+            0..=IMAGE_LAYERS_MAX => Ok(()),
+            count => Err(ImageError::TooManyLayers { count, limit: IMAGE_LAYERS_MAX }),
+        }
+    }
+
+    /// The declared size of the compressed layers.
+    fn bytes(&self) -> u64 {
+        self.layers.iter().map(|layer| layer.size).fold(0, u64::saturating_add)
+    }
 }
 
 /// An index or manifest list.
@@ -114,7 +141,7 @@ pub struct Descriptor {
     pub size: u64,
     #[serde(default)]
     pub platform: Option<Platform>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -141,4 +168,11 @@ impl Index {
             _ => None,
         })
     }
+}
+
+/// Reads `null` as the default, as Go does.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }

@@ -12,9 +12,10 @@ pub const TERMINATION_LOG_RECORD_MAX: usize = 64;
 /// Processes and threads of one container (OpenShift's default). It keeps a fork bomb from using
 /// all PIDs of the host.
 pub const CONTAINER_PROCESSES_MAX: i64 = 4_096;
-/// The levels of a PersistentVolume that the node gives to an `fsGroup`, or deletes in one pass.
-/// Each level needs two open files.
+/// The levels of a PersistentVolume that the node gives to an `fsGroup`, and the levels of any tree
+/// that it removes in one pass. Each level needs two open files.
 pub const VOLUME_DEPTH_MAX: usize = 256;
+pub const REMOVAL_DEPTH_MAX: usize = 32;
 /// A volume counts as full if its file system has less than this many bytes, and less than 1 %,
 /// free.
 pub const VOLUME_FREE_BYTES_MIN: u64 = 16 << 20;
@@ -22,17 +23,29 @@ pub const VOLUME_FREE_BYTES_MIN: u64 = 16 << 20;
 pub const LOG_LINE_MAX: usize = 16 * 1024;
 /// A log file is rotated beyond this size; one older file is kept (kubelet: 10 MiB).
 pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
-/// Bytes of a manifest or index of an image, and of a token answer.
+/// Bytes of a manifest, an index or a configuration of an image, and of a token answer.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of one layer and of one unpacked image, and files in an image. They bound the cost of a
-/// hostile image.
-pub const LAYER_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
-pub const IMAGE_FILES_MAX: u64 = 2_000_000;
+/// Bytes of one extended header in a tar archive (Go: 1 MiB).
+pub const TAR_HEADER_BYTES_MAX: u64 = 1024 * 1024;
+/// The layers of an image: the most that overlayfs mounts.
+pub const IMAGE_LAYERS_MAX: usize = 500;
+/// The `VOLUME`s of an image.
+pub const IMAGE_VOLUMES_MAX: usize = 256;
+/// The default of `--max-image-gib`.
+pub const IMAGE_GIBIBYTES_MAX: u32 = 100;
+/// What each file adds to the size of an image. ext4 has one inode for this many bytes.
+pub const IMAGE_FILE_COST_BYTES: u64 = 16 * 1024;
+/// The symlinks that one path of an image may pass (Linux: 40), and its components, counted once
+/// for each layer that is searched.
+pub const IMAGE_SYMLINKS_MAX: usize = 40;
+pub const IMAGE_LOOKUPS_MAX: usize = 20_000;
+/// Bytes of an image's `/etc/passwd` or `/etc/group`.
+pub const USER_FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;
 /// Redirects followed for one blob.
 pub const REDIRECTS_MAX: usize = 5;
 /// The timeout for the start of a registry's HTTP response.
 pub const REGISTRY_WAIT: Duration = Duration::from_secs(30);
-/// How long a whole pull may take.
+/// How long the download of an image may take, and how long its unpacking.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// Images that are unpacked at the same time: more would only wait for the disk.
 pub const UNPACKS_MAX: usize = 4;

@@ -7,6 +7,7 @@ pub mod embedded;
 pub(crate) mod gvisor;
 mod gvisor_root;
 pub mod handler;
+mod image_volumes;
 pub mod oci;
 pub mod process;
 mod se_linux;

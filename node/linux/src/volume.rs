@@ -8,10 +8,9 @@ pub mod local;
 mod mount;
 mod nested;
 pub(crate) mod subpath;
-mod tree;
 
 use crate::context::Context as _;
-use crate::disk_usage;
+use crate::{disk_usage, tree};
 use futures::future::BoxFuture;
 use nested::MountedVolume;
 use node::pod::env::{self, Sources};
@@ -26,7 +25,6 @@ use node::volume::Volumes;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use tree::path_component;
 
 /// The directory of a pod's subPath bind mounts. No volume name starts with a dot.
 const SUB_PATHS: &str = ".subpaths";
@@ -167,16 +165,7 @@ impl Volumes for Directory {
         mount::unmount_below(&home)?;
         // subPath mounts may show host directories, so never delete them recursively. Removing a
         // mount point that is still mounted fails.
-        let removed = remove_leaves(&home.join(SUB_PATHS)).and_then(|()| {
-            for entry in std::fs::read_dir(&home)? {
-                let entry = entry?;
-                match entry.file_type()?.is_dir() {
-                    true => std::fs::remove_dir_all(entry.path())?,
-                    false => std::fs::remove_file(entry.path())?,
-                }
-            }
-            std::fs::remove_dir(&home)
-        });
+        let removed = remove_leaves(&home.join(SUB_PATHS)).and_then(|()| tree::remove(&home));
         Ok(removed.cannot(format_args!("remove the volumes of pod {uid}"))?)
     }
 
@@ -208,11 +197,14 @@ impl Volumes for Directory {
     }
 
     fn remove_logs(&self, logs: &Path) -> Result<(), VolumeError> {
-        match std::fs::remove_dir_all(logs) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            result => Ok(result.cannot_on("remove", logs)?),
-        }
+        Ok(tree::remove(logs).cannot_on("remove", logs)?)
     }
+}
+
+/// Checks that `name` is a single path component.
+fn path_component(name: &str) -> Result<&str, VolumeError> {
+    let valid = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0']);
+    if valid { Ok(name) } else { Err(VolumeError::InvalidName(name.to_owned())) }
 }
 
 /// The pod's `fsGroup`, if the agent is root and can apply it.

@@ -3,6 +3,7 @@
 mod addresses;
 mod agent;
 mod corpus;
+mod deep_trees;
 mod dns;
 #[path = "../../tests/dns_contract.rs"]
 mod dns_contract;
@@ -10,6 +11,7 @@ mod dns_contract;
 mod dns_fuzz_target;
 mod forged_traffic;
 mod gvisor;
+mod images;
 mod isolation;
 mod nested_volumes;
 mod network;

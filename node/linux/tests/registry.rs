@@ -16,8 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 const WANTED: &str = "authorization: Basic YW5uOnNlY3JldA==";
 
 /// Serves the paths of `content`, if `private` only with the right name and password. A path that
-/// ends in `/slow` gets no answer.
-async fn registry(content: BTreeMap<String, Vec<u8>>, private: bool) -> String {
+/// ends in `/slow` gets no answer. Content that starts with `HTTP/1.1 ` is a status and headers.
+pub(crate) async fn registry(content: BTreeMap<String, Vec<u8>>, private: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("an address").to_string();
     let content = Arc::new(content);
@@ -42,7 +42,7 @@ async fn answer(
                 return Ok(());
             }
         }
-        let path = head.split(' ').nth(1).unwrap_or_default();
+        let path = head.split([' ', '?']).nth(1).unwrap_or_default();
         if path.ends_with("/slow") {
             std::future::pending::<()>().await;
         }
@@ -50,7 +50,13 @@ async fn answer(
             _ if private && !head.contains(WANTED) => {
                 ("401 Unauthorized\r\nwww-authenticate: Basic realm=\"r\"", b"")
             }
-            Some(body) => ("200 OK", body),
+            Some(body) => {
+                match str::from_utf8(body).ok().and_then(|text| text.strip_prefix("HTTP/1.1 ")) {
+                    Some(_) if head.contains("Bearer token") => ("200 OK", &content["manifest"]),
+                    Some(status) => (status, b""),
+                    None => ("200 OK", body),
+                }
+            }
             None => ("404 Not Found", b""),
         };
         stream
@@ -63,7 +69,7 @@ async fn answer(
 }
 
 /// The registry's content for the image `repository:1`.
-fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
     let layer = vec![0_u8; 1_024];
     let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}})
         .to_string()
@@ -128,4 +134,67 @@ async fn a_slow_pull_does_not_block_other_pulls() {
             .await;
     assert!(matches!(other, Some(Ok(_))), "{other:?}");
     drop(slow);
+}
+
+#[tokio::test]
+async fn only_a_configured_registry_may_refer_to_local_or_plain_http_addresses() {
+    let manifest = image("app")["/v2/app/manifests/1"].clone();
+    let local = BTreeMap::from([
+        ("/token".to_owned(), br#"{"access_token": "token"}"#.to_vec()),
+        ("/manifest".to_owned(), manifest.clone()),
+    ]);
+    let local = registry(local, false).await;
+    let realm = |url: &str| format!("401 No\r\nwww-authenticate: Bearer realm=\"{url}/token\"");
+    let redirect = |url: &str| format!("307 Moved\r\nlocation: {url}/manifest");
+    let table = [
+        (format!("http://{local}"), "does not use HTTPS"),
+        (format!("https://{local}"), "loopback or link-local"),
+        ("https://localhost".into(), "loopback or link-local"),
+        ("https://0x7f.1".into(), "loopback or link-local"),
+        ("https://[::ffff:169.254.169.254]".into(), "loopback or link-local"),
+    ];
+    for (url, expected) in table {
+        for response in [realm(&url), redirect(&url)] {
+            let mut content = image("app");
+            content.insert("manifest".into(), manifest.clone());
+            content.insert("/v2/app/manifests/1".into(), format!("HTTP/1.1 {response}").into());
+            let address = registry(content, false).await;
+            let name = format!("{address}/app:1");
+            let dir = tempfile::tempdir().expect("a directory");
+
+            let error = pull(&Arc::new(store(dir.path())), &name, None).await.expect_err(&response);
+            let setting = format!("{address}=http://{address}");
+            let error = error.to_string();
+            assert!(error.contains(expected) && error.ends_with(&setting), "{error}");
+            if url.starts_with("http:") {
+                let endpoints = vec![setting.parse().expect("an endpoint")];
+                let images = Arc::new(store(dir.path()).with_endpoints(endpoints));
+                pull(&images, &name, None).await.expect(&response);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_oversized_image_or_configuration_is_not_stored() {
+    let config = vec![b' '; 5 << 20];
+    let layer = json!({"digest": digest_of(b""), "size": 600 << 20});
+    for (layers, expected) in [
+        (Vec::new(), "larger than 4194304 bytes"),
+        (vec![layer.clone(); 2], "--max-image-gib"),
+        (vec![layer; 501], "501 layers"),
+    ] {
+        let manifest = json!({"config": {"digest": digest_of(&config)}, "layers": layers});
+        let content = BTreeMap::from([
+            ("/v2/app/manifests/1".to_owned(), manifest.to_string().into_bytes()),
+            (format!("/v2/app/blobs/{}", digest_of(&config)), config.clone()),
+        ]);
+        let name = format!("{}/app:1", registry(content, false).await);
+        let dir = tempfile::tempdir().expect("a directory");
+        let images = Arc::new(store(dir.path()).with_size_limit(1));
+
+        let error = pull(&images, &name, None).await.expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+        assert!(!images.blob(&digest_of(&config)).expect("a path").exists());
+    }
 }

@@ -19,10 +19,14 @@ pub enum ImageError {
     MalformedManifest { image: String, source: serde_json::Error },
     #[error("the image manifest has {manifest} layers, but its configuration lists {config}")]
     LayerCount { manifest: usize, config: usize },
-    #[error("a layer has {bytes} bytes; the limit is {limit}")]
-    LayerDeclaredTooLarge { bytes: u64, limit: u64 },
-    #[error("a layer is larger than {limit} bytes")]
-    LayerTooLarge { limit: u64 },
+    #[error("the image has {count} layers; overlayfs can mount {limit}")]
+    TooManyLayers { count: usize, limit: usize },
+    #[error("the image is larger than {gibibytes} GiB; the node's --max-image-gib sets this limit")]
+    TooLarge { gibibytes: u32 },
+    #[error("the image is not ready after {minutes} minutes; import it with `rutter image load`")]
+    TooSlow { minutes: u64 },
+    #[error("the manifest or configuration {digest} is larger than {limit} bytes")]
+    DocumentTooLarge { digest: String, limit: usize },
     /// `content` names what was downloaded.
     #[error("the registry sent {content} with digest {found} for {expected}")]
     RegistryDigest { content: &'static str, found: String, expected: String },
@@ -33,16 +37,9 @@ pub enum ImageError {
 
     /// `step` names the layer, as the progress report does.
     #[error("{step}: {source}")]
-    OpenLayer { step: String, source: io::Error },
-    #[error("cannot unpack a layer: {0}{cause}", cause = cause_of(.0))]
-    Unpack(#[source] io::Error),
+    Unpack { step: String, source: io::Error },
     #[error("the metadata of image {image} is corrupt ({source}); pull it again")]
     CorruptMetadata { image: String, source: serde_json::Error },
     #[error(transparent)]
     System(#[from] SystemError),
-}
-
-/// The errors of `tar` have the failed system call only in their source.
-fn cause_of(error: &io::Error) -> String {
-    std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default()
 }

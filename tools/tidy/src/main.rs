@@ -9,6 +9,8 @@ mod kind_names;
 #[cfg(test)]
 mod layers;
 #[cfg(test)]
+mod recursion;
+#[cfg(test)]
 mod repository;
 #[cfg(test)]
 mod string_errors;

@@ -280,7 +280,7 @@ impl ServerProcess {
                 delete_flows_to_other_ports(config.address, PORT).await;
             }
         }
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let _ = crate::tree::remove(&self.dir);
         Ok(())
     }
 }

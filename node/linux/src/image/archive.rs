@@ -1,9 +1,10 @@
 //! Loads images from a tar archive: an OCI image layout or the output of `docker save`. Names and
 //! digests in it are untrusted.
 use super::store::ImageStore;
+use super::tar_reader::{Kind, TarReader};
+use super::unpack::normalize;
 use super::{Descriptor, Image, Index};
 use crate::context::Context as _;
-use crate::limits::{LAYER_BYTES_MAX, MANIFEST_BYTES_MAX};
 use node::image::ImageError;
 use node::image::digest_text;
 use node::image::reference::Reference;
@@ -28,16 +29,12 @@ pub enum ArchiveError {
     WrongDigest { path: PathBuf, file: String, digest: String },
     #[error("{0} is not an image archive: it has neither index.json nor manifest.json")]
     NoManifest(PathBuf),
-    #[error("a file in the archive is larger than {LAYER_BYTES_MAX} bytes")]
-    FileTooLarge,
     #[error("the archive refers to {0} but does not contain it")]
     MissingFile(String),
     #[error("the archive contains no image")]
     NoImage,
     #[error("the image in the archive has no name; give it one")]
     NoName,
-    #[error("the image has too many layers")]
-    TooManyLayers,
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
@@ -66,26 +63,31 @@ pub fn load(
     let _lock = images.hold()?;
     let file = super::progress::open(path, "reading the archive", &images.progress)
         .cannot_on("open", path)?;
-    let mut archive = tar::Archive::new(file);
+    let mut archive = TarReader::new(file);
     let mut files: BTreeMap<String, (String, u64)> = BTreeMap::new();
-    for entry in archive.entries().map_err(SystemError::from)? {
-        let mut entry = entry.map_err(|error| {
+    let mut links = Vec::new();
+    loop {
+        let entry = archive.next_entry().map_err(|error| {
             if files.is_empty() {
                 ArchiveError::NotTar(path.to_owned())
             } else {
                 ArchiveError::Damaged { path: path.to_owned(), source: error }
             }
         })?;
-        if !entry.header().entry_type().is_file() {
-            continue;
-        }
-        let inside = entry
-            .path()
-            .map_err(SystemError::from)?
-            .to_string_lossy()
-            .trim_start_matches("./")
-            .to_owned();
-        let stored = store_file(images, &mut entry)?;
+        let Some(entry) = entry else { break };
+        let inside = file_key(&entry.path);
+        let stored = match entry.kind {
+            Kind::File => store_file(images, &mut archive)?,
+            Kind::Symlink(target) => {
+                links.push((inside, file_key(&entry.path.with_file_name("").join(target))));
+                continue;
+            }
+            Kind::HardLink(target) => {
+                links.push((inside, file_key(&target)));
+                continue;
+            }
+            _ => continue,
+        };
         if let Some(claimed) = inside.strip_prefix("blobs/sha256/")
             && stored.0 != format!("sha256:{claimed}")
         {
@@ -97,6 +99,13 @@ pub fn load(
         }
         files.insert(inside, stored);
     }
+    // `docker save` writes a repeated layer as a link.
+    for (link, target) in links {
+        if let Some(stored) = files.get(&target).cloned() {
+            files.insert(link, stored);
+        }
+    }
+
     if let Some((digest, _)) = files.get("index.json") {
         return load_oci_layout(images, digest, name);
     }
@@ -104,6 +113,10 @@ pub fn load(
         Some((digest, _)) => load_docker_archive(images, digest, &files, name),
         None => Err(ArchiveError::NoManifest(path.to_owned())),
     }
+}
+
+fn file_key(path: &Path) -> String {
+    normalize(path).to_string_lossy().into_owned()
 }
 
 /// Streams one file into the store and returns its digest and size.
@@ -118,10 +131,6 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
             break;
         }
         size += count as u64;
-        if size > LAYER_BYTES_MAX {
-            let _ = std::fs::remove_file(&temporary);
-            return Err(ArchiveError::FileTooLarge);
-        }
         digest.update(&buffer[..count]);
         file.write_all(&buffer[..count]).cannot(OPERATION)?;
     }
@@ -169,8 +178,9 @@ fn load_docker_archive(
     name: Option<&str>,
 ) -> Result<Vec<Image>, ArchiveError> {
     let all: Vec<DockerManifest> = images.read_json(digest)?;
-    let find =
-        |path: &String| files.get(path).ok_or_else(|| ArchiveError::MissingFile(path.clone()));
+    let find = |path: &String| {
+        files.get(&file_key(Path::new(path))).ok_or_else(|| ArchiveError::MissingFile(path.clone()))
+    };
     let mut loaded = Vec::new();
     for saved in &all {
         let (config, size) = find(&saved.config)?;
@@ -185,9 +195,6 @@ fn load_docker_archive(
             "layers": layers,
         })
         .to_string();
-        if manifest.len() > MANIFEST_BYTES_MAX {
-            return Err(ArchiveError::TooManyLayers);
-        }
         let digest = node::image::digest_of(manifest.as_bytes());
         images.put(&digest, manifest.as_bytes())?;
         let tags = saved.repo_tags.clone().unwrap_or_default();

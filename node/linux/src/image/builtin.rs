@@ -2,6 +2,7 @@
 //! needs no registry.
 use super::{Image, ImageConfig};
 use crate::context::Context as _;
+use crate::tree;
 use node::image::ImageError;
 use node::image::reference::Reference;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
         fill(&temporary, binary).cannot("create the built-in image")?;
         if std::fs::rename(&temporary, &layer_dir).is_err() {
             // Another pull was faster.
-            let _ = std::fs::remove_dir_all(&temporary);
+            let _ = tree::remove(&temporary);
         }
     }
     let config = ImageConfig {
@@ -60,7 +61,7 @@ pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
         nix::unistd::syncfs(std::fs::File::open(&temporary)?)?;
         std::fs::rename(&temporary, root)
     });
-    installed.inspect_err(|_| _ = std::fs::remove_dir_all(&temporary))
+    installed.inspect_err(|_| _ = tree::remove(&temporary))
 }
 
 fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {

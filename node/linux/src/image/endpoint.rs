@@ -10,6 +10,8 @@ pub struct RegistryEndpoint {
     pub origin: String,
     /// The mirror's path prefix for repositories, with a trailing slash, or empty.
     project: String,
+    /// The operator has named it, so it may send the node to any URL.
+    pub(super) is_configured: bool,
 }
 
 impl FromStr for RegistryEndpoint {
@@ -39,7 +41,12 @@ impl FromStr for RegistryEndpoint {
             return Err(wrong());
         }
         let project = if project.is_empty() { String::new() } else { format!("{project}/") };
-        Ok(Self { registry: registry.into(), origin: format!("{scheme}://{host}"), project })
+        Ok(Self {
+            registry: registry.into(),
+            origin: format!("{scheme}://{host}"),
+            project,
+            is_configured: true,
+        })
     }
 }
 
@@ -67,7 +74,12 @@ impl RegistryEndpoint {
                 || host == "[::1]"
                 || host.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| ip.is_loopback());
             let origin = format!("{}://{address}", if here { "http" } else { "https" });
-            found.push(Self { registry: registry.into(), origin, project: String::new() });
+            found.push(Self {
+                registry: registry.into(),
+                origin,
+                project: String::new(),
+                is_configured: false,
+            });
         }
         found
     }

@@ -3,6 +3,7 @@
 use super::store::ImageStore;
 use super::{Image, Manifest};
 use crate::context::Context as _;
+use crate::{overlay, tree};
 use node::image::ImageError;
 use node::image::hex;
 use node::system_error::SystemError;
@@ -60,7 +61,8 @@ impl ImageStore {
         let mut layers: BTreeSet<String> = used.iter().filter_map(file_name).collect();
         let mut blobs = BTreeSet::new();
         // Image volumes mount layers too.
-        let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        let mounts = std::fs::read("/proc/self/mountinfo").cannot("read the mounts")?;
+        let mounts = String::from_utf8_lossy(&mounts);
         for name in files(&self.dir.join("names"))? {
             let bytes = std::fs::read(&name).cannot_on("read", &name)?;
             let image: Image = serde_json::from_slice(&bytes).at(&name)?;
@@ -81,7 +83,7 @@ impl ImageStore {
             let ours = |name: &String| hex(&format!("sha256:{name}")).is_ok();
             let unused = |path: &PathBuf| {
                 file_name(path).is_some_and(|name| {
-                    ours(&name) && !needed.contains(&name) && !mounts.contains(&name)
+                    ours(&name) && !needed.contains(&name) && !overlay::is_in_volume(&mounts, path)
                 })
             };
             for path in files(&dir)?.into_iter().filter(unused) {
@@ -98,10 +100,7 @@ impl ImageStore {
 }
 
 fn remove(path: &Path) -> Result<(), SystemError> {
-    match if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) } {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        result => result.cannot_on("remove", path),
-    }
+    tree::remove(path).cannot_on("remove", path)
 }
 
 fn files(dir: &Path) -> Result<Vec<PathBuf>, SystemError> {

@@ -1,12 +1,12 @@
 //! Pulls images by the OCI distribution specification v1.1, anonymously or with credentials.
-//! Content that is requested by digest is verified against it.
+//! Content that is requested by digest is verified against it. A tenant chooses the registry, so a
+//! registry cannot send the node to the services that only the node reaches.
+use super::budget::Budget;
 use super::endpoint::RegistryEndpoint;
-use super::store::ImageStore;
+use super::store::{ImageStore, TemporaryPath};
 use super::{Descriptor, Image, Index, Manifest};
 use crate::context::Context as _;
-use crate::limits::{
-    LAYER_BYTES_MAX, MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT,
-};
+use crate::limits::{MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT};
 use base64::Engine as _;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -17,9 +17,10 @@ use node::image::reference::Reference;
 use node::image::{digest_of, digest_text};
 use node::runtime::{Credentials, RuntimeError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
@@ -128,9 +129,26 @@ impl Registry<'_> {
                 source: error,
             })
         })?;
+        manifest.check_layer_count().map_err(RuntimeError::InvalidImage)?;
+        Budget::new(images.gibibytes_max)
+            .spend(manifest.bytes())
+            .map_err(RuntimeError::InvalidImage)?;
         images.put(&digest, &bytes).map_err(RuntimeError::InvalidImage)?;
-        for blob in std::iter::once(&manifest.config).chain(&manifest.layers) {
-            self.blob(images, blob).await?;
+
+        let mut config_bytes = 0;
+        let count_config = |bytes| {
+            config_bytes += bytes;
+            if config_bytes <= MANIFEST_BYTES_MAX {
+                return Ok(());
+            }
+            let digest = manifest.config.digest.clone();
+            Err(ImageError::DocumentTooLarge { digest, limit: MANIFEST_BYTES_MAX })
+        };
+        self.blob(images, &manifest.config, count_config).await?;
+        // The declared sizes may be false.
+        let budget = Budget::new(images.gibibytes_max);
+        for layer in &manifest.layers {
+            self.blob(images, layer, |bytes| budget.spend(bytes as u64)).await?;
         }
         Ok(digest)
     }
@@ -157,10 +175,13 @@ impl Registry<'_> {
         Ok((digest, bytes))
     }
 
+    /// Downloads a blob unless it is present. `count` receives the size of each part, and may
+    /// refuse it.
     async fn blob(
         &mut self,
         images: &ImageStore,
         descriptor: &Descriptor,
+        count: impl FnMut(usize) -> Result<(), ImageError>,
     ) -> Result<(), RuntimeError> {
         let path = images.blob(&descriptor.digest).map_err(RuntimeError::InvalidImage)?;
         // Images share layers.
@@ -168,15 +189,9 @@ impl Registry<'_> {
         if path.is_file() {
             return Ok(());
         }
-        if descriptor.size > LAYER_BYTES_MAX {
-            return Err(RuntimeError::InvalidImage(ImageError::LayerDeclaredTooLarge {
-                bytes: descriptor.size,
-                limit: LAYER_BYTES_MAX,
-            }));
-        }
         let response = self.get(&self.address(&format!("blobs/{}", descriptor.digest))).await?;
-        let temporary = TemporaryFile(images.temporary_path());
-        let digest = download(response, &temporary.0).await?;
+        let temporary = TemporaryPath(images.temporary_path());
+        let digest = download(response, &temporary.0, count).await?;
         match digest == descriptor.digest {
             true => images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::ImageStore),
             false => Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
@@ -217,11 +232,7 @@ impl Registry<'_> {
                             "{address} sent a redirect without a Location header"
                         ))
                     })?;
-                    address = if next.starts_with('/') {
-                        format!("{first}{next}")
-                    } else {
-                        next.to_owned()
-                    };
+                    address = redirect_target(&address, next);
                 }
                 status => {
                     let message = read_body(response)
@@ -253,6 +264,7 @@ impl Registry<'_> {
         let uri: Uri = address
             .parse()
             .map_err(|error| RuntimeError::Pull(format!("invalid URL {address:?}: {error}")))?;
+        self.check_destination(address, &uri).await?;
         let mut request = Request::get(uri)
             .header(ACCEPT, MANIFEST_TYPES)
             .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")));
@@ -277,6 +289,35 @@ impl Registry<'_> {
                 self.reference
             ))),
         }
+    }
+
+    /// Refuses a realm or a redirect with plain HTTP or a local address, unless it stays at the
+    /// registry or the operator has configured the registry. If a name changes its address after
+    /// this check, the server there still needs a certificate for the name.
+    async fn check_destination(&self, address: &str, uri: &Uri) -> Result<(), RuntimeError> {
+        let RegistryEndpoint { registry, origin, is_configured, .. } = &self.endpoint;
+        if *is_configured || origin_of(address) == *origin {
+            return Ok(());
+        }
+
+        let problem = if uri.scheme_str() == Some("https") {
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            // Behind a proxy, the node may be unable to resolve the name.
+            let found = rt::timeout(REGISTRY_WAIT, tokio::net::lookup_host((host, 443))).await;
+            let mut found = found.and_then(Result::ok).into_iter().flatten();
+            if !found.any(|found| is_local(found.ip())) {
+                return Ok(());
+            }
+            "is a loopback or link-local address"
+        } else {
+            "does not use HTTPS"
+        };
+        Err(RuntimeError::Pull(format!(
+            "failed to pull {}: the registry refers to {}, which {problem}; to trust this \
+             registry, start the node with --registry {registry}={origin}",
+            self.reference,
+            origin_of(address)
+        )))
     }
 
     /// Returns the `Authorization` header for a challenge.
@@ -317,23 +358,40 @@ impl Registry<'_> {
                 response.status()
             )));
         }
-        let answer: serde_json::Value = serde_json::from_slice(&read_body(response).await?)
-            .map_err(|error| {
+        let answer: TokenResponse =
+            serde_json::from_slice(&read_body(response).await?).map_err(|error| {
                 RuntimeError::Pull(format!("invalid token response from {realm}: {error}"))
             })?;
-        let token = answer["token"].as_str().or_else(|| answer["access_token"].as_str());
+        let token = answer.token.filter(|token| !token.is_empty()).or(answer.access_token);
         token
             .map(|token| format!("Bearer {token}"))
             .ok_or_else(|| RuntimeError::Pull(format!("{realm} sent no token")))
     }
 }
 
-/// A temporary file that is removed on drop, because a pull can be cancelled at any time.
-struct TemporaryFile(PathBuf);
+#[derive(Deserialize)]
+struct TokenResponse {
+    token: Option<String>,
+    access_token: Option<String>,
+}
 
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+/// Whether only the node or its link reaches the address, such as a cloud's metadata service.
+fn is_local(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local() || ip.octets()[0] == 0,
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local() || ip.is_unspecified(),
+    }
+}
+
+/// The target of a redirect from `address` (RFC 3986, section 5.2).
+fn redirect_target(address: &str, location: &str) -> String {
+    let path = address.split('?').next().unwrap_or_default();
+    let scheme = address.split("//").next().unwrap_or_default();
+    match location.split('/').next().unwrap_or_default() {
+        first if first.ends_with(':') => location.to_owned(),
+        "" if location.starts_with("//") => format!("{scheme}{location}"),
+        "" => format!("{}{location}", origin_of(address)),
+        _ => format!("{}/{location}", path.rsplit_once('/').map_or(path, |(parent, _)| parent)),
     }
 }
 
@@ -358,9 +416,19 @@ fn escape(text: &str) -> String {
 
 /// The message in the registry's error response.
 fn error_message(bytes: &[u8]) -> String {
-    let value: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
-    value["errors"][0]["message"]
-        .as_str()
+    #[derive(Deserialize)]
+    struct Errors {
+        errors: Vec<Message>,
+    }
+    #[derive(Deserialize)]
+    struct Message {
+        message: String,
+    }
+
+    let errors = serde_json::from_slice::<Errors>(bytes).ok();
+    errors
+        .and_then(|response| response.errors.into_iter().next())
+        .map(|error| error.message)
         .map(|text| format!(": {}", text.chars().take(200).collect::<String>()))
         .unwrap_or_default()
 }
@@ -381,9 +449,10 @@ async fn read_body(response: Response<Incoming>) -> Result<Bytes, RuntimeError> 
 async fn download(
     response: Response<Incoming>,
     into: &std::path::Path,
+    mut count: impl FnMut(usize) -> Result<(), ImageError>,
 ) -> Result<String, RuntimeError> {
     let mut file = std::fs::File::create(into).cannot("write a layer")?;
-    let (mut digest, mut size, mut body) = (Sha256::new(), 0_u64, response.into_body());
+    let (mut digest, mut body) = (Sha256::new(), response.into_body());
     loop {
         let frame = rt::timeout(REGISTRY_WAIT, body.frame()).await;
         let frame =
@@ -393,12 +462,7 @@ async fn download(
             RuntimeError::Pull(format!("the download of a layer failed: {error}"))
         })?;
         let Some(bytes) = frame.data_ref() else { continue };
-        size += bytes.len() as u64;
-        if size > LAYER_BYTES_MAX {
-            return Err(RuntimeError::InvalidImage(ImageError::LayerTooLarge {
-                limit: LAYER_BYTES_MAX,
-            }));
-        }
+        count(bytes.len()).map_err(RuntimeError::InvalidImage)?;
         digest.update(bytes);
         file.write_all(bytes).cannot("write a layer")?;
     }
@@ -408,6 +472,18 @@ async fn download(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_redirect_is_relative_to_the_server_that_sent_it() {
+        for (location, expected) in [
+            ("http://b/c", "http://b/c"),
+            ("//b/c", "https://b/c"),
+            ("/c", "https://a/c"),
+            ("c?d=e://f", "https://a/x/c?d=e://f"),
+        ] {
+            assert_eq!(redirect_target("https://a/x/y?z=/", location), expected);
+        }
+    }
 
     #[test]
     fn authentication_challenges_urls_and_error_responses_are_parsed() {

@@ -1,20 +1,27 @@
 //! The local image store: blobs by digest, unpacked layers, and image names.
+use super::budget::Budget;
 use super::builtin;
 use super::endpoint::RegistryEndpoint;
 use super::progress::{self, Progress};
 use super::unpack;
 use super::{Image, ImageConfig, Manifest};
 use crate::context::Context as _;
-use crate::limits::UNPACKS_MAX;
+use crate::limits::{MANIFEST_BYTES_MAX, UNPACKS_MAX};
+use crate::tree;
 use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
 use node::runtime::ImageInfo;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
+
+/// The version of unpacking. It is part of each layer's name. An image of an earlier version is
+/// unpacked again when it is next used.
+const FORMAT: u32 = 1;
 
 /// An image store in one directory.
 pub struct ImageStore {
@@ -23,6 +30,12 @@ pub struct ImageStore {
     binary: PathBuf,
     /// Configured registry endpoints, such as mirrors.
     pub(super) endpoints: Vec<RegistryEndpoint>,
+    /// The size limit of one image, if there is one.
+    pub(super) gibibytes_max: Option<u32>,
+    /// Held while a file of `names` is replaced.
+    naming: Mutex<()>,
+    /// Held while an image of an earlier format is unpacked again.
+    upgrading: Mutex<()>,
     /// Locks of the images and blobs that are being downloaded.
     pub(super) fetching: KeyedLocks,
     /// Limits how many images are unpacked concurrently.
@@ -60,6 +73,9 @@ impl ImageStore {
             dir,
             binary: binary.to_owned(),
             endpoints: Vec::new(),
+            gibibytes_max: None,
+            naming: Mutex::default(),
+            upgrading: Mutex::default(),
             fetching: KeyedLocks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
@@ -74,13 +90,19 @@ impl ImageStore {
         Self { endpoints, ..self }
     }
 
+    /// Limits the size of each image that is downloaded or unpacked.
+    #[must_use]
+    pub fn with_size_limit(self, gibibytes: u32) -> Self {
+        Self { gibibytes_max: Some(gibibytes), ..self }
+    }
+
     /// Sets the callback for progress in reading archives and unpacking layers.
     #[must_use]
     pub fn with_progress(self, progress: Box<Progress>) -> Self {
         Self { progress, ..self }
     }
 
-    /// Looks up a local image.
+    /// Looks up a local image. If an earlier version has unpacked it, this unpacks it again.
     ///
     /// # Errors
     /// If the name is invalid or the metadata cannot be read.
@@ -89,17 +111,12 @@ impl ImageStore {
         if reference.is_builtin() {
             return builtin::image(&self.dir, &self.binary, &reference).map(Some);
         }
-        let path = self.dir.join("names").join(reference.file());
-        match std::fs::read(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            result => {
-                let bytes = result.cannot(format_args!("read the metadata of image {name}"))?;
-                self.read(&bytes).map_err(|source| ImageError::CorruptMetadata {
-                    image: name.to_owned(),
-                    source,
-                })
-            }
+        if self.record(&reference)?.is_some_and(|record| record.format < FORMAT)
+            && let Err(error) = self.upgrade(&reference)
+        {
+            tracing::warn!(image = name, %error, "cannot unpack an image again, will retry");
         }
+        Ok(self.record(&reference)?.map(|record| record.image))
     }
 
     /// Lists the local images.
@@ -110,7 +127,7 @@ impl ImageStore {
         let entries = std::fs::read_dir(self.dir.join("names")).cannot("list images")?;
         let mut by_id: BTreeMap<String, ImageInfo> = BTreeMap::new();
         for entry in entries.flatten() {
-            let Some(image) =
+            let Some(Record { image, .. }) =
                 std::fs::read(entry.path()).ok().and_then(|bytes| self.read(&bytes).ok().flatten())
             else {
                 continue;
@@ -133,7 +150,15 @@ impl ImageStore {
         reference: &Reference,
         manifest_digest: &str,
     ) -> Result<Image, ImageError> {
+        let image = self.unpack(reference, manifest_digest)?;
+        let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        self.write_record(reference, &image)?;
+        Ok(image)
+    }
+
+    fn unpack(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, ImageError> {
         let manifest: Manifest = self.read_json(manifest_digest)?;
+        manifest.check_layer_count()?;
         let config: ConfigFile = self.read_json(&manifest.config.digest)?;
         if config.rootfs.diff_ids.len() != manifest.layers.len() {
             return Err(ImageError::LayerCount {
@@ -141,37 +166,100 @@ impl ImageStore {
                 config: config.rootfs.diff_ids.len(),
             });
         }
+
+        let budget = Budget::new(self.gibibytes_max);
         let mut lowers = Vec::new();
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
             let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
-            lowers.insert(0, self.layer(&layer.digest, diff, &step)?);
+            let layer_dir = self.layer_dir(diff, &lowers)?;
+            if !layer_dir.is_dir() {
+                let temporary = TemporaryPath(self.temporary_path());
+                let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
+                let found = progress::open(&self.blob(&layer.digest)?, &step, &self.progress)
+                    .and_then(|blob| unpack::layer(blob, &layers, &budget))
+                    .map_err(|source| ImageError::Unpack { step: step.clone(), source })?;
+                if found != *diff {
+                    return Err(ImageError::LayerDigest { found, expected: diff.clone() });
+                }
+                temporary.commit_layer(&layer_dir)?;
+            }
+            lowers.insert(0, layer_dir);
         }
-        let bytes = manifest.layers.iter().map(|layer| layer.size).sum();
-        let id = format!("{}@{manifest_digest}", reference.repository());
-        let image = Image {
-            id,
+        // overlayfs needs a lower directory.
+        if lowers.is_empty() {
+            let temporary = TemporaryPath(self.temporary_path());
+            unpack::create_directory(&temporary.0).at(&temporary.0)?;
+            lowers.push(self.dir.join("layers/empty"));
+            temporary.commit_layer(&lowers[0])?;
+        }
+
+        Ok(Image {
+            id: format!("{}@{manifest_digest}", reference.repository()),
             names: vec![reference.to_string()],
-            bytes,
+            bytes: manifest.bytes(),
             config: config.config,
             lowers,
             builtin: false,
-        };
-        let names =
-            image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
-        let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() })
-            .cannot("encode the image's metadata")?;
-        self.write(&self.dir.join("names").join(reference.file()), &text)?;
-        Ok(image)
+        })
     }
 
-    /// Parses a file of `names`; `None` if a layer is missing. Layers are recorded by digest, so
-    /// that the store can be moved. Older files have full paths that end in the digest.
-    fn read(&self, bytes: &[u8]) -> Result<Option<Image>, serde_json::Error> {
-        let mut image: Image = serde_json::from_slice(bytes)?;
-        for lower in &mut image.lowers {
+    /// The directory of the layer `diff` on top of `lowers`. An unpacked layer depends on those
+    /// below it, so its name covers theirs, as a ChainID does.
+    fn layer_dir(&self, diff: &str, lowers: &[PathBuf]) -> Result<PathBuf, ImageError> {
+        let below = lowers.first().and_then(|lower| lower.file_name()).unwrap_or_default();
+        let chain = format!("{FORMAT} {} {}", below.display(), hex(diff)?);
+        Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
+    }
+
+    /// Unpacks an image of an earlier format again, from its blobs. If that fails, the image keeps
+    /// its layers until it is pulled or loaded again.
+    fn upgrade(&self, reference: &Reference) -> Result<(), ImageError> {
+        let _upgrading = self.upgrading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _store_lock = self.hold()?;
+        let outdated = || {
+            let record = self.record(reference)?.filter(|record| record.format < FORMAT);
+            Ok::<_, ImageError>(record.map(|record| record.image))
+        };
+        let Some(old) = outdated()? else { return Ok(()) };
+
+        let digest = old.id.rsplit('@').next().unwrap_or_default();
+        let image = self.unpack(reference, digest).unwrap_or_else(|error| {
+            tracing::warn!(image = %reference, %error,
+                "cannot unpack an image of an earlier version again; its old layers stay in use"
+            );
+            old.clone()
+        });
+
+        // A pull may have moved the name meanwhile.
+        let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        if outdated()?.is_some() { self.write_record(reference, &image) } else { Ok(()) }
+    }
+
+    fn record(&self, reference: &Reference) -> Result<Option<Record>, ImageError> {
+        let bytes = match std::fs::read(self.dir.join("names").join(reference.file())) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            result => result.cannot(format_args!("read the metadata of image {reference}"))?,
+        };
+        self.read(&bytes)
+            .map_err(|source| ImageError::CorruptMetadata { image: reference.to_string(), source })
+    }
+
+    fn write_record(&self, reference: &Reference, image: &Image) -> Result<(), ImageError> {
+        let lowers =
+            image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
+        let record = Record { image: Image { lowers, ..image.clone() }, format: FORMAT };
+        let text = serde_json::to_vec(&record).cannot("encode the image's metadata")?;
+        self.write(&self.dir.join("names").join(reference.file()), &text)
+    }
+
+    /// Parses a file of `names`; `None` if a layer is missing. Layers are recorded by name, so that
+    /// the store can be moved. Older files have full paths that end in the name.
+    fn read(&self, bytes: &[u8]) -> Result<Option<Record>, serde_json::Error> {
+        let mut record: Record = serde_json::from_slice(bytes)?;
+        for lower in &mut record.image.lowers {
             *lower = self.dir.join("layers").join(lower.file_name().unwrap_or_default());
         }
-        Ok(image.lowers.iter().all(|lower| lower.is_dir()).then_some(image))
+        Ok(record.image.lowers.iter().all(|lower| lower.is_dir()).then_some(record))
     }
 
     /// Removes an image name. `remove_unused` removes its content later.
@@ -184,36 +272,6 @@ impl ImageStore {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             result => Ok(result.cannot(format_args!("remove image {name}"))?),
         }
-    }
-
-    /// Returns the layer's directory, unpacking it if necessary.
-    fn layer(&self, digest: &str, diff: &str, step: &str) -> Result<PathBuf, ImageError> {
-        let blob = self.blob(digest)?;
-        let layer_dir = self.dir.join("layers").join(hex(diff)?);
-        if layer_dir.is_dir() {
-            return Ok(layer_dir);
-        }
-        let temporary = self.dir.join("coming").join(format!("{:016x}", rt::random()));
-        let unpacked = std::fs::create_dir_all(&temporary)
-            .and_then(|()| progress::open(&blob, step, &self.progress))
-            .map_err(|source| ImageError::OpenLayer { step: step.to_owned(), source })
-            .and_then(|blob| unpack::layer(blob, &temporary));
-        let unpacked = unpacked.and_then(|digest| match digest == diff {
-            true => match std::fs::rename(&temporary, &layer_dir) {
-                // Another image with this layer was faster.
-                Err(_) if layer_dir.is_dir() => {
-                    let _ = std::fs::remove_dir_all(&temporary);
-                    Ok(())
-                }
-                done => Ok(done.cannot("move a layer into the image store")?),
-            },
-            false => Err(ImageError::LayerDigest { found: digest, expected: diff.to_owned() }),
-        });
-        if let Err(error) = unpacked {
-            let _ = std::fs::remove_dir_all(&temporary);
-            return Err(error);
-        }
-        Ok(layer_dir)
     }
 
     /// The path of a blob.
@@ -256,7 +314,14 @@ impl ImageStore {
         &self,
         digest: &str,
     ) -> Result<T, ImageError> {
-        let bytes = std::fs::read(self.blob(digest)?).cannot(format_args!("read blob {digest}"))?;
+        let mut bytes = Vec::new();
+        std::fs::File::open(self.blob(digest)?)
+            .and_then(|file| file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+            .cannot(format_args!("read blob {digest}"))?;
+        if bytes.len() > MANIFEST_BYTES_MAX {
+            let digest = digest.to_owned();
+            return Err(ImageError::DocumentTooLarge { digest, limit: MANIFEST_BYTES_MAX });
+        }
         Ok(serde_json::from_slice(&bytes).cannot(format_args!("parse blob {digest}"))?)
     }
 
@@ -269,38 +334,110 @@ impl ImageStore {
     }
 }
 
+/// A file or directory that is removed on drop, because a pull can fail or be cancelled at any
+/// time.
+pub(super) struct TemporaryPath(pub(super) PathBuf);
+
+impl TemporaryPath {
+    fn commit_layer(self, layer_dir: &Path) -> Result<(), ImageError> {
+        match std::fs::rename(&self.0, layer_dir) {
+            // Another image with this layer was faster.
+            Err(_) if layer_dir.is_dir() => Ok(()),
+            result => Ok(result.cannot("move a layer into the image store")?),
+        }
+    }
+}
+
+impl Drop for TemporaryPath {
+    fn drop(&mut self) {
+        // The next start removes what remains.
+        let _ = tree::remove(&self.0);
+    }
+}
+
+/// A file of `names`.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    #[serde(flatten)]
+    image: Image,
+    #[serde(default)]
+    format: u32,
+}
+
 #[derive(Deserialize)]
 struct ConfigFile {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::nullable")]
     config: ImageConfig,
     rootfs: RootFs,
 }
 
 #[derive(Deserialize)]
 struct RootFs {
+    #[serde(default, deserialize_with = "super::nullable")]
     diff_ids: Vec<String>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
-    /// An image with one layer, whose archive is empty.
-    fn load(images: &ImageStore) -> Image {
+    /// Registers an image with the `config` and with `count` layers, whose archives are empty.
+    fn register(images: &ImageStore, config: &Value, count: usize) -> Result<Image, ImageError> {
         let layer = vec![0_u8; 1_024];
-        let config =
-            json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string();
+        let diff_ids = vec![digest_of(&layer); count];
+        let config = json!({"config": config, "rootfs": {"diff_ids": diff_ids}}).to_string();
         let manifest = json!({
             "config": {"digest": digest_of(config.as_bytes())},
-            "layers": [{"digest": digest_of(&layer)}],
+            "layers": vec![json!({"digest": digest_of(&layer), "size": u64::MAX}); count],
         })
         .to_string();
         for bytes in [&layer[..], config.as_bytes(), manifest.as_bytes()] {
             images.put(&digest_of(bytes), bytes).expect("the blob is stored");
         }
         let reference = Reference::parse("localhost/a:1").expect("a name");
-        images.register(&reference, &digest_of(manifest.as_bytes())).expect("an image")
+        images.register(&reference, &digest_of(manifest.as_bytes()))
+    }
+
+    fn load(images: &ImageStore) -> Image {
+        register(images, &Value::Null, 1).expect("an image")
+    }
+
+    #[test]
+    fn an_image_has_up_to_500_layers_and_a_configuration_of_4_mib() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let nulls = json!({"User": null, "WorkingDir": null, "Env": null});
+        for (count, directories) in [(0, 1), (500, 500)] {
+            let image = register(&images, &nulls, count).expect("an image");
+            let distinct: std::collections::BTreeSet<_> = image.lowers.into_iter().collect();
+            assert_eq!(distinct.len(), directories);
+        }
+        assert!(matches!(register(&images, &nulls, 501), Err(ImageError::TooManyLayers { .. })));
+        let large = json!({"User": "a".repeat(MANIFEST_BYTES_MAX)});
+        assert!(matches!(register(&images, &large, 1), Err(ImageError::DocumentTooLarge { .. })));
+    }
+
+    #[test]
+    fn an_image_of_an_earlier_version_is_unpacked_again_or_keeps_its_layers() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let new = load(&images);
+        let diff = digest_of(&[0; 1_024]);
+        let old_layer = images.dir.join("layers").join(hex(&diff).expect("a digest"));
+        std::fs::rename(&new.lowers[0], &old_layer).expect("moves");
+        let old = Image { lowers: vec![old_layer], ..new.clone() };
+        let name = Reference::parse("localhost/a:1").expect("a name").file();
+        let find_old = || {
+            let text = serde_json::to_vec(&old).expect("encodes");
+            std::fs::write(images.dir.join("names").join(&name), text).expect("writes");
+            images.find("localhost/a:1").expect("reads")
+        };
+        assert_eq!(find_old(), Some(new.clone()));
+
+        tree::remove(&new.lowers[0]).expect("removes");
+        tree::remove(&images.blob(&diff).expect("a digest")).expect("removes");
+        assert_eq!(find_old(), Some(old.clone()));
     }
 
     #[test]
@@ -359,7 +496,7 @@ mod tests {
         std::fs::write(&file, serde_json::to_vec(&old).expect("encodes")).expect("writes");
         assert_eq!(moved.find("localhost/a:1").expect("reads"), Some(found.clone()));
 
-        std::fs::remove_dir_all(&found.lowers[0]).expect("removes");
+        tree::remove(&found.lowers[0]).expect("removes");
         assert_eq!(
             (moved.find("localhost/a:1").expect("reads"), moved.all().expect("lists")),
             (None, vec![]),

@@ -1,246 +1,242 @@
-//! Unpacks a layer into a lower directory for overlayfs, converting whiteouts (OCI image
-//! specification, "Layer Filesystem Changeset"). A malicious layer cannot write outside the
-//! directory or exceed the size limits.
-use crate::limits::{IMAGE_FILES_MAX, LAYER_BYTES_MAX};
+//! Unpacks a layer into a lower directory for overlayfs (OCI image specification, "Layer Filesystem
+//! Changeset"). Where the specification is silent, it does what containerd does (`archive/tar.go`).
+//! Every path is resolved within the layer, so a hostile layer cannot write anywhere else.
+use super::attributes::{Attributes, Times};
+use super::budget::Budget;
+use super::layers::{self, Follow, Layers, OPAQUE_MARKER, Resolved, WHITEOUT_PREFIX};
+use super::tar_reader::{Entry, Kind, TarReader};
+use crate::limits::IMAGE_FILE_COST_BYTES;
+use crate::tree;
 use flate2::read::MultiGzDecoder;
-use nix::libc;
-use node::image::ImageError;
+use nix::errno::Errno;
+use nix::sys::stat::{Mode, SFlag, mknod};
 use sha2::{Digest as _, Sha256};
-use std::ffi::CString;
-use std::io::{self, Read};
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
-/// A reader that counts and hashes the decompressed bytes.
-struct HashingReader<R> {
-    inner: R,
-    digest: Sha256,
-    bytes: u64,
+/// Bytes that are decompressed at once.
+const BUFFER_BYTES: usize = 128 * 1024;
+/// Characters of a path in an error.
+const PATH_SHOWN: usize = 200;
+
+/// Unpacks `blob` into the new directory `layers[0]`. The other layers are those below it, top
+/// first. Returns the digest of the uncompressed archive (the DiffID).
+pub(super) fn layer(
+    mut blob: impl BufRead,
+    layers: &[PathBuf],
+    budget: &Budget,
+) -> io::Result<String> {
+    let head = blob.fill_buf()?.first_chunk().copied().unwrap_or([0; 4]);
+    let inner: Box<dyn Read + '_> = match head {
+        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(blob)),
+        // A zstd file may start with a skippable frame.
+        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
+            Box::new(super::zstd::Decoder::new(blob))
+        }
+        _ => Box::new(blob),
+    };
+    let mut measured = MeasuredReader { inner, digest: Sha256::new(), budget };
+
+    create_directory(&layers[0])?;
+    let unpacker = Unpacker { layers, budget };
+    let mut archive = TarReader::new(BufReader::with_capacity(BUFFER_BYTES, &mut measured));
+    while let Some(entry) = archive.next_entry()? {
+        unpacker.add(&entry, &mut archive).map_err(|error| {
+            let path: String = entry.path.to_string_lossy().chars().take(PATH_SHOWN).collect();
+            io::Error::new(error.kind(), format!("{path:?}: {error}"))
+        })?;
+    }
+
+    // The digest also covers bytes after the end of the archive.
+    io::copy(&mut measured, &mut io::sink())?;
+    Ok(node::image::digest_text(&measured.digest.finalize()))
 }
 
-impl<R: Read> Read for HashingReader<R> {
+/// Counts and hashes the decompressed bytes.
+struct MeasuredReader<'a, R> {
+    inner: R,
+    digest: Sha256,
+    budget: &'a Budget,
+}
+
+impl<R: Read> Read for MeasuredReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
-        self.bytes += count as u64;
-        if self.bytes > LAYER_BYTES_MAX {
-            return Err(io::Error::other(format!(
-                "the layer is larger than {LAYER_BYTES_MAX} bytes"
-            )));
-        }
+        self.budget.spend(count as u64).map_err(io::Error::other)?;
         self.digest.update(&buffer[..count]);
         Ok(count)
     }
 }
 
-/// Unpacks `blob` into `into` and returns the digest of the uncompressed archive (the DiffID).
-///
-/// # Errors
-/// If the layer is corrupt, has a path outside its root, or cannot be written.
-pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, ImageError> {
-    let mut head = [0; 4];
-    let known = blob.read(&mut head).map_err(ImageError::Unpack)?;
-    let file = head[..known].chain(blob);
-    let inner: Box<dyn Read + '_> = match head {
-        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
-        [0x28, 0xb5, 0x2f, 0xfd] => Box::new(super::zstd::Decoder::new(file)),
-        _ => Box::new(file),
-    };
-    let mut measured = HashingReader { inner, digest: Sha256::new(), bytes: 0 };
-    let into = std::fs::canonicalize(into).map_err(ImageError::Unpack)?;
-    unpack(&mut measured, &into).map_err(ImageError::Unpack)?;
-    // The digest also covers bytes after the end of the archive.
-    io::copy(&mut measured, &mut io::sink()).map_err(ImageError::Unpack)?;
-    Ok(node::image::digest_text(&measured.digest.finalize()))
+struct Unpacker<'a> {
+    /// The new layer, then those below it.
+    layers: &'a [PathBuf],
+    budget: &'a Budget,
 }
 
-fn unpack(from: &mut impl Read, into: &Path) -> io::Result<()> {
-    let root = nix::unistd::geteuid().is_root();
-    let mut archive = tar::Archive::new(from);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(root);
-    archive.set_preserve_mtime(true);
-    archive.set_overwrite(true);
-    for (count, entry) in archive.entries()?.enumerate() {
-        if count as u64 > IMAGE_FILES_MAX {
-            return Err(io::Error::other(format!(
-                "the layer has more than {IMAGE_FILES_MAX} files"
-            )));
+impl Unpacker<'_> {
+    fn add(&self, entry: &Entry, content: &mut TarReader<impl Read>) -> io::Result<()> {
+        self.spend(IMAGE_FILE_COST_BYTES)?;
+        let path = normalize(&entry.path);
+        // An entry for the root has no effect.
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+
+        let parent = self.directory(parent)?;
+        keeping_times(&parent, || match name.as_bytes().strip_prefix(WHITEOUT_PREFIX.as_bytes()) {
+            Some(_) if name == OPAQUE_MARKER => layers::write_opaque(&parent),
+            Some(b"" | b"." | b"..") => Err(io::Error::other("the whiteout names no file")),
+            Some(hidden) => self.whiteout(&parent.join(OsStr::from_bytes(hidden))),
+            None => self.create(&parent.join(name), entry, content),
+        })
+    }
+
+    fn whiteout(&self, location: &Path) -> io::Result<()> {
+        // containerd applies the lowest layer without overlayfs.
+        if self.layers.len() == 1 {
+            return tree::remove(location);
         }
-        let mut entry = entry?;
-        let path = entry.path()?.into_owned();
-        let name = path.file_name().map(|name| name.as_bytes().to_vec()).unwrap_or_default();
-        if let Some(hidden) = name.strip_prefix(b".wh.") {
-            whiteout(into, &path, hidden, root)?;
-            continue;
+        // A whiteout hides only the files of lower layers.
+        match layers::metadata(location)? {
+            None => layers::write_whiteout(location),
+            Some(meta) if meta.is_dir() => layers::write_opaque(location),
+            Some(_) => Ok(()),
         }
-        match entry.header().entry_type() {
-            tar::EntryType::Char | tar::EntryType::Block | tar::EntryType::Fifo if !root => {
-                continue;
+    }
+
+    fn create(
+        &self,
+        location: &Path,
+        entry: &Entry,
+        content: &mut TarReader<impl Read>,
+    ) -> io::Result<()> {
+        match layers::metadata(location)? {
+            Some(meta) if meta.is_dir() && entry.kind == Kind::Directory => {
+                return entry.attributes.apply(location);
             }
-            _ => {}
+            Some(_) => tree::remove(location)?,
+            None => {}
         }
-        if !entry.unpack_in(into)? {
-            return Err(io::Error::other(format!(
-                "path {} is outside the layer's root",
-                path.display()
-            )));
-        }
-    }
-    Ok(())
-}
 
-/// Creates the overlayfs whiteout for `hidden`. `.wh..opq` makes the whole directory opaque.
-fn whiteout(into: &Path, path: &Path, hidden: &[u8], root: bool) -> io::Result<()> {
-    let parent = path.parent().unwrap_or(Path::new(""));
-    if hidden.is_empty() || hidden == b".." || hidden == b"." {
-        return Err(io::Error::other(format!(
-            "whiteout {} is outside the layer's root",
-            path.display()
-        )));
+        match &entry.kind {
+            Kind::Directory => fs::create_dir(location)?,
+            Kind::File => drop(io::copy(content, &mut File::create_new(location)?)?),
+            Kind::SparseFile { size, extents } => {
+                self.spend(*size)?;
+                let mut file = File::create_new(location)?;
+                file.set_len(*size)?;
+                content.write_extents(extents, &mut file)?;
+            }
+            Kind::Symlink(target) => std::os::unix::fs::symlink(target, location)?,
+            Kind::HardLink(target) => fs::hard_link(self.link_target(target)?, location)?,
+            Kind::Special(kind, device) => match mknod(location, *kind, Mode::empty(), *device) {
+                // Only root of the host can create a device.
+                Err(Errno::EPERM) if *kind != SFlag::S_IFIFO => return Ok(()),
+                result => result?,
+            },
+        }
+        entry.attributes.apply(location)
     }
-    let resolved = create_dir_within(into, parent)?;
-    if hidden == b".wh..opq" {
-        let resolved = CString::new(resolved.as_os_str().as_bytes()).map_err(io::Error::other)?;
-        let name = if root { c"trusted.overlay.opaque" } else { c"user.overlay.opaque" };
-        // SAFETY: both strings are NUL-terminated, and the value has the given length.
-        let done = unsafe {
-            libc::lsetxattr(resolved.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0)
+
+    /// Returns the location of a hard link's target. A file of a lower layer is first copied into
+    /// this one, because the link's attributes must not change a layer that other images share.
+    fn link_target(&self, target: &Path) -> io::Result<PathBuf> {
+        let Resolved { path, node } = Layers(self.layers).resolve(target, Follow::Parents)?;
+        let (Some(file), Some(parent)) = (node.filter(|node| !node.meta.is_dir()), path.parent())
+        else {
+            return Err(io::Error::other("the target of the hard link is missing or a directory"));
         };
-        return if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+
+        let location = self.layers[0].join(&path);
+        if file.layer > 0 {
+            self.spend(IMAGE_FILE_COST_BYTES + file.meta.len())?;
+            let original = self.layers[file.layer].join(&path);
+            let copy = || layers::copy_file(&original, &file.meta, &location);
+            keeping_times(&self.directory(parent)?, copy)?;
+        }
+        Ok(location)
     }
-    let target = resolved.join(std::ffi::OsStr::from_bytes(hidden));
-    let _ = std::fs::remove_file(&target);
-    if !root {
-        // Only root can create the whiteout device. Without root the `.wh.` file stays as the
-        // marker.
-        return std::fs::write(resolved.join(path.file_name().unwrap_or_default()), b"");
+
+    /// Returns the location of a directory, and creates it if the layer has not listed it. Only
+    /// the symlinks of this layer are followed: a directory hides a symlink of a lower one.
+    fn directory(&self, path: &Path) -> io::Result<PathBuf> {
+        let root = &self.layers[0];
+        let Resolved { path, node } = Layers(&self.layers[..1]).resolve(path, Follow::All)?;
+        if node.is_some_and(|node| node.meta.is_dir()) {
+            return Ok(root.join(path));
+        }
+
+        let mut created = PathBuf::new();
+        for name in &path {
+            let parent = root.join(&created);
+            created.push(name);
+            match layers::metadata(&root.join(&created))? {
+                Some(meta) if meta.is_dir() => {}
+                Some(_) => return Err(Errno::ENOTDIR.into()),
+                None => keeping_times(&parent, || self.create_unlisted(&created))?,
+            }
+        }
+        Ok(root.join(path))
     }
-    let target = CString::new(target.as_os_str().as_bytes()).map_err(io::Error::other)?;
-    // SAFETY: the path ends in a zero byte.
-    match unsafe { libc::mknod(target.as_ptr(), libc::S_IFCHR, 0) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
+
+    /// Creates a directory with the attributes that it has in the nearest lower layer. overlayfs
+    /// shows only those of the topmost directory.
+    fn create_unlisted(&self, path: &Path) -> io::Result<()> {
+        let location = self.layers[0].join(path);
+        self.spend(IMAGE_FILE_COST_BYTES)?;
+        create_directory(&location)?;
+
+        for lower in &self.layers[1..] {
+            self.spend(0)?;
+            let resolved = Layers(std::slice::from_ref(lower)).resolve(path, Follow::All)?;
+            let original = lower.join(resolved.path);
+            match layers::metadata(&original) {
+                Ok(None) => continue,
+                Ok(Some(meta)) if meta.is_dir() => {
+                    let attributes = Attributes::read(&original, &meta)?;
+                    return Attributes { times: None, ..attributes }.apply(&location);
+                }
+                Err(error) if error.kind() != ErrorKind::NotADirectory => return Err(error),
+                // The directory replaces a file or a whiteout.
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn spend(&self, bytes: u64) -> io::Result<()> {
+        self.budget.spend(bytes).map_err(io::Error::other)
     }
 }
 
-/// Creates the directory `path` under `into` one component at a time, so that no symlink can lead
-/// outside.
-fn create_dir_within(into: &Path, path: &Path) -> io::Result<PathBuf> {
-    let mut resolved = into.to_owned();
+/// Creates a directory with mode 0755, whatever the umask is.
+pub(super) fn create_directory(location: &Path) -> io::Result<()> {
+    fs::create_dir(location)?;
+    fs::set_permissions(location, Permissions::from_mode(0o755))
+}
+
+/// Changes the content of a directory, but not its times.
+fn keeping_times(directory: &Path, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let times = Times::of(&fs::symlink_metadata(directory)?);
+    change()?;
+    times.apply(directory)
+}
+
+/// Removes `/`, `.` and `..` from a path. The parent of the root is the root.
+pub(super) fn normalize(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
     for part in path.components() {
         match part {
-            Component::CurDir => continue,
-            Component::Normal(part) => resolved.push(part),
-            _ => {
-                return Err(io::Error::other(format!(
-                    "path {} is outside the layer's root",
-                    path.display()
-                )));
-            }
-        }
-        match std::fs::symlink_metadata(&resolved) {
-            Ok(meta) if meta.is_dir() => {}
-            Ok(_) => resolved = std::fs::canonicalize(&resolved)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                std::fs::create_dir(&resolved)?
-            }
-            Err(error) => return Err(error),
-        }
-        if !resolved.starts_with(into) {
-            return Err(io::Error::other(format!(
-                "path {} follows a symlink out of the layer's root",
-                path.display()
-            )));
+            Component::Normal(name) => normal.push(name),
+            Component::ParentDir => drop(normal.pop()),
+            _ => {}
         }
     }
-    Ok(resolved)
+    normal
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::Write as _;
-    use std::os::unix::fs::FileTypeExt as _;
-
-    fn archive(entries: &[(&str, &[u8])]) -> Vec<u8> {
-        let mut builder = tar::Builder::new(Vec::new());
-        for (path, bytes) in entries {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(bytes.len() as u64);
-            header.set_mode(0o644);
-            header.set_uid(0);
-            header.set_gid(0);
-            header.set_mtime(0);
-            // The builder rejects paths with `..`, so write the header by hand.
-            let name = path.as_bytes();
-            header.as_mut_bytes()[..name.len()].copy_from_slice(name);
-            header.set_cksum();
-            builder.append(&header, *bytes).expect("appends");
-        }
-        builder.into_inner().expect("an archive")
-    }
-
-    fn unpacked(bytes: &[u8]) -> (tempfile::TempDir, Result<String, ImageError>) {
-        let dir = tempfile::tempdir().expect("a directory");
-        std::fs::create_dir(dir.path().join("l")).expect("makes");
-        let result = layer(bytes, &dir.path().join("l"));
-        (dir, result)
-    }
-
-    #[test]
-    fn layers_unpack_compressed_or_not_with_whiteouts() {
-        let plain = archive(&[("a/b", b"text"), ("a/.wh.gone", b"")]);
-        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        gzip.write_all(&plain).expect("writes");
-        let zstd = ruzstd::encoding::compress_to_vec(
-            &plain[..],
-            ruzstd::encoding::CompressionLevel::Fastest,
-        );
-        for bytes in [plain.clone(), gzip.finish().expect("gzip"), zstd] {
-            let (dir, digest) = unpacked(&bytes);
-            assert_eq!(digest.expect("unpacks"), node::image::digest_of(&plain));
-            assert_eq!(std::fs::read(dir.path().join("l/a/b")).expect("a file"), b"text");
-            if nix::unistd::geteuid().is_root() {
-                let gone = std::fs::symlink_metadata(dir.path().join("l/a/gone")).expect("a mark");
-                assert!(gone.file_type().is_char_device());
-            }
-        }
-    }
-
-    #[test]
-    fn a_layer_cannot_write_outside_its_directory() {
-        for entries in [
-            &[("../evil", b"x" as &[u8])][..],
-            &[("a/../../evil", b"x")],
-            &[("../.wh.evil", b"")],
-            &[(".wh...", b"")],
-        ] {
-            let (dir, result) = unpacked(&archive(entries));
-            assert!(result.is_err(), "{entries:?}");
-            assert!(!dir.path().join("evil").exists());
-        }
-        // A whiteout behind a symlink to the outside must not create directories there.
-        let mut builder = tar::Builder::new(Vec::new());
-        let mut header = tar::Header::new_gnu();
-        header.set_entry_type(tar::EntryType::Symlink);
-        header.set_size(0);
-        header.set_mode(0o777);
-        header.set_uid(0);
-        header.set_gid(0);
-        header.set_mtime(0);
-        builder.append_link(&mut header, "out", "..").expect("appends");
-        let mut bytes = builder.into_inner().expect("an archive");
-        bytes.truncate(512);
-        bytes.extend(archive(&[("out/evil/.wh.x", b"")]));
-        let (dir, result) = unpacked(&bytes);
-        assert!(
-            result.as_ref().is_err_and(|error| error.to_string().contains("follows a symlink out")),
-            "{result:?}"
-        );
-        assert!(!dir.path().join("evil").exists());
-        let (_dir, result) = unpacked(b"this is no archive, whatever its name says it is");
-        assert!(result.is_err());
-        let (_dir, result) = unpacked(&[0x1f, 0x8b, 8, 0, 0, 0]);
-        assert!(result.is_err());
-    }
-}
+mod tests;

@@ -244,7 +244,7 @@ impl Bridge {
         let _ = nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await;
         let _ = nft::apply(&source_checks::delete_table(&self.table)).await;
         *self.state.lock().await = State::default();
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let _ = crate::tree::remove(&self.dir);
     }
 
     async fn prepare(&self, range: Cidr) -> Result<(), NetworkError> {

@@ -198,7 +198,7 @@ impl Cni {
 
     async fn clear(&self) -> Result<(), RoutesError> {
         remove(&self.own_file())?;
-        let _ = std::fs::remove_dir_all(&self.addresses);
+        let _ = crate::tree::remove(&self.addresses);
         self.routes.remove().await
     }
 }

@@ -6,7 +6,7 @@ use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
 use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
-use crate::runtime::{cgroup, container_view, gvisor, gvisor_root, oci, process, stats};
+use crate::runtime::{cgroup, container_view, gvisor, gvisor_root, image_volumes, oci, process, stats};
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
     STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
@@ -302,7 +302,7 @@ impl Embedded {
             gvisor::reclaim(&dir);
             oci::reclaim_sandbox(&followed.cgroup, &id);
             self.network.detach(&id).await;
-            let _ = std::fs::remove_dir_all(&dir);
+            let _ = remove_tree(&dir);
             return Err(error);
         }
         self.watch_shim(&id, &followed);
@@ -364,7 +364,7 @@ impl Embedded {
     async fn create_container(
         &self,
         sandbox: &str,
-        spec: ContainerSpec,
+        mut spec: ContainerSpec,
     ) -> Result<String, RuntimeError> {
         let record = self.sandbox(sandbox)?;
         if record.is_gvisor() {
@@ -378,6 +378,9 @@ impl Embedded {
         let id = format!("{sandbox}.{:016x}", rt::random());
         let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
         std::fs::create_dir_all(&dir).cannot("create the container's directory")?;
+        if self.engine == Engine::Oci {
+            image_volumes::add(&mut spec, &image, &dir).inspect_err(|_| _ = remove_tree(&dir))?;
+        }
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {
             Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
@@ -414,7 +417,7 @@ impl Embedded {
             Ok(())
         });
         if let Err(error) = written {
-            let _ = std::fs::remove_dir_all(&dir);
+            let _ = remove_tree(&dir);
             return Err(error);
         }
         Ok(id)
@@ -586,10 +589,7 @@ fn prefix(uid: &str) -> String {
 }
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
-    match std::fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        result => Ok(result.cannot_on("remove", dir)?),
-    }
+    Ok(crate::tree::remove(dir).cannot_on("remove", dir)?)
 }
 
 /// Waits until the shim in `dir` has exited, but at most for `SHIM_WAIT`.
@@ -737,7 +737,8 @@ impl Runtime for Embedded {
                         continue;
                     };
                     *sums.entry(record.spec.name).or_insert(0) +=
-                        disk_usage::bytes(&dir.path().join("upper"));
+                        disk_usage::bytes(&dir.path().join("upper"))
+                            + disk_usage::bytes(&dir.path().join(image_volumes::DIR));
                 }
                 sums
             });

@@ -165,7 +165,7 @@ fn parse_signal(text: &str) -> i32 {
     let name = text.strip_prefix("SIG").unwrap_or(text);
     let from = |first: i32, offset: &str| match offset {
         "" => first,
-        offset => offset.parse::<i32>().map_or(0, |offset| first + offset),
+        offset => offset.parse::<i32>().map_or(0, |offset| first.saturating_add(offset)),
     };
     if let Ok(number) = text.parse() {
         number

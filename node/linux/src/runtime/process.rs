@@ -3,12 +3,12 @@
 use super::user;
 use crate::context::Context as _;
 use crate::image::Image;
+use crate::image::layers::Layers;
 use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
 use model::reserved_names::mount_variable;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use node::runtime::{ContainerSpec, RuntimeError};
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 /// The limitations of this engine, for the node's condition.
@@ -57,9 +57,7 @@ pub fn resolve(
         }
         false => {
             let root = dir.join("root");
-            for lower in image.lowers.iter().rev() {
-                merge(lower, &root).cannot("copy the image's files")?;
-            }
+            Layers(&image.lowers).copy(Path::new("/"), &root).cannot("copy the image's files")?;
             Some(root)
         }
     };
@@ -106,33 +104,4 @@ pub fn reclaim(sandbox: &Path) {
             let _ = nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL);
         }
     }
-}
-
-/// Copies a layer onto `to` and applies its whiteouts.
-pub(crate) fn merge(from: &Path, to: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
-        let target = to.join(&name);
-        let hidden =
-            name.to_str().and_then(|name| name.strip_prefix(".wh.")).map(|name| to.join(name));
-        if kind.is_char_device() || hidden.is_some() {
-            let removed = hidden.unwrap_or(target);
-            let _ = std::fs::remove_dir_all(&removed).or_else(|_| std::fs::remove_file(&removed));
-        } else if kind.is_dir() {
-            if target.symlink_metadata().is_ok_and(|meta| !meta.is_dir()) {
-                std::fs::remove_file(&target)?;
-            }
-            merge(&entry.path(), &target)?;
-        } else {
-            let _ = std::fs::remove_dir_all(&target).or_else(|_| std::fs::remove_file(&target));
-            if kind.is_symlink() {
-                std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &target)?;
-            } else if kind.is_file() {
-                std::fs::copy(entry.path(), &target)?;
-            }
-        }
-    }
-    Ok(())
 }

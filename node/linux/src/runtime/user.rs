@@ -1,117 +1,139 @@
 //! Resolves a container's user and groups from the pod's IDs, or from the image's user and
 //! `/etc/passwd`.
 use crate::image::Image;
+use crate::image::layers::Layers;
+use crate::limits::USER_FILE_BYTES_MAX;
 use node::runtime::{ContainerSpec, RuntimeError};
-use std::path::PathBuf;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+/// The largest UID and GID, as in Kubernetes and runc. The kernel reads 4294967295 as "unchanged".
+const ID_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// Returns UID, GID and all groups: the primary one, the pod's, and the user's in the image's
 /// `/etc/group`.
 ///
 /// # Errors
-/// `Config` if the image's user or group is unknown, or `runAsNonRoot` is violated.
+/// `Config` if the image's user or group is unknown or out of range, if its files cannot be read,
+/// or if `runAsNonRoot` is violated.
 pub fn resolve(spec: &ContainerSpec, image: &Image) -> Result<(u32, u32, Vec<u32>), RuntimeError> {
-    let (name, group) = image.config.user.split_once(':').unwrap_or((&image.config.user, ""));
-    let (user, primary) = match spec.user {
-        Some(user) => (
-            user,
-            entry(&image.lowers, "etc/passwd", |fields| {
-                fields.get(2) == Some(&user.to_string().as_str())
-            })
-            .map_or(0, |(_, group)| group),
-        ),
-        None if name.is_empty() => (0, 0),
-        None => match name.parse::<u32>() {
-            Ok(user) => (
-                user,
-                entry(&image.lowers, "etc/passwd", |fields| fields.get(2) == Some(&name))
-                    .map_or(0, |(_, group)| group),
-            ),
-            Err(_) => entry(&image.lowers, "etc/passwd", |fields| fields.first() == Some(&name))
-                .ok_or_else(|| {
-                    RuntimeError::Config(format!(
-                        "the image's user {name:?} is not in its /etc/passwd"
-                    ))
-                })?,
-        },
+    let (passwd, group_file) = (read(image, "/etc/passwd")?, read(image, "/etc/group")?);
+    let (image_user, image_group) = match spec.user {
+        Some(_) => ("", ""),
+        None => image.config.user.split_once(':').unwrap_or((&image.config.user, "")),
     };
-    let group = match (spec.group, spec.user, group) {
-        (Some(group), _, _) => group,
-        (None, None, group) if !group.is_empty() => match group.parse() {
-            Ok(group) => group,
-            Err(_) => {
-                let found =
-                    entry(&image.lowers, "etc/group", |fields| fields.first() == Some(&group));
-                found
-                    .ok_or_else(|| {
-                        RuntimeError::Config(format!(
-                            "the image's group {group:?} is not in its /etc/group"
-                        ))
-                    })?
-                    .0
-            }
-        },
-        _ => primary,
+    let unknown = |kind: &str, name: &str, file: &str| {
+        RuntimeError::Config(format!("the image's {kind} {name:?} is not in its {file}"))
+    };
+
+    let number = if image_user.is_empty() { Some(0) } else { image_user.parse().ok() };
+    let (user, account) = match spec.user.or(number) {
+        Some(user) => (user, lines(&passwd).find(|line| line.id == user)),
+        None => {
+            let account = lines(&passwd).find(|line| line.name == image_user);
+            let account = account.ok_or_else(|| unknown("user", image_user, "/etc/passwd"))?;
+            (account.id, Some(account))
+        }
+    };
+    let group = match spec.group.or(image_group.parse().ok()) {
+        Some(group) => group,
+        None if image_group.is_empty() => {
+            account.and_then(|account| account.fourth.parse().ok()).unwrap_or(0)
+        }
+        None => {
+            let line = lines(&group_file).find(|line| line.name == image_group);
+            line.ok_or_else(|| unknown("group", image_group, "/etc/group"))?.id
+        }
     };
     if spec.must_not_be_root && user == 0 {
         return Err(RuntimeError::Config(
             "container has runAsNonRoot and image will run as root".into(),
         ));
     }
+
     // Never empty: without groups of its own a process would keep those of the agent.
     let mut groups = vec![group];
     groups.extend(&spec.groups);
-    if !spec.groups_strict {
-        groups.extend(memberships(&image.lowers, user));
+    if let Some(Line { name, .. }) = account
+        && !spec.groups_strict
+    {
+        // containerd takes the group with the user's name for the primary one, and skips it.
+        let is_member = |line: &Line<'_>| {
+            line.name != name && line.fourth.split(',').any(|member| member == name)
+        };
+        groups.extend(lines(&group_file).filter(is_member).map(|line| line.id));
     }
     groups.sort_unstable();
     groups.dedup();
-    Ok((user, group, groups))
+    match groups.last().max(Some(&user)).copied().filter(|id| *id > ID_MAX) {
+        Some(id) => Err(RuntimeError::Config(format!(
+            "the image's user or group {id} is out of range: it must be at most {ID_MAX}"
+        ))),
+        None => Ok((user, group, groups)),
+    }
 }
 
-/// The groups that name the user as a member.
-fn memberships(lowers: &[PathBuf], user: u32) -> Vec<u32> {
-    let (users, groups) = (
-        text(lowers, "etc/passwd").unwrap_or_default(),
-        text(lowers, "etc/group").unwrap_or_default(),
-    );
-    let number = user.to_string();
-    let name = users.lines().find_map(|line| match line.split(':').collect::<Vec<_>>()[..] {
-        [name, _, found, ..] if found == number => Some(name),
-        _ => None,
-    });
-    let member = |line: &str| match line.split(':').collect::<Vec<_>>()[..] {
-        [_, _, group, members] if members.split(',').any(|member| Some(member) == name) => {
-            group.parse().ok()
+/// A line of `/etc/passwd` or `/etc/group`.
+#[derive(Clone, Copy)]
+struct Line<'a> {
+    name: &'a str,
+    id: u32,
+    /// The primary group of a user, or the members of a group.
+    fourth: &'a str,
+}
+
+/// The lines that have a name and an ID.
+fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
+    text.lines().filter_map(|line| {
+        let mut fields = line.trim().split(':');
+        let name = fields.next().filter(|name| !name.is_empty() && !name.starts_with('#'))?;
+        let id = fields.nth(1)?.parse().ok()?;
+        Some(Line { name, id, fourth: fields.next().unwrap_or_default() })
+    })
+}
+
+/// The text of a file in the image; empty if there is no such file.
+fn read(image: &Image, path: &str) -> Result<String, RuntimeError> {
+    let mut bytes = Vec::new();
+    let result = Layers(&image.lowers).open(Path::new(path)).and_then(|file| {
+        let Some(file) = file else { return Ok(()) };
+        if file.take(USER_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > USER_FILE_BYTES_MAX
+        {
+            return Err(io::Error::other(format!("it is larger than {USER_FILE_BYTES_MAX} bytes")));
         }
-        _ => None,
-    };
-    groups.lines().filter_map(member).collect()
-}
-
-/// The numbers in the third and fourth field of the first line that fits.
-fn entry(lowers: &[PathBuf], file: &str, fits: impl Fn(&[&str]) -> bool) -> Option<(u32, u32)> {
-    text(lowers, file)?.lines().find_map(|line| {
-        let fields: Vec<&str> = line.split(':').collect();
-        let number = |at: usize| fields.get(at).and_then(|field| field.parse().ok());
-        if fits(&fields) { Some((number(2)?, number(3).unwrap_or(0))) } else { None }
-    })
-}
-
-/// A file of the image.
-fn text(lowers: &[PathBuf], file: &str) -> Option<String> {
-    lowers.iter().find_map(|lower| {
-        let path = lower.join(file);
-        // Do not follow a symlink: it could point to any file of the host.
-        let plain = std::fs::symlink_metadata(&path)
-            .is_ok_and(|meta| meta.is_file() && meta.len() < 1 << 20);
-        plain.then(|| std::fs::read_to_string(path).ok()).flatten()
-    })
+        Ok(())
+    });
+    result.map_err(|error| {
+        RuntimeError::Config(format!("cannot read the image's {path}: {error}"))
+    })?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::image::ImageConfig;
+
+    #[test]
+    fn symlinks_lead_to_files_of_the_image_and_never_of_the_host() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [host, lower, upper] = ["host", "lower", "upper"].map(|name| dir.path().join(name));
+        let write_passwd = |dir: &Path, line: &str| {
+            std::fs::create_dir_all(dir).expect("a directory");
+            std::fs::write(dir.join("passwd"), line).expect("a file");
+        };
+        write_passwd(&host, "app:x:7:666::/:/bin/sh");
+        write_passwd(&lower.join("store"), "app:x:7:8::/:/bin/sh");
+        std::fs::create_dir(&upper).expect("a directory");
+        let image = Image { lowers: vec![upper.clone(), lower], ..Image::default() };
+        let spec = ContainerSpec { user: Some(7), ..ContainerSpec::default() };
+
+        for (target, group) in [(&*host, 0), (Path::new("../host"), 0), (Path::new("/store"), 8)] {
+            std::os::unix::fs::symlink(target, upper.join("etc")).expect("a symlink");
+            assert_eq!(resolve(&spec, &image).expect("resolves").1, group, "{target:?}");
+            std::fs::remove_file(upper.join("etc")).expect("removes");
+        }
+    }
 
     #[test]
     fn users_and_groups_resolve_by_number_or_name_and_run_as_non_root_is_enforced() {
@@ -157,6 +179,7 @@ mod tests {
             groups(ContainerSpec { user: Some(7), group: Some(9), ..spec() }),
             Some(vec![9])
         );
+        assert!(ask("4294967295", spec()).is_err_and(|error| error.contains("out of range")));
         assert!(ask("nobody", spec()).is_err_and(|error| error.contains("passwd")));
         assert!(
             ask("", ContainerSpec { must_not_be_root: true, ..spec() })

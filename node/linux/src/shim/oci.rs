@@ -85,28 +85,9 @@ pub(super) fn discard(dir: &Path) {
     let _ = umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH);
 }
 
-/// Mounts the root. Lower directories use relative paths, because mount options are limited to one
-/// page. The mount is `nodev` unless the container is privileged.
+/// Mounts the root. The mount is `nodev` unless the container is privileged.
 pub(super) fn mount_root(dir: &Path, lowers: &[PathBuf], privileged: bool) -> Result<(), String> {
-    let rootfs = dir.join("rootfs");
-    let parent =
-        lowers.first().and_then(|lower| lower.parent()).ok_or("the image has no layers")?;
-    std::env::set_current_dir(parent)
-        .map_err(|error| format!("cannot enter {}: {error}", parent.display()))?;
-    let names: Vec<String> = lowers
-        .iter()
-        .map(|lower| lower.strip_prefix(parent).unwrap_or(lower).to_string_lossy().into_owned())
-        .collect();
-    let (upper, work) = (dir.join("upper"), dir.join("work"));
-    let options = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        names.join(":"),
-        upper.display(),
-        work.display()
-    );
     let flags = if privileged { MsFlags::empty() } else { MsFlags::MS_NODEV };
-    let done = mount(Some("overlay"), &rootfs, Some("overlay"), flags, Some(options.as_str()))
-        .map_err(|error| format!("cannot mount {}: {error}", rootfs.display()));
-    let _ = std::env::set_current_dir("/");
-    done
+    crate::overlay::mount_root(dir, lowers, flags)
+        .map_err(|error| format!("cannot mount {}: {error}", dir.join("rootfs").display()))
 }

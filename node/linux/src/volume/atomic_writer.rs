@@ -66,7 +66,7 @@ pub(super) fn make_mount_point(location: &Path, path: &Path, kind: PointKind) ->
             false => mount::directory(&at, 0o755)?,
         }
     }
-    if replaced_link { sync_links(location, Path::new("")) } else { Ok(()) }
+    if replaced_link { sync_links(location) } else { Ok(()) }
 }
 
 /// The path of a key in the volume's current data, where no mount point hides it. Any other
@@ -93,7 +93,7 @@ fn update(location: &Path, files: &Files, group: Option<u32>) -> io::Result<()> 
         symlink(&name, &temporary)?;
         std::fs::rename(&temporary, location.join(DATA))?;
     }
-    sync_links(location, Path::new(""))?;
+    sync_links(location)?;
     remove_old_versions(location)
 }
 
@@ -126,10 +126,7 @@ fn owner(file: &File) -> Option<u32> {
 }
 
 fn is_up_to_date(current: &Path, files: &Files, group: Option<u32>) -> bool {
-    let mut existing = BTreeSet::new();
-    if list_files(current, Path::new(""), &mut existing).is_err()
-        || !files.keys().eq(existing.iter())
-    {
+    if !list_files(current).is_ok_and(|existing| files.keys().eq(existing.iter())) {
         return false;
     }
     files.iter().all(|(path, file)| {
@@ -144,19 +141,22 @@ fn is_up_to_date(current: &Path, files: &Files, group: Option<u32>) -> bool {
     })
 }
 
-/// Collects the relative paths of all files under `dir`.
-fn list_files(dir: &Path, at: &Path, into: &mut BTreeSet<String>) -> io::Result<()> {
-    for entry in std::fs::read_dir(dir.join(at))? {
-        let entry = entry?;
-        let path = at.join(entry.file_name());
-        match entry.file_type()?.is_dir() {
-            true => list_files(dir, &path, into)?,
-            false => {
-                into.insert(path.to_string_lossy().into_owned());
+/// The relative paths of all files under `dir`.
+fn list_files(dir: &Path) -> io::Result<BTreeSet<String>> {
+    let mut files = BTreeSet::new();
+    let mut pending = vec![PathBuf::new()];
+    while let Some(parent) = pending.pop() {
+        for entry in std::fs::read_dir(dir.join(&parent))? {
+            let entry = entry?;
+            let path = parent.join(entry.file_name());
+            if entry.file_type()?.is_dir() {
+                pending.push(path);
+            } else {
+                files.insert(path.to_string_lossy().into_owned());
             }
         }
     }
-    Ok(())
+    Ok(files)
 }
 
 fn write_files(fresh: &Path, files: &Files, group: Option<u32>) -> io::Result<()> {
@@ -193,9 +193,18 @@ fn directory(path: &Path, group: Option<u32>) -> io::Result<()> {
     mount::directory(path, if group.is_some() { 0o2755 } else { 0o755 })
 }
 
-/// Creates the visible symlinks in the directory `at` of the volume, and removes outdated ones.
-/// This also completes an update that a crash interrupted.
-fn sync_links(location: &Path, at: &Path) -> io::Result<()> {
+/// Creates the visible symlinks of the volume, and removes outdated ones. This also completes an
+/// update that a crash interrupted.
+fn sync_links(location: &Path) -> io::Result<()> {
+    let mut pending = vec![PathBuf::new()];
+    while let Some(at) = pending.pop() {
+        sync_links_in(location, &at, &mut pending)?;
+    }
+    Ok(())
+}
+
+/// Handles the directory `at` of the volume, and adds its directories to `pending`.
+fn sync_links_in(location: &Path, at: &Path, pending: &mut Vec<PathBuf>) -> io::Result<()> {
     let (visible, data) = (location.join(at), location.join(DATA).join(at));
     let up: PathBuf = at.iter().map(|_| "..").collect();
     if data.is_dir() {
@@ -215,7 +224,7 @@ fn sync_links(location: &Path, at: &Path) -> io::Result<()> {
             continue;
         }
         if kind.is_dir() {
-            sync_links(location, &at.join(name))?;
+            pending.push(at.join(name));
         } else if kind.is_symlink() && !data.join(name).exists() {
             std::fs::remove_file(entry.path())?;
         }
@@ -236,10 +245,7 @@ fn remove_old_versions(location: &Path) -> io::Result<()> {
         if !is_internal(name.as_ref()) || name == DATA || name == current.as_os_str() {
             continue;
         }
-        match entry.file_type()?.is_dir() {
-            true => std::fs::remove_dir_all(entry.path())?,
-            false => std::fs::remove_file(entry.path())?,
-        }
+        crate::tree::remove(&entry.path())?;
     }
     Ok(())
 }

@@ -1,13 +1,10 @@
 //! `image` volumes: a read-only overlay of a local image's layers.
 use super::mount;
 use crate::context::Context as _;
-use crate::runtime::process;
-use nix::fcntl::OFlag;
+use crate::image::layers::Layers;
+use crate::{overlay, tree};
 use node::volume::VolumeError;
-use std::fs::File;
-use std::io;
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// `layers` are top first, or `None` if the image is not pulled yet. An existing volume is kept.
@@ -22,17 +19,15 @@ pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(),
     let layers = layers.filter(|layers| !layers.is_empty()).ok_or(VolumeError::ImageNotPulled)?;
     if mount::is_root() {
         mount::directory(mount_point, 0o755).at(mount_point)?;
+        let mut lowers = layers.to_vec();
         // An overlay without an upper directory needs at least two lower ones.
-        let none = mount_point.with_file_name(".none");
-        mount::directory(&none, 0o755).at(mount_point)?;
-        let opened =
-            layers.iter().chain([&none]).map(|layer| open(layer)).collect::<io::Result<Vec<_>>>();
-        // Use descriptors, because full paths may not fit into one page of mount options.
-        let opened = opened.at(mount_point)?;
-        let lowers: Vec<String> =
-            opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
-        if mount::overlay(mount_point, &lowers)? {
-            return Ok(());
+        if lowers.len() == 1 {
+            lowers.push(mount_point.with_file_name(".none"));
+            mount::directory(&lowers[1], 0o755).at(mount_point)?;
+        }
+        match overlay::mount_volume(mount_point, &lowers) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+            result => return Ok(result.cannot_on("mount at", mount_point)?),
         }
     }
     // Mounting is not allowed: copy the layers, and rename so that the volume appears atomically.
@@ -40,11 +35,7 @@ pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(),
         ".{}.new",
         mount_point.file_name().unwrap_or_default().to_string_lossy()
     ));
-    let copied = layers.iter().rev().try_for_each(|layer| process::merge(layer, &temporary));
-    copied.and_then(|()| std::fs::rename(&temporary, mount_point)).at(mount_point)?;
-    Ok(())
-}
-
-fn open(layer: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(layer)
+    tree::remove(&temporary).at(&temporary)?;
+    Layers(layers).copy(Path::new("/"), &temporary).at(&temporary)?;
+    Ok(std::fs::rename(&temporary, mount_point).at(mount_point)?)
 }

@@ -3,9 +3,10 @@
 //!
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
-use super::tree::{self, ignore_missing, path_component};
+use super::path_component;
 use super::{empty_dir, host_path, mount};
 use crate::limits::VOLUME_FREE_BYTES_MIN;
+use crate::tree::{self, ignore_missing};
 use api::kinds::core::persistent_volume::source_name;
 use api::typed::ReclaimPolicy;
 use api::typed::core_v1::PersistentVolume;
@@ -214,8 +215,7 @@ impl VolumeDriver for LocalDriver {
     fn unpublish<'a>(&'a self, pod_uid: &'a str) -> DriverFuture<'a, ()> {
         Box::pin(async move {
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(pod_uid)?);
-            ignore_missing(fs::remove_dir_all(&marks))
-                .map_err(|error| VolumeError::disk(&marks, error))?;
+            tree::remove(&marks).map_err(|error| VolumeError::disk(&marks, error))?;
             Ok(())
         })
     }

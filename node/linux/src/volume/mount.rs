@@ -1,4 +1,4 @@
-//! Mount operations for volumes: tmpfs, overlay, bind mounts and the mount table.
+//! Mount operations for volumes: tmpfs, bind mounts and the mount table.
 use crate::context::Context as _;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -64,17 +64,6 @@ pub(super) fn share(dir: &Path) -> Result<(), SystemError> {
         allowed(mount(none, dir, none, MsFlags::MS_SHARED, none), dir)?;
     }
     Ok(())
-}
-
-/// Mounts a read-only overlay, the first directory on top. Returns false if mounting is not
-/// permitted.
-pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, SystemError> {
-    let options = format!("lowerdir={}", lowers.join(":"));
-    let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    allowed(
-        mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str())),
-        mount_point,
-    )
 }
 
 /// Bind-mounts `handle`, replacing any previous mount. Returns false if mounting is not permitted.

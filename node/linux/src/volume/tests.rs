@@ -187,6 +187,11 @@ fn an_image_volume_has_the_files_of_all_layers_and_is_read_only() {
     );
     let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
     assert!(mounts[0].read_only && mounts[0].source == at);
+    let table = std::fs::read_to_string("/proc/self/mountinfo").expect("the mounts");
+    let named = table.lines().any(|line| {
+        line.contains(&*at.to_string_lossy()) && crate::overlay::is_in_volume(line, &layers[0])
+    });
+    assert_eq!(named, mount::is_root(), "garbage collection must find the layers of a mount");
     fixture.volumes.remove("u1").expect("removed");
     assert!(layers[0].join("a").is_file(), "the image stays");
 }

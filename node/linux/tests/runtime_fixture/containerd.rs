@@ -63,9 +63,13 @@ impl Containerd {
         ] {
             let archive = dir.join(file).with_extension("tar");
             super::busybox_with_command(&archive, name, command)?;
-            containerd.ctr(&["images", "import", &archive.display().to_string()])?;
+            containerd.import(&archive)?;
         }
         Ok(containerd)
+    }
+
+    pub(crate) fn import(&self, archive: &Path) -> Result<(), String> {
+        self.ctr(&["images", "import", &archive.display().to_string()])
     }
 
     pub(crate) fn socket(&self) -> PathBuf {

@@ -73,6 +73,16 @@ impl RuntimeFixture {
         matches!(self.kind, Kind::Embedded { .. })
     }
 
+    /// Adds the images of an OCI archive.
+    pub(crate) fn import(&self, path: &Path) -> Result<(), String> {
+        if let Kind::Cri(containerd) = &self.kind {
+            return containerd.import(path);
+        }
+        let images = ImageStore::open(&self.dir().join("images"), &shim())
+            .map_err(|error| error.to_string())?;
+        archive::load(&images, path, None).map(drop).map_err(|error| error.to_string())
+    }
+
     /// `OCI_RUNTIME` names another program than runc.
     pub(crate) async fn open(&self) -> Result<Box<dyn Runtime>, String> {
         let program = std::env::var("OCI_RUNTIME").unwrap_or_else(|_| "runc".into());

@@ -1,0 +1,32 @@
+//! Bounds the disk space and the time that one image may take.
+use crate::limits::PULL_TIME_MAX;
+use node::image::ImageError;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// What the download or the unpacking of an image has used.
+pub(super) struct Budget {
+    bytes: AtomicU64,
+    /// `None` for an image of the operator, which has no limits.
+    gibibytes_max: Option<u32>,
+    started: rt::Instant,
+}
+
+impl Budget {
+    pub(super) fn new(gibibytes_max: Option<u32>) -> Self {
+        Self { bytes: AtomicU64::new(0), gibibytes_max, started: rt::now() }
+    }
+
+    /// Counts `bytes`, and fails if the image has become too large or too slow.
+    pub(super) fn spend(&self, bytes: u64) -> Result<(), ImageError> {
+        let Some(gibibytes) = self.gibibytes_max else { return Ok(()) };
+        let total = self.bytes.load(Ordering::Relaxed).saturating_add(bytes);
+        self.bytes.store(total, Ordering::Relaxed);
+        if total > u64::from(gibibytes) << 30 {
+            return Err(ImageError::TooLarge { gibibytes });
+        }
+        if rt::now().since(self.started) > PULL_TIME_MAX {
+            return Err(ImageError::TooSlow { minutes: PULL_TIME_MAX.as_secs() / 60 });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,159 @@
+//! Removes a directory tree, or changes its group. A pod or an image decides how deep the tree is,
+//! so nothing here is recursive. A container may change the tree meanwhile, so every step goes
+//! through an open handle and no symlink is followed.
+use crate::limits::{REMOVAL_DEPTH_MAX, VOLUME_DEPTH_MAX};
+use nix::fcntl::OFlag;
+use std::fs::{self, File, Metadata, Permissions, ReadDir};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// Removes a file, or a directory of any depth. A missing one counts as removed.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    ignore_missing(fs::symlink_metadata(path).and_then(|meta| {
+        if !meta.is_dir() {
+            return fs::remove_file(path);
+        }
+        empty(path)?;
+        fs::remove_dir(path)
+    }))
+}
+
+/// Removes everything in the directory `root`.
+pub(crate) fn empty(root: &Path) -> io::Result<()> {
+    while remove_upper_levels(root)? > 0 {}
+    Ok(())
+}
+
+/// Gives the tree to `group`. The root changes last, so `OnRootMismatch` notices an interrupted
+/// call.
+pub(crate) fn set_group(root: &Path, group: u32) -> io::Result<()> {
+    let root = Handle::open(root)?;
+    if !root.meta.is_dir() {
+        return root.set_group(group);
+    }
+
+    let mut levels = vec![Level::list(root)?];
+    while let Some(mut level) = levels.pop() {
+        let Some(entry) = level.entries.next().transpose()? else {
+            level.directory.set_group(group)?;
+            continue;
+        };
+        levels.push(level);
+        if levels.len() > VOLUME_DEPTH_MAX {
+            return Err(io::Error::other(format!(
+                "directories are nested deeper than {VOLUME_DEPTH_MAX} levels"
+            )));
+        }
+        ignore_missing(Handle::open(&entry.path()).and_then(|file| {
+            if !file.meta.is_dir() {
+                return file.set_group(group);
+            }
+            Level::list(file).map(|level| levels.push(level))
+        }))?;
+    }
+    Ok(())
+}
+
+/// Whether `group` owns the file and can write it.
+pub(crate) fn has_group(meta: &Metadata, group: u32) -> bool {
+    meta.gid() == group && meta.mode() & group_mode(meta) == group_mode(meta)
+}
+
+/// Treats a missing file as success.
+pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// The permissions that an `fsGroup` adds. New files inherit the group of a directory with the
+/// setgid bit.
+fn group_mode(meta: &Metadata) -> u32 {
+    if meta.is_dir() { 0o2770 } else { 0o660 }
+}
+
+/// Removes the content of `root` down to `REMOVAL_DEPTH_MAX` levels. Deeper directories move to
+/// `root`. Returns their number.
+fn remove_upper_levels(root: &Path) -> io::Result<usize> {
+    let root = Handle::open_for_removal(root)?;
+    let top = root.path();
+    let mut moved = 0;
+    let mut levels = vec![Level::list(root)?];
+    while let Some(mut level) = levels.pop() {
+        let Some(entry) = level.entries.next().transpose()? else {
+            if !levels.is_empty() {
+                ignore_missing(fs::remove_dir(&level.directory.opened_as))?;
+            }
+            continue;
+        };
+        levels.push(level);
+        ignore_missing(entry.file_type().and_then(|kind| {
+            if !kind.is_dir() {
+                return fs::remove_file(entry.path());
+            }
+            let directory = Handle::open_for_removal(&entry.path())?;
+            if levels.len() < REMOVAL_DEPTH_MAX {
+                return Level::list(directory).map(|level| levels.push(level));
+            }
+            moved += 1;
+            fs::rename(entry.path(), top.join(rt::unique().to_string()))
+        }))?;
+    }
+    Ok(moved)
+}
+
+/// An open file, directory or symlink.
+struct Handle {
+    file: File,
+    meta: Metadata,
+    /// Valid while the handle of the parent is open.
+    opened_as: PathBuf,
+}
+
+impl Handle {
+    fn open(path: &Path) -> io::Result<Self> {
+        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW;
+        let file = File::options().read(true).custom_flags(flags.bits()).open(path)?;
+        Ok(Self { meta: file.metadata()?, file, opened_as: path.to_owned() })
+    }
+
+    fn open_for_removal(path: &Path) -> io::Result<Self> {
+        let directory = Self::open(path)?;
+        if !directory.meta.is_dir() {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+        // An agent without root cannot delete files in a read-only directory.
+        let mode = directory.meta.mode();
+        if mode & 0o700 != 0o700 {
+            fs::set_permissions(directory.path(), Permissions::from_mode(mode | 0o700))?;
+        }
+        Ok(directory)
+    }
+
+    fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+    }
+
+    fn set_group(&self, group: u32) -> io::Result<()> {
+        if self.meta.is_symlink() || has_group(&self.meta, group) {
+            return Ok(());
+        }
+        std::os::unix::fs::chown(self.path(), None, Some(group))?;
+        // The kernel has just cleared the setuid and setgid bits of a program, and they must stay
+        // cleared.
+        let mode = self.file.metadata()?.mode() | group_mode(&self.meta);
+        fs::set_permissions(self.path(), Permissions::from_mode(mode))
+    }
+}
+
+/// A directory, and its entries that have not been visited.
+struct Level {
+    directory: Handle,
+    entries: ReadDir,
+}
+
+impl Level {
+    fn list(directory: Handle) -> io::Result<Self> {
+        Ok(Self { entries: fs::read_dir(directory.path())?, directory })
+    }
+}
