@@ -2,6 +2,7 @@
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod cluster;
+pub(crate) mod images;
 pub(crate) mod join_token;
 pub(crate) mod parts;
 pub(crate) mod retention;

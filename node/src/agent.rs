@@ -20,6 +20,7 @@ mod pod_manager;
 mod pod_state;
 mod pod_worker;
 pub mod pressure;
+mod pull_records;
 mod registration;
 mod resolver;
 mod save_schedule;
@@ -33,6 +34,7 @@ mod usage;
 mod volume_manager;
 
 pub use actions::{PodInterfaces, RemoveError};
+pub use pull_records::{ImageSharing, PullRecords};
 pub use session::identity::NodeIdentity;
 pub use session::renewal::{Renewal, join_cluster};
 
@@ -86,6 +88,7 @@ pub struct AgentParts {
     pub volumes: Arc<dyn Volumes>,
     /// A PersistentVolume goes to the first driver that supports it.
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
+    pub pull_records: PullRecords,
     /// The directory of container logs.
     pub logs: PathBuf,
 }
@@ -124,9 +127,11 @@ impl Agent {
             names,
             volumes,
             drivers,
+            pull_records,
             logs,
         } = parts;
-        let interfaces = PodInterfaces { node, runtime, network, volumes, drivers, logs };
+        let interfaces =
+            PodInterfaces { node, runtime, network, volumes, drivers, pull_records, logs };
         let runtime = interfaces.runtime.info().name;
         let network =
             NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };

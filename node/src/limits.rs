@@ -140,3 +140,7 @@ pub const LOG_FOLLOW_EVERY: Duration = Duration::from_millis(100);
 pub const LOG_STATE_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of a partial log line that are buffered. A longer line is sent in pieces.
 pub const LOG_JOIN_MAX: usize = 1024 * 1024;
+/// The keys in the record of one private image. Each credential has two (kubelet: 100 Secrets).
+pub const PULL_RECORD_KEYS_MAX: usize = 200;
+/// Beyond this many records of private images, those of removed images are dropped.
+pub const PULL_RECORDS_UNCHECKED_MAX: usize = 1_000;

@@ -488,6 +488,7 @@ impl Harness {
             volumes: Arc::new(host.volumes.with_faults(host.machine.faults())),
             drivers: vec![Arc::new(host.volumes.clone())],
             meter: Arc::new(host.machine.clone()),
+            pull_records: node::agent::PullRecords::default(),
             logs: "logs".into(),
         };
         node::agent::Agent::new(parts).run().await;

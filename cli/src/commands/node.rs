@@ -1,9 +1,9 @@
 //! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
 use crate::failure::{Failure, Output};
+use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
-use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
 use serde_json::json;
@@ -35,10 +35,8 @@ pub(crate) struct Node {
     /// carries pod addresses), or none (a cloud provider sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
-    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain
-    /// HTTP. May be repeated.
-    #[arg(long = "registry", value_name = "HOST=URL")]
-    registries: Vec<RegistryEndpoint>,
+    #[command(flatten)]
+    images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -64,7 +62,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         runtime_handlers: flags.runtime_handlers.clone(),
         pod_routes: flags.pod_routes,
-        registries: flags.registries.clone(),
+        images: flags.images.settings(),
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         binary,
     };

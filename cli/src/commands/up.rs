@@ -16,6 +16,7 @@ use crate::failure::{Failure, Output};
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
+use crate::flags::images::ImageFlags;
 use crate::flags::parts::PartFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
@@ -23,7 +24,6 @@ use layout::{Layout, POLL};
 use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
-use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::runtime::handler::HandlerFlag;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
@@ -51,10 +51,8 @@ pub(crate) struct Up {
     /// as gvisor=runsc. The handler runc is the default. May be repeated.
     #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
     pub(crate) runtime_handlers: Vec<HandlerFlag>,
-    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain
-    /// HTTP. May be repeated.
-    #[arg(long = "registry", value_name = "HOST=URL")]
-    pub(crate) registries: Vec<RegistryEndpoint>,
+    #[command(flatten)]
+    pub(crate) images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -216,9 +214,7 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     // All nodes are on this machine.
     arguments.extend(["--pod-routes".into(), "none".into()]);
     arguments.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
-    arguments.extend(
-        up.registries.iter().flat_map(|registry| ["--registry".into(), registry.to_string()]),
-    );
+    arguments.extend(up.images.arguments());
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
     }

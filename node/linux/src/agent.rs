@@ -28,6 +28,7 @@ use link::quic::Endpoint;
 use link::renewal::expires;
 use link::token::Token;
 use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_cluster};
+use node::agent::{ImageSharing, PullRecords};
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
 use node::network::routes::{NoRoutes, Routes};
@@ -92,12 +93,28 @@ pub struct Config {
     pub runtime_handlers: Vec<HandlerFlag>,
     /// How packets reach the pods of other nodes.
     pub pod_routes: RoutingMode,
-    /// Registry mirrors, and registries that use plain HTTP.
-    pub registries: Vec<endpoint::RegistryEndpoint>,
+    pub images: ImageSettings,
     /// The sysctls beyond the safe ones that pods may set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// The binary that runs as `pod-shim` and that the built-in image contains.
     pub binary: PathBuf,
+}
+
+/// How the node pulls images.
+#[derive(Clone, Debug)]
+pub struct ImageSettings {
+    /// Registry mirrors, and registries that use plain HTTP.
+    pub registries: Vec<endpoint::RegistryEndpoint>,
+    /// The size limit of one image. A CRI runtime does not apply it.
+    pub gibibytes_max: u32,
+    pub sharing: ImageSharing,
+}
+
+impl Default for ImageSettings {
+    fn default() -> Self {
+        let gibibytes_max = crate::limits::IMAGE_GIBIBYTES_MAX;
+        Self { registries: Vec::new(), gibibytes_max, sharing: ImageSharing::default() }
+    }
 }
 
 /// An agent that has its directory to itself and is ready to connect.
@@ -149,8 +166,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
     let pods = pod_network(&identity.node, dir)
         .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
     let OpenedRuntime { runtime, network, cni } =
-        open_runtime(pods, &config.runtime, dir, &config.binary, &config.registries, handlers)
-            .await?;
+        open_runtime(pods, &config.runtime, dir, &config.binary, &config.images, handlers).await?;
     if network.is_some() {
         // nftables rules exist before the first pod does. This directory tells `purge` to remove
         // them.
@@ -165,6 +181,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         tracing::warn!("{limitation}");
     }
 
+    create_private_dir(&dir.join("pulls"))?;
+    let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let agent = Agent::new(AgentParts {
         node: identity.node.clone(),
         members: identity.members.clone(),
@@ -179,6 +197,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         names,
         volumes: Arc::new(Directory::new(&dir.join("volumes"))),
         drivers: volume_drivers(dir),
+        pull_records: PullRecords::new(pull_file, config.images.sharing),
         logs: dir.join("logs"),
     });
     Ok(agent.with_renewal(Renewal::new(dir, endpoint, identity, config.token.clone())))
@@ -298,13 +317,16 @@ async fn open_runtime(
     choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
-    registries: &[endpoint::RegistryEndpoint],
+    images: &ImageSettings,
     handlers: BTreeMap<String, Handler>,
 ) -> Result<OpenedRuntime, AgentError> {
     let root = nix::unistd::geteuid().is_root();
     let (engine, reason) = match choice {
-        RuntimeChoice::Cri(_) if !registries.is_empty() => {
+        RuntimeChoice::Cri(_) if !images.registries.is_empty() => {
             return Err(AgentError::RegistryWithCri);
+        }
+        RuntimeChoice::Cri(_) if images.gibibytes_max != ImageSettings::default().gibibytes_max => {
+            return Err(AgentError::ImageLimitWithCri);
         }
         RuntimeChoice::Cri(socket) => {
             let opened = Cri::open(socket)
@@ -328,7 +350,9 @@ async fn open_runtime(
     let limitations =
         if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
     let images = Arc::new(
-        ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()),
+        ImageStore::open(&dir.join("images"), binary)?
+            .with_endpoints(images.registries.clone())
+            .with_size_limit(images.gibibytes_max),
     );
     let network = Arc::new(pods);
     let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations).await?;
@@ -419,7 +443,7 @@ pub fn purge<'a>(
             &choice,
             &dir,
             binary,
-            &[],
+            &ImageSettings::default(),
             BTreeMap::new(),
         )
         .await?;
@@ -437,6 +461,7 @@ pub fn purge<'a>(
             network: network.clone(),
             volumes: Arc::new(volumes.clone()),
             drivers: volume_drivers(&dir),
+            pull_records: PullRecords::default(),
             logs: dir.join("logs"),
         };
         let pods = interfaces.remove_all_pods().await.map_err(AgentError::RemovePods)?;

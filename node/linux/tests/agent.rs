@@ -1,6 +1,8 @@
 //! Tests the agent with a real runtime and real volumes against a scripted member.
 
+use crate::registry;
 use crate::runtime_fixture::RuntimeFixture;
+use base64::Engine as _;
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::memory::pair;
@@ -59,6 +61,7 @@ fn agent(
         names: Arc::new(NoDns),
         volumes: Arc::new(Directory::new(&fixture.dir().join("volumes"))),
         drivers: Vec::new(),
+        pull_records: node::agent::PullRecords::default(),
         logs: fixture.dir().join("logs"),
     });
     (agent, sessions)
@@ -209,6 +212,71 @@ async fn a_probe_warning_becomes_an_event_and_actions_log_their_result_in_a_span
         log.lines().any(|line| line.contains(span) && line.contains("finished result=Started")),
         "{log}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() {
+    let fixture = match RuntimeFixture::process() {
+        Ok(fixture) => fixture,
+        Err(error) => return eprintln!("SKIPPED: {error}"),
+    };
+    let address = registry::registry(registry::image("app"), true).await;
+    let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
+    let (agent, mut sessions) = agent(&fixture, runtime.clone());
+
+    let login = json!({&address: {"username": "ann", "password": "secret"}}).to_string();
+    let secret = json!({
+        "kind": "Secret", "metadata": {"namespace": "d", "name": "login", "uid": "s"},
+        "type": "kubernetes.io/dockercfg",
+        "data": {".dockercfg": base64::engine::general_purpose::STANDARD.encode(login)},
+    });
+    let node = json!({
+        "metadata": {"name": "n"},
+        "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "9"}},
+    });
+    let table = [
+        ("first", vec![json!({"name": "login"})], "IfNotPresent", "Successfully pulled"),
+        ("second", vec![json!({"name": "login"})], "Never", "already present"),
+        ("stranger", Vec::new(), "IfNotPresent", "add an imagePullSecret"),
+        ("never", Vec::new(), "Never", "is not present"),
+    ];
+    let member = async {
+        let session = sessions.recv().await.expect("a session");
+        let (mut sender, mut receiver) = session.accept().await.expect("a stream");
+        let welcome =
+            ToNode::Welcome { member: "m".into(), full: true, cluster_domain: "local".into() };
+        for message in [welcome, set("nodes", &node), set("secrets", &secret)] {
+            sender.json(&message).await.expect("sends");
+        }
+        for (revision, (name, secrets, policy, expected)) in (1..).zip(&table) {
+            let container = json!({
+                "name": "c", "image": format!("{address}/app:1"), "imagePullPolicy": policy,
+            });
+            let pod = json!({
+                "metadata": {"namespace": "d", "name": name, "uid": name},
+                "spec": {"containers": [container], "imagePullSecrets": secrets},
+            });
+            for message in [set("pods", &pod), ToNode::Through { revision }] {
+                sender.json(&message).await.expect("sends");
+            }
+            let outcome = loop {
+                let message: Option<Value> = receiver.json().await.expect("a message");
+                let text = message.expect("the session stays open").to_string();
+                let mut outcomes = table.iter().map(|row| row.3);
+                match outcomes.find(|outcome| text.contains(outcome)) {
+                    Some(outcome) if text.contains(&format!("\"{name}\"")) => break outcome,
+                    _ => {}
+                }
+            };
+            assert_eq!(outcome, *expected, "{name}");
+        }
+    };
+    let (member, agent) = (pin!(member), pin!(agent.run()));
+    let ended = rt::timeout(Duration::from_secs(120), select(member, agent)).await;
+    for view in runtime.list(None).await.expect("lists") {
+        runtime.remove_sandbox(&view.id).await.expect("removes");
+    }
+    assert!(matches!(ended, Some(Either::Left(_))), "a pod has no event about its image");
 }
 
 /// Whether the file has this text within 10 s.

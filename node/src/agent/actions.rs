@@ -2,13 +2,16 @@
 //! in its own task and returns its result to the sync loop.
 mod credentials;
 mod error;
+mod images;
 mod prober;
 mod runtime_spec;
 
 pub use error::RemoveError;
+pub(crate) use images::PresentImage;
 
 use super::events::Event;
 use super::health;
+use super::pull_records::PullRecords;
 use super::resolver::{self, PodDefaults};
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
@@ -20,7 +23,7 @@ use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
 use crate::pod::unsupported::{NodeFeatures, find_unsupported};
-use crate::runtime::{ImageInfo, Runtime, RuntimeError, SandboxSpec};
+use crate::runtime::{Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use error::{SetUpError, SourceError};
@@ -42,6 +45,7 @@ pub struct PodInterfaces {
     pub network: Option<Arc<dyn PodNetwork>>,
     pub volumes: Arc<dyn Volumes>,
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
+    pub pull_records: PullRecords,
     pub logs: PathBuf,
 }
 
@@ -106,14 +110,6 @@ pub(crate) struct ActionRequest {
     pub(crate) ip: String,
     /// Receives Kubernetes Events, each with the pod's uid.
     pub(crate) events: UnboundedSender<(String, Event)>,
-}
-
-/// An image that is present on the node.
-#[derive(Debug)]
-pub(crate) struct PresentImage {
-    pub(crate) id: String,
-    /// This action pulled the image.
-    pub(crate) pulled: bool,
 }
 
 /// The result of an action.
@@ -372,128 +368,19 @@ async fn set_up_volumes(
     Ok(set_up?)
 }
 
-/// Makes an image present, following its pull policy. `name` is a container's name, or
-/// `volume/NAME`.
 async fn ensure_image(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
     name: &str,
 ) -> Result<PresentImage, RuntimeError> {
-    let volume = name
-        .strip_prefix("volume/")
-        .and_then(|name| request.pod.spec.volumes.iter().find(|one| one.name == name));
-    let (name, image, policy) = match volume.and_then(|volume| volume.image.as_ref()) {
-        Some(source) => ("", source.reference.as_str(), source.pull_policy.as_str()),
-        None => {
-            let container = request.container(name)?;
-            (name, container.image.as_str(), container.image_pull_policy.as_str())
-        }
+    let image_request = images::ImageRequest {
+        runtime: &*interfaces.runtime,
+        pull_records: &interfaces.pull_records,
+        pod: &request.pod,
+        sources: &request.sources,
+        offline: request.offline,
     };
-    let inspected = match Reference::parse(image) {
-        Ok(_) => interfaces.runtime.image(image).await,
-        Err(error) => Err(RuntimeError::InvalidImage(error)),
-    };
-    let present = inspected.inspect_err(|error| {
-        request.record_event(Event::warning(
-            "InspectFailed",
-            name,
-            format!("Failed to inspect image \"{image}\": {error}"),
-        ));
-    })?;
-    match (policy, present.clone()) {
-        ("Always", _) | (_, None) if policy != "Never" => {}
-        (_, Some(present)) => {
-            let message = format!("Container image \"{image}\" already present on machine");
-            request.record_event(Event::normal("Pulled", name, message));
-            return Ok(PresentImage { id: present.id, pulled: false });
-        }
-        (_, None) => {
-            let message =
-                format!("Container image \"{image}\" is not present with pull policy of Never");
-            request.record_event(Event::warning("ErrImageNeverPull", name, message.clone()));
-            return Err(RuntimeError::Config(message));
-        }
-    }
-    request.record_event(Event::normal("Pulling", name, format!("Pulling image \"{image}\"")));
-    match pull(interfaces, request, name, image).await {
-        Ok(present) => {
-            request.record_event(Event::normal(
-                "Pulled",
-                name,
-                format!(
-                    "Successfully pulled image \"{image}\". Image size: {} bytes.",
-                    present.bytes
-                ),
-            ));
-            Ok(PresentImage { id: present.id, pulled: true })
-        }
-        Err(error) => {
-            request.record_event(Event::warning(
-                "Failed",
-                name,
-                format!("Failed to pull image \"{image}\": {error}"),
-            ));
-            match present {
-                // Without a leader, nothing could replace the pod.
-                Some(present)
-                    if request.offline
-                        && has_used(interfaces, &request.pod, image, &present).await =>
-                {
-                    tracing::warn!(
-                        image, %error,
-                        "the pull failed and no leader answers; using the image on this node"
-                    );
-                    Ok(PresentImage { id: present.id, pulled: false })
-                }
-                _ => Err(error),
-            }
-        }
-    }
-}
-
-/// Whether the pod has used the image here before. If not, `Always` must still check its
-/// credentials with the registry.
-async fn has_used(interfaces: &PodInterfaces, pod: &Pod, image: &str, present: &ImageInfo) -> bool {
-    let mounted = pod
-        .spec
-        .volumes
-        .iter()
-        .filter_map(|volume| volume.image.as_ref())
-        .any(|one| one.reference == image);
-    let views = interfaces.runtime.list(Some(&pod.metadata.uid)).await.unwrap_or_default();
-    views
-        .iter()
-        .flat_map(|view| &view.containers)
-        .any(|run| mounted || run.image == image || run.image_id == present.id)
-}
-
-/// Tries each matching credential of the pod's pull Secrets until one works. Without credentials
-/// the pull is anonymous.
-async fn pull(
-    interfaces: &PodInterfaces,
-    request: &ActionRequest,
-    name: &str,
-    image: &str,
-) -> Result<ImageInfo, RuntimeError> {
-    let reference = Reference::parse(image).map_err(RuntimeError::InvalidImage)?;
-    let found = credentials::find(&request.pod, &request.sources.secrets, &reference);
-    if !found.missing.is_empty() {
-        let message = format!(
-            "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not \
-             succeed.",
-            found.missing.join(", ")
-        );
-        request.record_event(Event::warning("FailedToRetrieveImagePullSecret", name, message));
-    }
-    let mut tries = found.credentials.into_iter().map(Some);
-    let mut last = interfaces.runtime.pull(image, tries.next().flatten()).await;
-    for credentials in tries {
-        if last.is_ok() {
-            break;
-        }
-        last = interfaces.runtime.pull(image, credentials).await;
-    }
-    last
+    images::ensure(&image_request, name, |event| request.record_event(event)).await
 }
 
 async fn start_container(

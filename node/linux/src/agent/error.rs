@@ -38,6 +38,8 @@ pub enum AgentError {
         "--registry has no effect on a CRI runtime: name mirrors in the runtime's own configuration"
     )]
     RegistryWithCri,
+    #[error("--max-image-gib has no effect on a CRI runtime: remove the flag")]
+    ImageLimitWithCri,
     #[error("{socket}: {source}; check that the runtime listens on this socket")]
     CriUnreachable { socket: PathBuf, source: RuntimeError },
     #[error("--runtime oci needs root; run as root, or choose --runtime process")]

@@ -6,7 +6,9 @@ use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
 use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
-use crate::runtime::{cgroup, container_view, gvisor, gvisor_root, image_volumes, oci, process, stats};
+use crate::runtime::{
+    cgroup, container_view, gvisor, gvisor_root, image_volumes, oci, process, stats,
+};
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
     STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,

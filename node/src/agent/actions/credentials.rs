@@ -1,5 +1,6 @@
 //! Finds the registry credentials for an image in a pod's `imagePullSecrets` (kubelet:
 //! `pkg/credentialprovider`). Pure.
+use crate::image::digest_of;
 use crate::image::reference::Reference;
 use crate::pod::env::texts;
 use crate::pod::spec::Pod;
@@ -15,9 +16,28 @@ use std::sync::Arc;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PullCredentials {
     /// The credentials for the most specific address come first.
-    pub(crate) credentials: Vec<Credentials>,
+    pub(crate) credentials: Vec<Credential>,
     /// Secrets that do not exist or are not registry Secrets.
     pub(crate) missing: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Credential {
+    pub(crate) login: Credentials,
+    /// What the record of a pull keeps: a hash of the login, and the UID of its Secret. So both a
+    /// copy of the Secret and a new password in it give access to the image.
+    pub(crate) keys: Vec<String>,
+}
+
+impl Credential {
+    fn new(login: Credentials, secret: &Value) -> Self {
+        let mut keys = vec![digest_of(format!("{:?}:{:?}", login.user, login.password).as_bytes())];
+        let uid = Secret::new(secret).metadata().uid();
+        if !uid.is_empty() {
+            keys.push(uid.to_owned());
+        }
+        Self { login, keys }
+    }
 }
 
 /// `.dockerconfigjson`; a `.dockercfg` is the inner map alone.
@@ -43,7 +63,7 @@ pub(crate) fn find(
     image: &Reference,
 ) -> PullCredentials {
     let mut found = PullCredentials::default();
-    let mut matching: Vec<(String, Credentials)> = Vec::new();
+    let mut matching: Vec<(String, Credential)> = Vec::new();
     for name in pod
         .spec
         .image_pull_secrets
@@ -51,14 +71,16 @@ pub(crate) fn find(
         .map(|secret| &secret.name)
         .filter(|name| !name.is_empty())
     {
-        match secrets.get(name).and_then(|secret| entries(secret)) {
-            Some(entries) => matching.extend(entries.into_iter().filter_map(|(address, entry)| {
-                let address = normalize_address(&address);
-                matches_image(&address, image).then_some(())?;
-                Some((address, entry.credentials()?))
-            })),
-            None => found.missing.push(name.clone()),
-        }
+        let secret = secrets.get(name).and_then(|secret| Some((secret, entries(secret)?)));
+        let Some((secret, entries)) = secret else {
+            found.missing.push(name.clone());
+            continue;
+        };
+        matching.extend(entries.into_iter().filter_map(|(address, entry)| {
+            let address = normalize_address(&address);
+            matches_image(&address, image).then_some(())?;
+            Some((address, Credential::new(entry.credentials()?, secret)))
+        }));
     }
     matching.sort_by_key(|(address, _)| Reverse(address.clone()));
     found.credentials = matching.into_iter().map(|(_, credentials)| credentials).collect();
@@ -122,17 +144,27 @@ fn matches_image(address: &str, image: &Reference) -> bool {
         && image.path.starts_with(path)
 }
 
-/// `*` matches any characters, `?` matches one.
+/// `*` matches any characters, `?` matches one. A tenant writes the pattern, so this neither
+/// recurses nor tries a position twice.
 fn matches_glob(pattern: &[u8], text: &[u8]) -> bool {
-    match (pattern, text) {
-        ([], []) => true,
-        ([b'*', rest @ ..], _) => {
-            (0..=text.len()).any(|skipped| matches_glob(rest, &text[skipped..]))
-        }
-        ([b'?', rest @ ..], [_, after @ ..]) => matches_glob(rest, after),
-        ([first, rest @ ..], [letter, after @ ..]) => first == letter && matches_glob(rest, after),
-        _ => false,
+    let fits = |part: &[u8], text: &[u8]| {
+        part.len() == text.len() && part.iter().zip(text).all(|(a, b)| *a == b'?' || a == b)
+    };
+    let mut parts = pattern.split(|byte| *byte == b'*');
+    let first = parts.next().unwrap_or_default();
+    let Some(last) = parts.next_back() else { return fits(first, text) };
+    let Some(end) = text.len().checked_sub(last.len()).filter(|end| *end >= first.len()) else {
+        return false;
+    };
+
+    let mut rest = &text[first.len()..end];
+    for part in parts.filter(|part| !part.is_empty()) {
+        let Some(at) = rest.windows(part.len()).position(|window| fits(part, window)) else {
+            return false;
+        };
+        rest = &rest[at + part.len()..];
     }
+    fits(first, &text[..first.len()]) && fits(last, &text[end..])
 }
 
 #[cfg(test)]
@@ -143,6 +175,21 @@ mod tests {
     fn secret(kind: &str, key: &str, content: &Value) -> Arc<Value> {
         let data = base64::engine::general_purpose::STANDARD.encode(content.to_string());
         json!({"kind": "Secret", "type": kind, "data": {key: data}}).into()
+    }
+
+    #[test]
+    fn a_pattern_of_any_length_is_matched() {
+        let stars = "*".repeat(500_000);
+        for (pattern, expected) in [
+            ("r?g*t*y", true),
+            ("*", true),
+            ("reg", false),
+            ("registry*y", false),
+            ("*g*g*", false),
+        ] {
+            let pattern = pattern.replace('*', &stars);
+            assert_eq!(matches_glob(pattern.as_bytes(), b"registry"), expected);
+        }
     }
 
     #[test]
@@ -171,7 +218,7 @@ mod tests {
             find(image)
                 .credentials
                 .into_iter()
-                .map(|one| format!("{}:{}", one.user, one.password))
+                .map(|one| format!("{}:{}", one.login.user, one.login.password))
                 .collect()
         };
         assert_eq!(users("busybox"), ["hub:1"]);
