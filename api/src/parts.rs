@@ -15,6 +15,11 @@ use std::sync::Arc;
 
 /// The key for the container image of the ingress proxy.
 pub const INGRESS_IMAGE: &str = "ingress-image";
+/// The key that says whether a host of Ingresses is `owned` by the first namespace that names it,
+/// which is the default, or `shared` by all.
+pub const INGRESS_HOSTS: &str = "ingress-hosts";
+/// The key for the largest number of paths in one Ingress.
+pub const INGRESS_PATHS_MAX: &str = "ingress-paths-max";
 /// Values that look like a switch or like the default. They would otherwise count as the names of
 /// other implementations.
 const AMBIGUOUS: [&str; 11] = [
@@ -82,7 +87,7 @@ impl Part {
     }
 
     /// The other implementations that Rutter runs itself. The user installs any that is not listed.
-    fn alternatives(self) -> &'static [&'static str] {
+    pub(crate) fn alternatives(self) -> &'static [&'static str] {
         if self == Self::Ingress { &["haproxy", "nginx"] } else { &[] }
     }
 
@@ -161,6 +166,14 @@ pub(crate) fn validate(config_map: &Value, errors: &mut FieldErrors) {
         } else if let Some(checked) = network::check(name, value) {
             if let Err(expected) = checked {
                 errors.invalid_text(path, value, expected);
+            }
+        } else if name == INGRESS_HOSTS {
+            if !matches!(value, "owned" | "shared") {
+                errors.invalid_text(path, value, r#"must be "owned" or "shared""#);
+            }
+        } else if name == INGRESS_PATHS_MAX {
+            if value.parse::<usize>().is_err() {
+                errors.invalid_text(path, value, "must be a number of paths");
             }
         } else if let Err(error) = name.parse::<Part>() {
             errors.invalid_text(path, name, &error);

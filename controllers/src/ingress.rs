@@ -2,17 +2,22 @@
 //! the proxy.
 //!
 //! The proxy, its permissions and the table exist only while such an Ingress exists.
+mod backends;
+mod hosts;
 mod permissions;
 mod proxy;
+mod rules;
 mod table;
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, create, replace};
+use crate::limits::INGRESS_READ_BYTES;
 use api::event_recorder::KubernetesEvent;
+use api::kinds::networking::ingress::class::{self, ServedClasses};
 use api::kinds::networking::ingress::route_table::{
-    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
+    HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, TABLE_VERSION,
 };
 use api::parts;
 use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod, Secret, Service};
@@ -22,15 +27,13 @@ use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
+use rules::ServedIngress;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
-use table::{ServedIngress, TableBuilder};
 
 const CLASS: &str = "rutter";
-/// The `spec.controller` of the classes that this controller serves.
-const CLASS_CONTROLLER: &str = "rutter.dev/ingress";
-const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
 /// There is one key, because Ingresses compete for hosts and paths.
 pub(crate) const CONTROLLER: Controller =
@@ -40,7 +43,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     let has_ingresses = |namespace: &str| view.count(Ingress::RESOURCE, Some(namespace)) > 0;
     let affected = match &*key.resource {
-        Ingress::RESOURCE | IngressClass::RESOURCE => true,
+        Ingress::RESOURCE | IngressClass::RESOURCE | HOST_CLAIMS => true,
         Service::RESOURCE | Secret::RESOURCE => has_ingresses(&key.namespace),
         Namespace::RESOURCE => &*key.name == PROXY_NAMESPACE || has_ingresses(&key.name),
         Pod::RESOURCE => proxy::is_pod(&event.object),
@@ -69,14 +72,22 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
         return Decision::one(vec![write], "");
     }
     let mut ingresses = if enabled { served_ingresses(view) } else { Vec::new() };
-    let mut table = TableBuilder::build(view, &mut ingresses);
+    let stored = stored_table(view);
+    let (mut table, claims) = table::build(view, &stored, &mut ingresses);
+    // The claims stay while the part is off, so that the hosts have the same owners afterwards.
+    let mut decision = if enabled { claims } else { Decision::idle() };
+    if stored.version < TABLE_VERSION && !decision.commands.is_empty() {
+        // Only the stored table says what was served before an upgrade, until the claims do.
+        return decision;
+    }
+
     let (needed, addresses) = (!table.ingresses.is_empty(), proxy::addresses(view));
-    let cleared = clear_addresses(view, &mut table, &addresses);
+    let cleared = clear_addresses(view, stored, &mut table, &addresses);
     if !needed && !cleared.is_empty() {
         // The table and the Service must stay until this has succeeded.
         return Decision::one(cleared, "the Ingress is no longer served");
     }
-    let mut decision = Decision::one(cleared, "the Ingress is no longer served");
+    decision.push(cleared, "the Ingress is no longer served");
     for writes in permissions::for_secrets(view, &table) {
         decision.push(writes, "the proxy may read only the Secrets that Ingresses name");
     }
@@ -116,21 +127,20 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
         ingresses.extend(ingresses_without_class(view));
     }
     for ingress in &ingresses {
-        let component = "ingress-controller";
-        let warnings = ingress.warnings.iter();
-        let warnings = warnings.map(|(reason, message)| KubernetesEvent {
-            component,
-            warning: true,
-            reason,
-            message,
-        });
-        let new = warnings.filter(|event| view.get_key(&event.key(&ingress.value)).is_none());
-        decision.push(
-            new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect(),
-            "",
-        );
+        decision.push(new_events(context, ingress), "");
     }
     decision
+}
+
+fn new_events(Context { view, now, .. }: Context<'_>, ingress: &ServedIngress<'_>) -> Vec<Write> {
+    let events = ingress.warnings.iter().map(|(reason, message)| KubernetesEvent {
+        component: "ingress-controller",
+        warning: true,
+        reason,
+        message,
+    });
+    let new = events.filter(|event| view.get_key(&event.key(&ingress.value)).is_none());
+    new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect()
 }
 
 fn is_active(view: &View, namespace: &str) -> bool {
@@ -138,12 +148,13 @@ fn is_active(view: &View, namespace: &str) -> bool {
         .is_some_and(|namespace| namespace.facet.deleting.is_none())
 }
 
-fn is_own_class(class: IngressClass<'_>) -> bool {
-    class.spec().controller() == CLASS_CONTROLLER
-}
-
-fn is_default_class(class: IngressClass<'_>) -> bool {
-    class.metadata().annotations().get(DEFAULT_CLASS) == Some("true")
+/// Returns the table that the proxies serve, or an empty one.
+fn stored_table(view: &View) -> RouteTable {
+    let stored = view.get(ConfigMap::RESOURCE, PROXY_NAMESPACE, PROXY_NAME);
+    let stored = stored.map(|stored| stored.value()).unwrap_or_default();
+    let table = ConfigMap::new(&stored).data().get(TABLE_KEY).unwrap_or("");
+    serde_json::from_str(table)
+        .unwrap_or_else(|_| RouteTable { version: TABLE_VERSION, ..RouteTable::default() })
 }
 
 /// Creates or deletes the class. It becomes the default unless another class is, and users may
@@ -153,20 +164,20 @@ fn reconcile_class(
     enabled: bool,
 ) -> Result<Option<Write>, EncodeError> {
     Ok(match view.get(IngressClass::RESOURCE, "", CLASS) {
-        Some(class) if !enabled && is_own_class(IngressClass::new(&class.value())) => {
+        Some(class) if !enabled && class::is_own(IngressClass::new(&class.value())) => {
             begin_deletion(class, "", now)?
         }
         None if enabled => {
             let default = !view
                 .list(IngressClass::RESOURCE, None)
-                .any(|class| is_default_class(IngressClass::new(&class.value())));
+                .any(|class| class::is_default(IngressClass::new(&class.value())));
             let class = json!({
                 "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
                 "metadata": {
                     "name": CLASS, "generation": 1,
-                    "annotations": {DEFAULT_CLASS: default.to_string()},
+                    "annotations": {class::DEFAULT_ANNOTATION: default.to_string()},
                 },
-                "spec": {"controller": CLASS_CONTROLLER},
+                "spec": {"controller": class::CONTROLLER},
             });
             Some(create(IngressClass::RESOURCE, &class)?)
         }
@@ -174,28 +185,27 @@ fn reconcile_class(
     })
 }
 
-/// Returns the Ingresses of this controller's classes, oldest first. One without a class belongs to
-/// the default class.
+/// Returns the Ingresses of this controller's classes, oldest first. Those beyond the share of
+/// their namespace are not decoded.
 fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
-    let classes: Vec<Value> =
-        view.list(IngressClass::RESOURCE, None).map(|class| class.value()).collect();
-    let own = || classes.iter().map(IngressClass::new).filter(|class| is_own_class(*class));
-    let is_served = |ingress: &Value| {
-        let legacy =
-            || Ingress::new(ingress).metadata().annotations().get("kubernetes.io/ingress.class");
-        let class = Ingress::FIELD.spec().ingress_class_name().json(ingress).as_str();
-        match class.or_else(legacy).unwrap_or("") {
-            "" => own().any(is_default_class),
-            name => own().any(|class| class.metadata().name() == name),
-        }
-    };
+    let classes = ServedClasses::of(view);
     let live = view
         .list(Ingress::RESOURCE, None)
         .filter(|one| one.facet.deleting.is_none() && is_active(view, &one.key.namespace));
-    let mut served: Vec<_> =
-        live.map(|one| ServedIngress::new(one)).filter(|one| is_served(&one.value)).collect();
-    served.sort_by_key(|ingress| ingress.object.created);
-    served
+    let mut served: Vec<_> = live.filter(|one| classes.serves_stored(one)).collect();
+    served.sort_by_key(|ingress| ingress.created);
+
+    let (mut ingresses, mut read) = (Vec::new(), BTreeMap::new());
+    for object in served {
+        let bytes = read.entry(&object.key.namespace).or_insert(0);
+        *bytes += object.bytes.len();
+        ingresses.push(if *bytes <= INGRESS_READ_BYTES {
+            ServedIngress::new(object)
+        } else {
+            ServedIngress::unread(object)
+        });
+    }
+    ingresses
 }
 
 /// Returns the Ingresses that name a missing class, each with its warning.
@@ -208,7 +218,7 @@ fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_
             "The IngressClass {class} does not exist: install its controller, or set \
              ingressClassName to {CLASS}"
         );
-        let mut ingress = ServedIngress::new(object);
+        let mut ingress = ServedIngress::unread(object);
         ingress.warn("ClassNotFound", message);
         Some(ingress)
     })
@@ -216,13 +226,12 @@ fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_
 
 /// Removes the proxy's addresses from the Ingresses that are in the stored table but not in
 /// `table`. These stay listed in `table` until that has succeeded.
-fn clear_addresses(view: &View, table: &mut RouteTable, addresses: &[Value]) -> Vec<Write> {
-    let stored = view
-        .get(ConfigMap::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
-        .map(|stored| stored.value())
-        .unwrap_or_default();
-    let stored = ConfigMap::new(&stored).data().get(TABLE_KEY).unwrap_or("");
-    let stored: RouteTable = serde_json::from_str(stored).unwrap_or_default();
+fn clear_addresses(
+    view: &View,
+    stored: RouteTable,
+    table: &mut RouteTable,
+    addresses: &[Value],
+) -> Vec<Write> {
     let mut writes = Vec::new();
     for (name, uid) in stored.ingresses {
         let removed = name.split_once('/').filter(|_| !table.ingresses.contains_key(&name));

@@ -6,6 +6,15 @@ use std::time::Duration;
 pub const LOAD_BALANCER_NODES: usize = 32;
 /// The ports of one load balancer. The Service's status lists each port for each address.
 pub const LOAD_BALANCER_PORTS: usize = 256;
+/// Bytes of the ingress routing table, which must fit into a ConfigMap.
+pub const INGRESS_TABLE_BYTES: usize = 1_000_000;
+/// Bytes of one namespace's Ingresses that a decision decodes, and as many of its Services. That is
+/// about what a full table is built from.
+pub const INGRESS_READ_BYTES: usize = 8 * 1024 * 1024;
+/// Bytes of a percent-encoded path. NGINX limits the length of a word in its configuration.
+pub const INGRESS_PATH_BYTES: usize = 512;
+/// Events of one reason about one Ingress at a time.
+pub const INGRESS_EVENTS_MAX: usize = 4;
 /// Pods that one decision creates or deletes (Kubernetes' `BurstReplicas`). The next decision
 /// continues.
 pub const BURST_PODS: usize = 500;

@@ -1,27 +1,28 @@
 //! The Ingress controller: the table, the proxy's objects, statuses and Events.
 use crate::cluster::{Cluster, namespace};
+use api::kinds::networking::ingress::annotations::IGNORE_GUARDS;
 use api::kinds::networking::ingress::route_table::{
-    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, find_backend,
+    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, for_host,
 };
 use api::unstructured::text;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-const INGRESSES: &str = "ingresses.networking.k8s.io";
+pub const INGRESSES: &str = "ingresses.networking.k8s.io";
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
-fn backend(service: &str) -> Value {
+pub fn backend(service: &str) -> Value {
     json!({"service": {"name": service, "port": {"number": 80}}})
 }
 
-fn rule(host: &str, path: &str, path_type: &str, service: &str) -> Value {
+pub fn rule(host: &str, path: &str, path_type: &str, service: &str) -> Value {
     json!({
         "host": host,
         "http": {"paths": [{"path": path, "pathType": path_type, "backend": backend(service)}]},
     })
 }
 
-fn create(cluster: &mut Cluster, namespace: &str, name: &str, spec: Value) {
+pub fn create(cluster: &mut Cluster, namespace: &str, name: &str, spec: Value) {
     let metadata = json!({"namespace": namespace, "name": name});
     cluster.create(
         INGRESSES,
@@ -33,10 +34,32 @@ fn create(cluster: &mut Cluster, namespace: &str, name: &str, spec: Value) {
     cluster.advance(1);
 }
 
-fn table(cluster: &Cluster) -> RouteTable {
+pub fn table(cluster: &Cluster) -> RouteTable {
     let config_map =
         cluster.get("configmaps", PROXY_NAMESPACE, PROXY_NAME).expect("the table exists");
     serde_json::from_str(config_map["data"][TABLE_KEY].as_str().expect("text")).expect("a table")
+}
+
+pub fn annotate(cluster: &mut Cluster, namespace: &str, name: &str, annotations: Value) {
+    cluster.update(INGRESSES, namespace, name, |ingress| {
+        ingress["metadata"]["annotations"] = annotations
+    });
+    cluster.settle();
+}
+
+/// Returns the backend that a request reaches, which is empty for a closed route.
+pub fn reached<'a>(table: &'a RouteTable, host: &str, path: &str) -> Option<&'a str> {
+    let mut routes = for_host(&table.routes, &table.fallbacks, host).flatten();
+    routes.find(|route| route.matches(path)).map(|route| route.destination())
+}
+
+/// Returns the messages of an Ingress's Events with this reason.
+pub fn messages(cluster: &Cluster, name: &str, reason: &str) -> String {
+    let events = cluster.list("events", "");
+    let events = events
+        .iter()
+        .filter(|event| event["involvedObject"]["name"] == name && event["reason"] == reason);
+    events.map(|event| text(event, "/message")).collect()
 }
 
 fn reasons(cluster: &Cluster, name: &str) -> Vec<String> {
@@ -144,6 +167,7 @@ fn choosing_another_proxy_replaces_its_containers_and_keeps_the_edits_of_users()
 fn exact_paths_come_first_then_long_ones_then_older_ingresses() {
     let mut cluster = Cluster::new(1);
     cluster.create("namespaces", namespace("b"));
+    cluster.select_part("ingress-hosts", "shared");
     let tls = json!([{"secretName": "tls"}]);
     let rules = [rule("h", "/a/", "Prefix", "short"), rule("h", "/é x", "Exact", "encoded")];
     create(&mut cluster, "default", "old", json!({"rules": rules, "tls": tls}));
@@ -167,7 +191,7 @@ fn exact_paths_come_first_then_long_ones_then_older_ingresses() {
         ("h", "/ab", "b/rest:80"),
         ("other", "/a", "b/rest:80"),
     ] {
-        assert_eq!(find_backend(&table.routes, host, path), Some(expected), "{host}{path}");
+        assert_eq!(reached(&table, host, path), Some(expected), "{host}{path}");
     }
     assert_eq!(json!(table.tls), json!({"h": "default/tls", "": "b/tls"}));
     assert_eq!(reasons(&cluster, "old"), ["BackendUnavailable", "SecretNotFound"]);
@@ -185,11 +209,7 @@ fn unusable_rules_get_events_and_the_other_rules_are_served() {
         rule("h", "/(.*)", "ImplementationSpecific", "web"),
     ];
     create(&mut cluster, "default", "odd", json!({"rules": rules}));
-    let annotations = json!({"nginx.ingress.kubernetes.io/auth-type": "basic"});
-    cluster.update(INGRESSES, "default", "odd", |ingress| {
-        ingress["metadata"]["annotations"] = annotations
-    });
-    cluster.settle();
+    annotate(&mut cluster, "default", "odd", json!({"nginx.org/server-tokens": "true"}));
     assert_eq!(
         reasons(&cluster, "odd"),
         ["AnnotationIgnored", "BackendUnavailable", "PathIsLiteral", "PathTooLong"]
@@ -207,6 +227,104 @@ fn unusable_rules_get_events_and_the_other_rules_are_served() {
         json!({"default/web:80": {"service": "default/web", "port": "api", "http2": true}})
     );
     assert_eq!(table.routes["h"].len(), 1);
+}
+
+#[test]
+fn a_guard_that_is_not_applied_closes_its_routes_until_it_is_ignored() {
+    let mut cluster = Cluster::new(0);
+    create(&mut cluster, "default", "open", json!({"rules": [rule("h", "/", "Prefix", "web")]}));
+    let rules = [
+        rule("h", "/admin", "Prefix", "web"),
+        rule("h", "/debug(/|$)(.*)", "ImplementationSpecific", "web"),
+    ];
+    create(&mut cluster, "default", "guarded", json!({"rules": rules}));
+    for (guard, ignored, expected) in [
+        ("auth-url", "false", [false, true, true]),
+        ("auth-tls-secret", "false", [true, true, true]),
+        ("auth-tls-secret", "true", [false, false, false]),
+    ] {
+        let name = format!("nginx.ingress.kubernetes.io/{guard}");
+        annotate(&mut cluster, "default", "guarded", json!({&name: "x", IGNORE_GUARDS: ignored}));
+        let table = table(&cluster);
+        let closed = ["/", "/admin", "/debug/a"].map(|path| reached(&table, "h", path) == Some(""));
+        assert_eq!(closed, expected, "{guard}");
+        assert!(messages(&cluster, "guarded", "GuardNotApplied").contains(&name));
+    }
+    assert!(messages(&cluster, "open", "GuardNotApplied").contains("Ingress default/guarded"));
+}
+
+#[test]
+fn address_ranges_and_redirects_are_in_the_table() {
+    let mut cluster = Cluster::new(0);
+    let rules = [
+        rule("tls", "/", "Prefix", "web"),
+        rule("plain", "/", "Prefix", "web"),
+        rule("tls", "/.well-known/acme-challenge/a", "Exact", "web"),
+    ];
+    let tls = json!([{"hosts": ["tls"], "secretName": "tls"}]);
+    create(&mut cluster, "default", "web", json!({"rules": rules, "tls": tls}));
+    for (name, expected) in
+        [("ssl-redirect", [false, false, true]), ("force-ssl-redirect", [true, false, true])]
+    {
+        let annotations = json!({
+            format!("nginx.ingress.kubernetes.io/{name}"): "true",
+            "nginx.ingress.kubernetes.io/allowlist-source-range": "10.0.0.0/8",
+        });
+        annotate(&mut cluster, "default", "web", annotations);
+        let table = table(&cluster);
+        let routes = Vec::from_iter(table.routes.values().flatten());
+        assert_eq!(Vec::from_iter(routes.iter().map(|route| route.redirect)), expected);
+        for route in routes {
+            assert_eq!(route.backend, "", "a proxy that does not know ranges answers 503");
+            let ranges = &table.ranges[&route.restricted.as_ref().expect("restricted").ranges];
+            assert_eq!(ranges.allowed[0].to_string(), "10.0.0.0/8");
+        }
+    }
+}
+
+#[test]
+fn an_upgrade_replaces_the_pods_of_the_proxy_and_keeps_edited_containers() {
+    let mut cluster = Cluster::new(1);
+    create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
+    cluster.update("deployments.apps", PROXY_NAMESPACE, PROXY_NAME, |proxy| {
+        proxy["spec"]["template"]["metadata"]["annotations"] = json!({});
+        proxy["spec"]["template"]["spec"]["containers"][0]["workingDir"] = "/state".into();
+    });
+    cluster.settle();
+    let pod = &cluster.active(PROXY_NAMESPACE)[0];
+    assert_eq!(pod["metadata"]["annotations"]["rutter.dev/ingress-table"], "1");
+    assert_eq!(pod["spec"]["containers"][0]["workingDir"], "/state");
+}
+
+/// If each path decoded the Service, the bytes of all would exceed the namespace's share.
+#[test]
+fn a_service_is_decoded_once_and_a_namespace_has_a_share_of_the_work() {
+    let mut cluster = Cluster::new(0);
+    let names = Vec::from_iter((1..=9).map(|number| format!("s{number}")));
+    let large = json!({"example.com/large": "x".repeat(1_000_000)});
+    for name in &names {
+        let ports = Vec::from_iter((1..=100).map(|port| json!({"port": port})));
+        let metadata = json!({"namespace": "default", "name": name, "annotations": large});
+        let spec = json!({"ports": ports});
+        let service =
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec});
+        cluster.create("services", service);
+    }
+    let paths = (1..=100).map(|port| ("s1", port)).chain(names.iter().map(|name| (&**name, 1)));
+    let rules = Vec::from_iter(paths.map(|(name, port)| {
+        let mut rule = rule("h", &format!("/{name}/{port}"), "Exact", name);
+        rule["http"]["paths"][0]["backend"]["service"]["port"]["number"] = port.into();
+        rule
+    }));
+    let metadata = json!({"namespace": "default", "name": "web"});
+    let ingress = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+        "metadata": metadata, "spec": {"rules": rules},
+    });
+    cluster.create(INGRESSES, ingress);
+    cluster.run_only(|controller| controller == "ingress");
+    assert_eq!(table(&cluster).backends.len(), 100 + 7);
+    assert!(messages(&cluster, "web", "BackendUnavailable").contains("Service s9 and the other"));
 }
 
 #[test]

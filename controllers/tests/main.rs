@@ -14,6 +14,7 @@ mod disruption;
 mod endpoints;
 mod flow_schemas;
 mod ingress;
+mod ingress_hosts;
 mod job_failure_policy;
 mod job_indexes;
 mod job_properties;

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use node_ingress::IngressProxy;
 use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
 use node_ingress::certificate::TlsCertificate;
-use node_ingress::config::ProxyConfig;
+use node_ingress::config::{ProxyConfig, RouteRequest};
 use node_ingress::store::ConfigStore as _;
 use serde_json::Value;
 use simulation::adapters::ingress::SimulatedIngress;
@@ -20,9 +20,10 @@ impl ProxyFixture for SimulatedIngress {
         [1, 2, 3].map(|host| ([10, 244, 0, host], 80).into())
     }
 
-    async fn get(&self, _client: usize, host: &str, target: &str) -> Result<SocketAddr, u16> {
+    async fn get(&self, client: usize, host: &str, target: &str) -> Result<SocketAddr, u16> {
         tokio::task::yield_now().await;
-        Self::get(self, host, target)
+        let path = target.split('?').next().unwrap_or(target);
+        self.send(RouteRequest { host, path, client: [127, 0, 0, 1].into(), tls: client % 2 == 1 })
     }
 
     async fn presents(&self, host: &str, certificate: &TlsCertificate) -> bool {

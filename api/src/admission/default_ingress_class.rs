@@ -1,6 +1,7 @@
 //! The admission plug-in DefaultIngressClass: an Ingress without a class gets the default class. If
 //! there are several, the newest wins.
 use super::request::{AdmissionRequest, Operation, Plugin, annotation};
+use crate::kinds::networking::ingress::class::{DEFAULT_ANNOTATION, NAME_ANNOTATION};
 use crate::status::Status;
 use serde_json::Value;
 use std::cmp::Reverse;
@@ -9,13 +10,10 @@ pub const PLUGIN: Plugin =
     Plugin { name: "DefaultIngressClass", admit: Some(admit), validate: None };
 
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
-const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-/// The annotation that named the class before `spec.ingressClassName` existed.
-const CLASS_BETA: &str = "kubernetes.io/ingress.class";
 
 fn admit(request: &AdmissionRequest<'_>, ingress: &mut Value) -> Result<(), Status> {
     let named = !ingress["spec"]["ingressClassName"].is_null()
-        || ingress["metadata"]["annotations"].get(CLASS_BETA).is_some();
+        || ingress["metadata"]["annotations"].get(NAME_ANNOTATION).is_some();
     if !request.is(Operation::Create, "ingresses.networking.k8s.io")
         || !ingress["spec"].is_object()
         || named
@@ -23,7 +21,8 @@ fn admit(request: &AdmissionRequest<'_>, ingress: &mut Value) -> Result<(), Stat
         return Ok(());
     }
     let classes = request.cluster.list(CLASSES, None);
-    let defaults = classes.iter().filter(|class| annotation(&class.value(), DEFAULT) == "true");
+    let defaults =
+        classes.iter().filter(|class| annotation(&class.value(), DEFAULT_ANNOTATION) == "true");
     if let Some(class) =
         defaults.max_by_key(|class| (class.created, Reverse(class.key.name.clone())))
     {

@@ -6,7 +6,7 @@ use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
 use api::kinds::core::service;
 use api::kinds::networking::ingress::route_table::{
-    HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR,
+    HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR, TABLE_VERSION,
 };
 use api::parts::{self, Choice, Part};
 use api::typed::ConditionStatus;
@@ -27,6 +27,9 @@ const PORT_UNAVAILABLE: &str = "PortUnavailable";
 const BUILTIN_IMAGE: &str = "rutter.dev/hello";
 /// The annotation with the program and the image from which the containers were generated.
 const GENERATED_FOR: &str = "rutter.dev/ingress-proxy";
+/// The annotation of the pods with the version of the table. A new version replaces them, because a
+/// running pod keeps its program through an upgrade.
+const TABLE_VERSION_ANNOTATION: &str = "rutter.dev/ingress-table";
 /// The conventional user and group of images that run without root.
 const USER: u32 = 65_532;
 /// Where in their ranges the search for a cluster IP and node ports starts. The first node port is
@@ -45,10 +48,11 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let existing = view
         .get(Deployment::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
         .map(|object| (object, object.value()));
-    if let Some((_, value)) = &existing
-        && Deployment::new(value).metadata().annotations().get(GENERATED_FOR)
-            == Some(&*generated_for)
-    {
+    let stored = Deployment::new(existing.as_ref().map_or(&Value::Null, |(_, value)| value));
+    let same_program = stored.metadata().annotations().get(GENERATED_FOR) == Some(&*generated_for);
+    let version = TABLE_VERSION.to_string();
+    let pod_annotations = stored.spec().template().metadata().annotations();
+    if same_program && pod_annotations.get(TABLE_VERSION_ANNOTATION) == Some(&*version) {
         return Ok(writes);
     }
     let mut desired = json!({
@@ -59,7 +63,13 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         },
         "spec": {
             "selector": {"matchLabels": labels()},
-            "template": {"metadata": {"labels": labels()}, "spec": pod_spec(program, image)},
+            "template": {
+                "metadata": {
+                    "labels": labels(),
+                    "annotations": {TABLE_VERSION_ANNOTATION: version},
+                },
+                "spec": pod_spec(program, image),
+            },
         },
         "status": {},
     });
@@ -67,9 +77,12 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let write = match existing {
         None => create(Deployment::RESOURCE, &desired).map(Some),
         Some((object, mut value)) => {
-            let spec = Deployment::FIELD.spec().template().spec();
-            fields::copy(spec.containers(), &desired, &mut value);
-            fields::copy(spec.init_containers(), &desired, &mut value);
+            let template = Deployment::FIELD.spec().template();
+            if !same_program {
+                fields::copy(template.spec().containers(), &desired, &mut value);
+                fields::copy(template.spec().init_containers(), &desired, &mut value);
+            }
+            template.metadata().annotations().insert(&mut value, TABLE_VERSION_ANNOTATION, version);
             Deployment::FIELD.metadata().annotations().insert(
                 &mut value,
                 GENERATED_FOR,

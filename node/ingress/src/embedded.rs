@@ -18,6 +18,7 @@ use hyper::{Request, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use routing::Router;
+use rt::fair::{Slots, address_holder};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -26,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 /// How long a stopping proxy keeps idle connections. A busy client meanwhile gets
@@ -44,8 +45,12 @@ struct ProxyServer {
     router: Arc<Router>,
     tls: TlsAcceptor,
     http: auto::Builder<TokioExecutor>,
-    /// Each connection of a client holds one permit.
-    connections: Arc<Semaphore>,
+    connections: Slots,
+    /// The requests over HTTP/2, each of which may need a connection to an endpoint. A request
+    /// that loses its slot goes on.
+    streams: Slots,
+    /// Each connection of a client holds a receiver.
+    open: watch::Sender<()>,
     stopping: watch::Sender<bool>,
 }
 
@@ -63,12 +68,13 @@ impl EmbeddedProxy {
         let mut http = auto::Builder::new(TokioExecutor::new());
         http.http1().max_buf_size(HEAD_BYTES_MAX as usize);
         http.http2().max_header_list_size(HEAD_BYTES_MAX);
-        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let server = ProxyServer {
             router,
             tls: Arc::new(tls).into(),
             http,
-            connections,
+            connections: Slots::new(listen.connections_max as usize),
+            streams: Slots::new(listen.connections_max as usize),
+            open: watch::Sender::new(()),
             stopping: watch::Sender::new(false),
         };
         Ok(Self { listen, listening: false.into(), server: Arc::new(server) })
@@ -100,7 +106,7 @@ impl IngressProxy for EmbeddedProxy {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.server.stopping.send_replace(true);
-            drop(self.server.connections.acquire_many(CONNECTIONS_MAX).await);
+            self.server.open.closed().await;
         })
     }
 }
@@ -122,7 +128,7 @@ impl ProxyServer {
     }
 
     async fn accept(self: &Arc<Self>, listener: TcpListener, tls: bool) {
-        while let Ok(permit) = self.connections.clone().acquire_owned().await {
+        loop {
             let (socket, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -131,18 +137,25 @@ impl ProxyServer {
                     continue;
                 }
             };
-            let (server, client) =
-                (self.clone(), Arc::new(ClientState::new(peer.ip(), tls, permit)));
-            let stream = ClientStream { socket, state: client.clone() };
+            // Without a slot the address has its share, and all its connections are in use.
+            let Some(slot) = self.connections.acquire(address_holder(peer.ip())) else { continue };
+            let client = ClientState::new(peer.ip(), tls, slot.clone(), self.open.subscribe());
+            let stream = ClientStream { socket, state: Arc::new(client) };
+            let server = self.clone();
             rt::spawn("ingress connection", async move {
-                if !tls {
-                    server.serve(stream, client).await;
-                } else if let Some(Ok(stream)) =
-                    rt::timeout(IDLE_TIMEOUT, server.tls.accept(stream)).await
-                {
-                    server.serve(Box::new(stream), client).await;
-                }
+                select(pin!(server.start(stream)), pin!(slot.evicted())).await;
             });
+            // Evicted connections must close as fast as new ones arrive.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn start(&self, stream: ClientStream) {
+        let client = stream.state.clone();
+        if !client.tls {
+            self.serve(stream, client).await;
+        } else if let Some(Ok(stream)) = rt::timeout(IDLE_TIMEOUT, self.tls.accept(stream)).await {
+            self.serve(Box::new(stream), client).await;
         }
     }
 
@@ -152,8 +165,9 @@ impl ProxyServer {
         client: Arc<ClientState>,
     ) {
         let service = hyper::service::service_fn(|request: Request<_>| {
-            let (router, active, http1) =
-                (self.router.clone(), client.begin_request(), request.version() < Version::HTTP_2);
+            let http1 = request.version() < Version::HTTP_2;
+            let active = client.begin_request((!http1).then_some(&self.streams));
+            let router = self.router.clone();
             async move {
                 let mut response = forward::respond(&router, request, active).await;
                 let draining = response.body().request.client.draining.load(Ordering::Relaxed);

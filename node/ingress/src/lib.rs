@@ -7,6 +7,7 @@ pub mod config;
 pub mod embedded;
 mod error;
 pub mod external;
+mod forwarded;
 mod limits;
 pub mod program;
 pub mod store;

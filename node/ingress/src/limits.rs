@@ -1,7 +1,7 @@
 //! Limits and timeouts that all ingress proxies share.
 use std::time::Duration;
 
-/// Open connections of clients. More wait in the kernel's queue.
+/// Open connections of clients, and the length of the kernel's queue of new ones.
 pub(super) const CONNECTIONS_MAX: u32 = 8_192;
 /// Bytes of the request line and the headers.
 pub(super) const HEAD_BYTES_MAX: u32 = 32 * 1024;
@@ -13,6 +13,8 @@ pub(super) const ATTEMPTS_MAX: usize = 4;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a connection may exist without a complete request head.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for NGINX, which cannot close such a connection to admit another client.
+pub(super) const NGINX_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request or a WebSocket may transfer nothing.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the old processes of HAProxy and NGINX may serve their connections after a reload.

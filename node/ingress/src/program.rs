@@ -3,6 +3,7 @@ use super::api_client::InClusterApi;
 use super::config::ListenAddresses;
 use super::embedded::EmbeddedProxy;
 use super::external::{ExternalProxy, HAPROXY, NGINX};
+use super::limits::CONNECTIONS_MAX;
 use super::store::SavedConfigFile;
 use super::{IngressProxy, ProxyError, sync};
 use api::kinds::networking::ingress::route_table::{HTTP_PORT, HTTPS_PORT, STATE_DIR};
@@ -54,6 +55,7 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
         let listen = ListenAddresses {
             http: ([0_u8; 4], HTTP_PORT).into(),
             https: ([0_u8; 4], HTTPS_PORT).into(),
+            connections_max: CONNECTIONS_MAX,
         };
         let (proxy, store) =
             (open_proxy(name, listen, &dir)?, SavedConfigFile(dir.join("config.json")));

@@ -86,6 +86,8 @@ async fn configure(
                 let tls = certificates.resolve(&table, desired.as_deref());
                 desired = Some(Arc::new(ProxyConfig {
                     routes: table.routes.clone(),
+                    fallbacks: table.fallbacks.clone(),
+                    ranges: table.ranges.clone(),
                     backends: resolve_backends(&table, endpoints, cluster_ips),
                     ..tls
                 }));

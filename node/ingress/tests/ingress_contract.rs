@@ -1,6 +1,8 @@
 //! The contract of `IngressProxy`. It runs on the embedded proxy, HAProxy, NGINX and the simulated
 //! proxy.
-use api::kinds::networking::ingress::route_table::PathRoute;
+use api::kinds::networking::ingress::route_table::{
+    AddressRange, AddressRanges, Fallback, PathRoute, RestrictedBackend,
+};
 use futures::future::{join, join_all};
 use node_ingress::IngressProxy;
 use node_ingress::certificate::TlsCertificate;
@@ -20,7 +22,8 @@ pub trait ProxyFixture {
     fn proxy(&self) -> &dyn IngressProxy;
     fn endpoints(&self) -> [SocketAddr; 3];
     /// Returns the endpoint that answered a request of this client, or the status code. Panics if a
-    /// connection fails.
+    /// connection fails. All clients have the address 127.0.0.1, and those with odd numbers use
+    /// TLS.
     async fn get(&self, client: usize, host: &str, target: &str) -> Result<SocketAddr, u16>;
     /// Whether a new TLS connection for `host` gets this certificate.
     async fn presents(&self, host: &str, certificate: &TlsCertificate) -> bool;
@@ -32,6 +35,8 @@ pub async fn check(fixture: &impl ProxyFixture) {
     let certificates =
         ["a", "b", "c"].map(|name| TlsCertificate::self_signed(name).expect("a certificate"));
     check_routes(fixture).await;
+    check_ambiguous_requests(fixture).await;
+    check_guards_and_fallbacks(fixture, &certificates).await;
     check_certificates(fixture, &certificates).await;
     check_changes_under_load(fixture, &certificates).await;
 }
@@ -54,6 +59,7 @@ pub fn add_route(
         path: path.into(),
         exact,
         backend,
+        ..PathRoute::default()
     });
 }
 
@@ -70,7 +76,8 @@ pub async fn apply(fixture: &impl ProxyFixture, config: &ProxyConfig) {
 async fn check_routes(fixture: &impl ProxyFixture) {
     let [a, b, c] = fixture.endpoints();
     let (mut config, long) = (ProxyConfig::default(), format!("/{}", "-".repeat(511)));
-    for path in [HOSTILE, "/(.*)$';", "/caf%C3%A9", "/api", &long] {
+    let deep = "/-".repeat(256);
+    for path in [HOSTILE, "/(.*)$';", "/caf%C3%A9", "/api", &long, &deep] {
         add_route(&mut config, "web.test", path, true, &[a]);
     }
     add_route(&mut config, HOSTILE, "", false, &[a]);
@@ -119,6 +126,112 @@ async fn check_routes(fixture: &impl ProxyFixture) {
         }
     }
     assert_eq!(answered, [a, b, c].map(Ok).into());
+}
+
+/// A request gets the route of the path that its endpoint will see, or is refused.
+async fn check_ambiguous_requests(fixture: &impl ProxyFixture) {
+    let [public, secret, exact] = fixture.endpoints();
+    let mut config = ProxyConfig::default();
+    add_route(&mut config, "web.test", "/pub/caf%C3%A9", true, &[exact]);
+    add_route(&mut config, "web.test", "/pub/secret", false, &[secret]);
+    add_route(&mut config, "web.test", "/pub", false, &[public]);
+    add_route(&mut config, "", "/any", false, &[public]);
+    apply(fixture, &config).await;
+
+    let targets = [
+        (Ok(secret), r"/pub//secret //pub/secret /pub/%73ecret /pub%2Fsecret /pub/secret/a;b"),
+        (Ok(exact), "/pub/caf%c3%a9 /pub/%63af%C3%A9?a=%zz;/../"),
+        (Ok(public), "/pub/a;b=c/d /pub/;session=1 /pub/a%5Cb /pub/secret%3F /pub/caf%C3%A9%0A"),
+        (Ok(public), "/pub/secret%20 /pub/.../a /pub/%252e%252e/a /pub/secret+"),
+        (
+            Err(400),
+            r"/pub/..;/admin /pub/.;a/b /pub/..%5cadmin /pub/a\..\..\admin /pub/%2e%2e%3b/a",
+        ),
+        (Err(400), r"/pub/secret;a /pub;a/secret /pub\secret /pub/%5Csecret /pub/caf%C3%A9;a"),
+        (Err(400), "/pub/;/secret /pub/a;%2Fb/c /pub/secret%00 /pub/%zz /pub/%7 /pub/.."),
+    ];
+    for (expected, targets) in targets {
+        for target in targets.split(' ') {
+            assert_eq!(fixture.get(0, "web.test", target).await, expected, "{target}");
+        }
+    }
+    let hosts = [
+        (Ok(public), "a_b.test:8080 [2001:db8::1] [2001:db8::1]:80 192.0.2.1:80"),
+        (Err(400), "web.test:x@evil.test web.test:80@evil.test web.test:x web.test:80:80"),
+        (Err(400), "evil.test@web.test web.test,evil.test web.test?a web..test *.test :80"),
+    ];
+    for (expected, hosts) in hosts {
+        for host in hosts.split(' ') {
+            assert_eq!(fixture.get(0, host, "/any").await, expected, "{host}");
+        }
+    }
+}
+
+async fn check_guards_and_fallbacks(
+    fixture: &impl ProxyFixture,
+    [_, wildcard, default]: &[TlsCertificate; 3],
+) {
+    let [a, b, c] = fixture.endpoints();
+    let mut config = ProxyConfig::default();
+    let (local, other) = ([127, 0, 0, 0], [10, 0, 0, 0]);
+    let [local, other] = [local, other].map(|first| AddressRange::new(first.into(), 8));
+    for (path, allowed, denied) in [
+        ("/allowed", vec![other, local], vec![other]),
+        ("/other", vec![other], vec![]),
+        ("/nobody", vec![], vec![]),
+        ("/denied", vec![AddressRange::ALL], vec![local]),
+        ("/both", vec![local], vec![AddressRange::ALL]),
+        ("/secure", vec![AddressRange::ALL], vec![]),
+    ] {
+        add_route(&mut config, "web.test", path, false, &[a]);
+        let route = config.routes.get_mut("web.test").and_then(|routes| routes.last_mut());
+        let route = route.expect("the route was added");
+        let backend = std::mem::take(&mut route.backend);
+        route.restricted = Some(RestrictedBackend { backend, ranges: path.into() });
+        route.redirect = path == "/secure";
+        config.ranges.insert(path.into(), AddressRanges { allowed, denied });
+    }
+    add_route(&mut config, "*.test", "/wild", false, &[b]);
+    add_route(&mut config, "", "/any", false, &[c]);
+    add_certificate(&mut config, "*.test", wildcard);
+    add_certificate(&mut config, "", default);
+    for (host, wildcard, all) in [
+        ("alone.test", false, false),
+        ("web.test", false, true),
+        ("*.test", true, false),
+        ("*.example", true, false),
+    ] {
+        config.fallbacks.insert(host.into(), Fallback { wildcard, all });
+    }
+    apply(fixture, &config).await;
+
+    assert_eq!(fixture.get(1, "web.test", "/secure").await, Ok(a));
+    for (host, target, expected) in [
+        ("web.test", "/secure", Err(308)),
+        ("web.test", "/allowed", Ok(a)),
+        ("web.test", "/other", Err(403)),
+        ("web.test", "/nobody", Err(403)),
+        ("web.test", "/denied", Err(403)),
+        ("web.test", "/both", Err(403)),
+        ("web.test", "/wild", Err(404)),
+        ("web.test", "/any", Ok(c)),
+        ("Alone.test.:80", "/wild", Err(404)),
+        ("Alone.test.:80", "/any", Err(404)),
+        ("x.test", "/wild", Ok(b)),
+        ("x.test", "/any", Err(404)),
+        ("x.y.test", "/any", Ok(c)),
+    ] {
+        assert_eq!(fixture.get(0, host, target).await, expected, "{host} {target}");
+    }
+    for (host, expected) in [
+        ("alone.test", [false, false]),
+        ("x.example", [false, false]),
+        ("web.test", [false, true]),
+        ("x.test", [true, false]),
+    ] {
+        let found = [fixture.presents(host, wildcard).await, fixture.presents(host, default).await];
+        assert_eq!(found, expected, "{host}");
+    }
 }
 
 async fn check_certificates(

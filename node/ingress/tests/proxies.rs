@@ -19,9 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 type TestBody = BoxBody<Bytes, hyper::Error>;
+
+const CONNECTIONS_MAX: u32 = 128;
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -56,6 +58,7 @@ async fn check(name: &'static str, port: u16) {
     let listen = ListenAddresses {
         http: ([127, 0, 0, 1], port).into(),
         https: ([127, 0, 0, 1], port + 1).into(),
+        connections_max: CONNECTIONS_MAX,
     };
     let proxy = match node_ingress::program::open_proxy(name, listen, dir.path()) {
         Err(ProxyError::NotInstalled { .. }) => {
@@ -71,10 +74,14 @@ async fn check(name: &'static str, port: u16) {
     add_route(&mut config, "", "/retry", false, &[closed, endpoints[0]]);
     add_route(&mut config, "", "/crash", false, &[start_crashing_endpoint().await, endpoints[0]]);
     add_route(&mut config, "", "", false, &endpoints);
+    add_route(&mut config, "secure.test", "", false, &endpoints);
+    config.routes.get_mut("secure.test").expect("the host")[0].redirect = true;
     config.backends.get_mut("/grpc").expect("the backend").http2 = true;
     apply(&real, &config).await;
     let protocols = async {
         real.check_headers().await;
+        real.check_raw_requests().await;
+        real.check_one_address_cannot_take_all_connections().await;
         real.check_bodies_and_retries().await;
         real.check_only_safe_requests_are_repeated().await;
         real.check_slow_clients_do_not_delay_others().await;
@@ -85,7 +92,7 @@ async fn check(name: &'static str, port: u16) {
         }
         real.check_graceful_stop().await;
     };
-    rt::timeout(Duration::from_secs(60), protocols).await.expect("nothing hangs");
+    rt::timeout(Duration::from_secs(180), protocols).await.expect("nothing hangs");
 }
 
 fn body(bytes: impl Into<Bytes>) -> TestBody {
@@ -170,7 +177,7 @@ async fn echo(
                 });
             StreamBody::new(parts).boxed()
         }
-        _ => body(request.collect().await.expect("the body arrives").to_bytes()),
+        _ => body(request.collect().await.map(|all| all.to_bytes()).unwrap_or_default()),
     })
 }
 
@@ -214,17 +221,23 @@ impl RealProxy {
     }
 
     async fn check_headers(&self) {
-        let forged =
-            ["x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host", "forwarded"]
-                .map(|name| (name, "forged"));
-        let plain = [("cookie", "a=1; b=2"), ("connection", "upgrade"), ("upgrade", "h2c")];
+        let forged = "x-forwarded-for x-real-ip x-forwarded-proto x-forwarded-host forwarded \
+            x-forwarded-port x-forwarded-prefix x-forwarded-scheme x-forwarded-ssl x-forwarded-uri \
+            x-scheme x-original-url proxy x_forwarded_for x-forwarded_host x.real.ip";
+        let forged = Vec::from_iter(forged.split(' ').map(|name| (name, "forged")));
+        let connection = ("connection", "upgrade, x-forwarded-for");
+        let plain = [("cookie", "a=1; b=2"), connection, ("upgrade", "h2c")];
         let split = [("cookie", "a=1"), ("cookie", "b=2")];
         for (origin, scheme, headers) in
             [("", "http", &plain[..]), ("https://web.test:81", "https", &split)]
         {
-            let request =
-                request(&format!("{origin}/a%2Fb//c?d=%20"), &[&forged, headers].concat(), None);
+            let request = request(
+                &format!("{origin}/a%2Fb//c?d=%20"),
+                &[&forged[..], headers].concat(),
+                None,
+            );
             let response = self.send(request).await.expect("a response");
+            assert!(response.headers().values().all(|value| value != "forged"), "{response:?}");
             for (name, expected) in [
                 ("target", &["/a%2Fb//c?d=%20"][..]),
                 ("got-host", &["web.test:81"]),
@@ -232,6 +245,9 @@ impl RealProxy {
                 ("got-x-forwarded-for", &["127.0.0.1"]),
                 ("got-x-real-ip", &["127.0.0.1"]),
                 ("got-x-forwarded-proto", &[scheme]),
+                ("got-x-forwarded-scheme", &[scheme]),
+                ("got-x-forwarded-port", &["81"]),
+                ("got-connection", &[]),
                 ("got-cookie", &["a=1; b=2"]),
                 ("got-forwarded", &[]),
                 ("got-upgrade", &[]),
@@ -250,6 +266,53 @@ impl RealProxy {
                 accepted,
                 "a header of {bytes} bytes"
             );
+        }
+    }
+
+    /// Sends a request without TLS as it is, and returns the response in lower case.
+    async fn exchange(&self, target: &str, host: &str) -> String {
+        let mut socket = TcpStream::connect(self.listen.http).await.expect("the proxy listens");
+        let request = format!("GET {target} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.expect("the request is sent");
+        let mut response = String::new();
+        socket.read_to_string(&mut response).await.expect("a response");
+        response.to_ascii_lowercase()
+    }
+
+    async fn check_raw_requests(&self) {
+        for (target, host, expected) in [
+            ("/a%20b?c=d", "secure.test:81", "location: https://secure.test/a%20b?c=d\r\n"),
+            ("/", "web.test", "got-x-forwarded-port: 80\r\n"),
+        ] {
+            let response = self.exchange(target, host).await;
+            assert!(response.contains(expected), "{response}");
+        }
+        let response = self.exchange("http://web.test/", "secure.test").await;
+        assert!(!response.contains("secure.test"), "the route is that of another host: {response}");
+        let response = self.send(request("https://web.test/", &[], None)).await;
+        assert_eq!(response.expect("a response").headers()["got-x-forwarded-port"], "443");
+    }
+
+    /// Another address opens more connections than the proxy accepts, and stalls on each.
+    async fn check_one_address_cannot_take_all_connections(&self) {
+        let unfinished_body = "POST / HTTP/1.1\r\nhost: web.test\r\ncontent-length: 9\r\n\r\n1";
+        // NGINX limits only the time for a head.
+        let unfinished_head = (self.name != "nginx").then_some("GET / HTTP/1.1\r\n");
+        for sent in ["", unfinished_body].into_iter().chain(unfinished_head) {
+            let mut stalled = Vec::new();
+            for _ in 0..CONNECTIONS_MAX + 16 {
+                let socket = TcpSocket::new_v4().expect("a socket");
+                socket.bind(([127, 0, 0, 2], 0).into()).expect("a loopback address");
+                // The proxy may already have refused the connection.
+                if let Ok(mut socket) = socket.connect(self.listen.http).await {
+                    let _ = socket.write_all(sent.as_bytes()).await;
+                    stalled.push(socket);
+                }
+            }
+            // The stalled connections would last for a minute or more.
+            let response = rt::timeout(Duration::from_secs(45), self.exchange("/", "web.test"));
+            let response = response.await.expect("another address is served");
+            assert!(response.starts_with("http/1.1 200"), "after {sent:?}: {response}");
         }
     }
 

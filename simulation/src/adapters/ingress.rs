@@ -1,10 +1,9 @@
 //! The simulated ingress proxy and the volume of its pod. Reloads and writes are as slow and fail
 //! as often as the other operations of their machine.
 use super::machine::Machine;
-use api::kinds::networking::ingress::route_table::for_host;
 use futures::future::BoxFuture;
 use node_ingress::certificate::TlsCertificate;
-use node_ingress::config::{ProxyConfig, route};
+use node_ingress::config::{ProxyConfig, RouteRequest};
 use node_ingress::store::{ConfigStore, SaveError};
 use node_ingress::{IngressProxy, ProxyError};
 use std::net::SocketAddr;
@@ -35,20 +34,24 @@ impl SimulatedIngress {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the endpoint that gets a request.
+    /// Returns the endpoint that gets a request from 127.0.0.1 without TLS.
     ///
     /// # Errors
     /// The status code of the response, or 0 if the proxy does not listen.
     pub fn get(&self, host: &str, target: &str) -> Result<SocketAddr, u16> {
+        let path = target.split('?').next().unwrap_or(target);
+        self.send(RouteRequest { host, path, client: [127, 0, 0, 1].into(), tls: false })
+    }
+
+    /// Returns the endpoint that gets a request.
+    ///
+    /// # Errors
+    /// As for [`Self::get`].
+    pub fn send(&self, request: RouteRequest<'_>) -> Result<SocketAddr, u16> {
         let mut state = self.lock();
         state.requests += 1;
         let config = state.serving.as_ref().ok_or(0_u16)?;
-        let backend = route(
-            &config.routes,
-            &config.backends,
-            host,
-            target.split('?').next().unwrap_or(target),
-        )?;
+        let backend = config.backends.get(config.route(request)?).ok_or(503_u16)?;
         Ok(backend.endpoints[state.requests % backend.endpoints.len()])
     }
 
@@ -57,7 +60,7 @@ impl SimulatedIngress {
     pub fn certificate(&self, host: &str) -> Option<TlsCertificate> {
         let state = self.lock();
         let config = state.serving.as_ref()?;
-        for_host(&config.tls, host).find_map(|name| config.certificates.get(name)).cloned()
+        config.certificates.get(config.certificate_name(host)?).cloned()
     }
 
     /// Whether the proxy would serve the same after a restart.

@@ -1,4 +1,7 @@
 //! Ingress: routes HTTP requests from outside the cluster to Services.
+pub mod annotations;
+pub mod class;
+pub mod path;
 pub mod route_table;
 
 use crate::kinds::core::service::validation::validate_load_balancer_status;
@@ -11,6 +14,7 @@ use crate::validation::checks::{
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names};
+use class::NAME_ANNOTATION;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {
@@ -42,7 +46,6 @@ const COLUMNS: &[Column] = &[
 
 const BAD_SEQUENCES: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const BAD_ENDS: [&str; 2] = ["/..", "/."];
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let rules = items(spec, "rules");
@@ -172,11 +175,11 @@ pub(crate) fn validate_reference(reference: &Value, path: &str, errors: &mut Fie
 }
 
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
-    let annotation = &value["metadata"]["annotations"][CLASS_ANNOTATION];
+    let annotation = &value["metadata"]["annotations"][NAME_ANNOTATION];
     let class = &value["spec"]["ingressClassName"];
     if annotation.is_string() && class.is_string() && annotation != class {
         let detail = "must match `ingressClassName` when both are specified";
-        errors.invalid(format!("annotations.{CLASS_ANNOTATION}"), annotation, detail);
+        errors.invalid(format!("annotations.{NAME_ANNOTATION}"), annotation, detail);
     }
 }
 

@@ -2,6 +2,7 @@
 //! reads.
 use crate::limits::{IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use hyper::header::HeaderValue;
+use rt::fair::{Busy, Slot, Slots, address_holder};
 use std::io::{IoSlice, Result};
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -12,13 +13,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::watch;
 
 /// The precision of the timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct ClientState {
-    /// The client's IP address.
+    pub(super) ip: IpAddr,
+    /// The IP address as text.
     pub(super) address: HeaderValue,
     pub(super) tls: bool,
     /// Whether the connection should end after its current request.
@@ -28,25 +30,33 @@ pub(super) struct ClientState {
     answered: AtomicBool,
     /// Whether bytes were transferred since the last check.
     transferred: AtomicBool,
-    _permit: OwnedSemaphorePermit,
+    /// The connection must close when another client gets this slot.
+    pub(super) slot: Slot,
+    /// A stopping proxy waits until all receivers are dropped.
+    _open: watch::Receiver<()>,
 }
 
 /// Counts as a request in flight until it is dropped.
 pub(super) struct ActiveRequest {
     pub(super) client: Arc<ClientState>,
+    _connection: Busy,
+    /// For HTTP/2, the slot of the stream, if there was one.
+    stream: Option<Option<Slot>>,
 }
 
 impl ClientState {
-    pub(super) fn new(address: IpAddr, tls: bool, permit: OwnedSemaphorePermit) -> Self {
-        let address = HeaderValue::try_from(address.to_string())
-            .expect("an IP address is a valid header value");
+    pub(super) fn new(ip: IpAddr, tls: bool, slot: Slot, open: watch::Receiver<()>) -> Self {
+        let address =
+            HeaderValue::try_from(ip.to_string()).expect("an IP address is a valid header value");
         let (draining, in_flight, answered, transferred) = Default::default();
-        Self { address, tls, draining, in_flight, answered, transferred, _permit: permit }
+        Self { ip, address, tls, draining, in_flight, answered, transferred, slot, _open: open }
     }
 
-    pub(super) fn begin_request(self: &Arc<Self>) -> ActiveRequest {
+    /// `streams` limits the requests of a connection that can have many.
+    pub(super) fn begin_request(self: &Arc<Self>, streams: Option<&Slots>) -> ActiveRequest {
         self.in_flight.fetch_add(1, Relaxed);
-        ActiveRequest { client: self.clone() }
+        let stream = streams.map(|streams| streams.acquire_busy(address_holder(self.ip)));
+        ActiveRequest { client: self.clone(), _connection: self.slot.busy(), stream }
     }
 
     /// Completes when the connection has had no request, or has transferred nothing, for too long.
@@ -62,6 +72,13 @@ impl ClientState {
                 silent + CHECK_INTERVAL
             };
         }
+    }
+}
+
+impl ActiveRequest {
+    /// Whether the client's address is within its share of the requests.
+    pub(super) fn is_admitted(&self) -> bool {
+        self.stream.as_ref().is_none_or(Option::is_some)
     }
 }
 

@@ -3,12 +3,13 @@ use super::client::{ActiveRequest, ClientState};
 use super::headers;
 use super::routing::Router;
 use super::upstream::{ProxyBody, UpstreamConnection};
+use crate::config::RouteRequest;
 use crate::limits::{ATTEMPTS_MAX, IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use bytes::Bytes;
 use futures::future::{select, try_join};
 use http_body_util::Full;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Version};
@@ -22,8 +23,20 @@ use std::time::Duration;
 /// servers may be about to close them.
 const RECENTLY_USED: Duration = Duration::from_secs(1);
 
-/// A response with its connection, or the status code of the failure.
-type Exchange = Result<(Response<Incoming>, UpstreamConnection), u16>;
+/// A response with its connection.
+type Exchange = Result<(Response<Incoming>, UpstreamConnection), OwnResponse>;
+
+/// A response that the proxy makes itself.
+struct OwnResponse {
+    code: u16,
+    location: Option<HeaderValue>,
+}
+
+impl From<u16> for OwnResponse {
+    fn from(code: u16) -> Self {
+        Self { code, location: None }
+    }
+}
 
 /// The body of a response. Dropping it ends the request and releases the endpoint's connection.
 pub(super) struct ResponseBody {
@@ -38,17 +51,25 @@ pub(super) async fn respond(
     incoming: Request<Incoming>,
     request: ActiveRequest,
 ) -> Response<ResponseBody> {
-    match forward(router, incoming, &request.client).await {
+    let exchange = if request.is_admitted() {
+        forward(router, incoming, &request.client).await
+    } else {
+        Err(429.into())
+    };
+    match exchange {
         Ok((response, upstream)) => response.map(|body| ResponseBody {
             body: ProxyBody::Left(body),
             upstream: Some(upstream),
             request,
         }),
-        Err(code) => {
+        Err(OwnResponse { code, location }) => {
             let text = match code {
-                400 => "The request has an invalid host or path.\n",
+                308 => "Use HTTPS.\n",
+                400 => "The request has an invalid or ambiguous host or path.\n",
+                403 => "The Ingress does not admit this address.\n",
                 404 => "No Ingress has a rule for this host and path.\n",
-                503 => "The Service has no ready endpoint.\n",
+                429 => "This address has too many requests in flight.\n",
+                503 => "The Service has no ready endpoint, or the Ingress is closed.\n",
                 _ => "The Service's endpoint did not answer.\n",
             };
             let mut response = Response::new(ResponseBody {
@@ -58,6 +79,7 @@ pub(super) async fn respond(
             });
             *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_GATEWAY);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            response.headers_mut().extend(location.map(|location| (LOCATION, location)));
             response
         }
     }
@@ -75,7 +97,7 @@ async fn forward(
     headers::remove_hop_by_hop(&mut head.headers, upgrade.is_some());
     headers::set_forwarded(&mut head.headers, &host, client);
     let has_body = !body.is_end_stream();
-    let delivery = pin!(deliver(router, &host, head, ProxyBody::Left(body)));
+    let delivery = pin!(deliver(router, client, &host, head, ProxyBody::Left(body)));
     // An upload may take any time while it makes progress.
     let (mut response, upstream) = if has_body {
         delivery.await?
@@ -85,7 +107,7 @@ async fn forward(
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if switched {
         let ends = (upgrade.ok_or(502_u16)?, hyper::upgrade::on(&mut response));
-        rt::spawn("ingress tunnel", tunnel(ends, client.begin_request()));
+        rt::spawn("ingress tunnel", tunnel(ends, client.begin_request(None)));
     }
     headers::remove_hop_by_hop(response.headers_mut(), switched);
     *response.version_mut() = Version::HTTP_11;
@@ -96,6 +118,7 @@ async fn forward(
 /// and has no body. Each attempt uses the newest configuration.
 async fn deliver(
     router: &Router,
+    client: &ClientState,
     host: &HeaderValue,
     mut head: Parts,
     mut body: ProxyBody,
@@ -104,8 +127,14 @@ async fn deliver(
     let repeatable = head.method.is_safe() && !has_body;
     let mut idle_max = if repeatable { IDLE_TIMEOUT } else { RECENTLY_USED };
     let mut failed = Vec::new();
+    let name = host.to_str().or(Err(400_u16))?;
     loop {
-        let pool = router.choose(host.to_str().or(Err(400_u16))?, head.uri.path(), &failed)?;
+        let path = head.uri.path();
+        let request = RouteRequest { host: name, path, client: client.ip, tls: client.tls };
+        let pool = router.choose(request, &failed).map_err(|code| match code {
+            308 => OwnResponse { code, location: headers::https_location(name, &head.uri) },
+            _ => code.into(),
+        })?;
         let endpoint = pool.address;
         let converted = if pool.http2 {
             headers::to_http2(&mut head, host)
@@ -129,7 +158,7 @@ async fn deliver(
         failed.push(endpoint);
         let Some(again) = again.filter(|_| failed.len() < ATTEMPTS_MAX) else {
             tracing::warn!(?host, %endpoint, %error, "request failed: the client gets 502");
-            return Err(502);
+            return Err(502.into());
         };
         ((head, body), idle_max) = (again, Duration::ZERO);
     }
@@ -140,7 +169,7 @@ async fn tunnel((client, endpoint): (OnUpgrade, OnUpgrade), request: ActiveReque
     let (mut client, mut endpoint) = (TokioIo::new(client), TokioIo::new(endpoint));
     select(
         pin!(tokio::io::copy_bidirectional(&mut client, &mut endpoint)),
-        pin!(request.client.expired()),
+        pin!(request.client.slot.run(request.client.expired())),
     )
     .await;
 }

@@ -1,8 +1,10 @@
 //! Rewrites the head of a message for its next hop (RFC 9110, section 7.6).
 use super::client::ClientState;
+use crate::config::split_host;
+use crate::forwarded::is_reserved;
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderName, HeaderValue, TE,
-    TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, HOST, HeaderName, HeaderValue, TE, TRANSFER_ENCODING,
+    UPGRADE,
 };
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Uri, Version};
@@ -10,6 +12,9 @@ use hyper::{HeaderMap, Uri, Version};
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+static FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+static FORWARDED_SCHEME: HeaderName = HeaderName::from_static("x-forwarded-scheme");
+static SCHEME: HeaderName = HeaderName::from_static("x-scheme");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// Returns the host that a request is for, or `None` if it names none or several.
@@ -57,14 +62,26 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap, websocket: bool) {
 
 /// Describes the client to the endpoint. The client's own claims are replaced.
 pub(super) fn set_forwarded(headers: &mut HeaderMap, host: &HeaderValue, client: &ClientState) {
-    headers.remove(FORWARDED);
+    let forged = Vec::from_iter(headers.keys().filter(|name| is_reserved(name.as_str())).cloned());
+    for name in forged {
+        headers.remove(name);
+    }
+
+    let (scheme, usual_port) = if client.tls { ("https", "443") } else { ("http", "80") };
+    let port = host.to_str().ok().and_then(|host| split_host(host)?.1?.try_into().ok());
     headers.insert(&FORWARDED_FOR, client.address.clone());
     headers.insert(&REAL_IP, client.address.clone());
     headers.insert(&FORWARDED_HOST, host.clone());
-    headers.insert(
-        &FORWARDED_PROTO,
-        HeaderValue::from_static(if client.tls { "https" } else { "http" }),
-    );
+    headers.insert(&FORWARDED_PORT, port.unwrap_or(HeaderValue::from_static(usual_port)));
+    for name in [&FORWARDED_PROTO, &FORWARDED_SCHEME, &SCHEME] {
+        headers.insert(name, HeaderValue::from_static(scheme));
+    }
+}
+
+/// Returns the URL of the same resource on the usual port of HTTPS.
+pub(super) fn https_location(host: &str, uri: &Uri) -> Option<HeaderValue> {
+    let host = split_host(host)?.0.to_ascii_lowercase();
+    HeaderValue::from_bytes(format!("https://{host}{}", uri.path_and_query()?).as_bytes()).ok()
 }
 
 /// Converts a request to HTTP/1.1. Returns `None` if it is invalid.

@@ -3,8 +3,7 @@
 use super::upstream::EndpointPool;
 use crate::ProxyError;
 use crate::certificate::TlsCertificate;
-use crate::config::{ProxyConfig, route};
-use api::kinds::networking::ingress::route_table::for_host;
+use crate::config::{ProxyConfig, RouteRequest};
 use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -87,13 +86,12 @@ impl Router {
     /// The status code of the response.
     pub(super) fn choose(
         &self,
-        host: &str,
-        path: &str,
+        request: RouteRequest<'_>,
         failed: &[SocketAddr],
     ) -> Result<Arc<EndpointPool>, u16> {
         let current = self.current.load();
         let RoundRobin { pools, next } =
-            route(&current.config.routes, &current.backends, host, path)?;
+            current.backends.get(current.config.route(request)?).ok_or(503_u16)?;
         let (before, after) =
             pools.split_at(next.fetch_add(1, Ordering::Relaxed) % pools.len().max(1));
         after
@@ -109,8 +107,8 @@ impl Router {
 impl ResolvesServerCert for Router {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let current = self.current.load();
-        let key = for_host(&current.config.tls, hello.server_name().unwrap_or(""))
-            .find_map(|name| current.keys.get(name));
+        let key = current.config.certificate_name(hello.server_name().unwrap_or(""));
+        let key = key.and_then(|name| current.keys.get(name));
         Some(key.unwrap_or(&self.fallback).clone())
     }
 }

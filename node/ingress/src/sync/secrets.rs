@@ -74,7 +74,9 @@ impl CertificateCache {
                 && table.secrets.get(secret).is_some_and(|entry| entry.revision.is_some());
             let kept = previous
                 .filter(|_| unread)
-                .and_then(|old| old.certificates.get_key_value(old.tls.get(host)?));
+                .and_then(|old| old.certificates.get_key_value(old.tls.get(host)?))
+                // The host may have a new owner.
+                .filter(|(name, _)| name.split('/').next() == secret.split('/').next());
             if let Some((name, certificate)) = self.valid.get_key_value(secret).or(kept) {
                 config.tls.insert(host.clone(), name.clone());
                 config.certificates.entry(name.clone()).or_insert_with(|| certificate.clone());
@@ -130,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_keeps_its_certificate_until_its_new_secret_is_read() {
+    fn a_host_keeps_its_certificate_until_a_new_secret_of_the_same_namespace_is_read() {
         let certificates =
             [("a/old".into(), TlsCertificate::fallback().expect("a certificate"))].into();
         let previous = ProxyConfig {
@@ -145,6 +147,12 @@ mod tests {
         let table: RouteTable = serde_json::from_value(table).expect("a table");
         let mut cache = CertificateCache::new(BTreeMap::new());
         assert_eq!(cache.resolve(&table, Some(&previous)), previous);
+        let other = json!({
+            "tls": {"h": "b/new"},
+            "secrets": {"b/new": {"revision": 1, "ingress": "b/web"}},
+        });
+        let other = serde_json::from_value(other).expect("a table");
+        assert_eq!(cache.resolve(&other, Some(&previous)), ProxyConfig::default());
         cache.read = table.secrets.clone();
         assert_eq!(cache.resolve(&table, Some(&previous)), ProxyConfig::default());
     }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Internal storage resources, whose names no CRD may use.
-const RESERVED: [&str; 1] = ["nodeports.rutter.dev"];
+const RESERVED: [&str; 2] = ["ingresshosts.rutter.dev", "nodeports.rutter.dev"];
 
 pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];

@@ -1,6 +1,7 @@
 //! The routing table that the Ingress controller writes and every ingress proxy serves. It names
 //! Services and Secrets, and contains no endpoints or keys.
-use core::net::SocketAddr;
+use core::fmt;
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,15 +20,30 @@ pub const HTTPS_PORT: u16 = 18_443;
 /// Where the proxy's pod mounts the volume that holds its last configuration.
 pub const STATE_DIR: &str = "/state";
 
+/// The resource that records the namespace that owns each host. Kubernetes has no such kind, so
+/// clients cannot see it.
+pub const HOST_CLAIMS: &str = "ingresshosts.rutter.dev";
+/// The version of tables whose hosts have owners, and whose routes may be restricted.
+pub const TABLE_VERSION: u32 = 1;
+
 /// The routes of each host, most specific first. A host is a name, `*.` and a domain, or empty for
 /// all hosts.
 pub type HostRoutes = BTreeMap<String, Vec<PathRoute>>;
+
+/// The hosts and wildcards that do not use all less specific entries, because those belong to
+/// other namespaces. A host that is not listed follows its wildcard.
+pub type HostFallbacks = BTreeMap<String, Fallback>;
 
 /// The merged rules of all served Ingresses. Objects are named as `namespace/name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RouteTable {
+    /// [`TABLE_VERSION`], or 0 if an earlier version of Rutter wrote the table.
+    pub version: u32,
     pub routes: HostRoutes,
+    pub fallbacks: HostFallbacks,
+    /// The clients that each restricted Ingress admits.
+    pub ranges: BTreeMap<String, AddressRanges>,
     /// The Service ports that routes name. A route whose backend is missing here is answered with
     /// 503.
     pub backends: BTreeMap<String, ServiceBackend>,
@@ -38,13 +54,49 @@ pub struct RouteTable {
     pub ingresses: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathRoute {
-    /// Percent-encoded. A prefix has no trailing slash, so the prefix `/` is empty.
+    /// In the form of [`super::path::normalize`]. A prefix has no trailing slash, so the prefix `/`
+    /// is empty.
     pub path: String,
     pub exact: bool,
+    /// A key of [`RouteTable::backends`]. It is empty if the route is closed or restricted.
+    pub backend: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restricted: Option<RestrictedBackend>,
+    /// Whether a request without TLS is redirected to HTTPS.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub redirect: bool,
+}
+
+/// A backend for some clients. It is apart from [`PathRoute::backend`], so that a proxy of an
+/// earlier version answers 503 instead of admitting every client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestrictedBackend {
     /// A key of [`RouteTable::backends`].
     pub backend: String,
+    /// A key of [`RouteTable::ranges`].
+    pub ranges: String,
+}
+
+/// The clients that are in one of the allowed ranges and in none of the denied ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressRanges {
+    pub allowed: Vec<AddressRange>,
+    pub denied: Vec<AddressRange>,
+}
+
+/// The first address of an IPv4 network, and the length of its prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AddressRange(Ipv4Addr, u8);
+
+/// The less specific routes and certificates that also apply to a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fallback {
+    /// Those of its wildcard.
+    pub wildcard: bool,
+    /// Those without a host.
+    pub all: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,29 +121,79 @@ pub struct TlsSecret {
 }
 
 impl PathRoute {
-    fn matches(&self, path: &str) -> bool {
+    /// Whether the route applies to a normalized path.
+    #[must_use]
+    pub fn matches(&self, path: &str) -> bool {
         path.strip_prefix(&self.path)
             .is_some_and(|rest| rest.is_empty() || !self.exact && rest.starts_with('/'))
     }
+
+    /// Returns the backend that admitted clients reach.
+    #[must_use]
+    pub fn destination(&self) -> &str {
+        self.restricted.as_ref().map_or(&self.backend, |restricted| &restricted.backend)
+    }
+
+    /// Whether both routes do the same with a request.
+    #[must_use]
+    pub fn acts_like(&self, other: &Self) -> bool {
+        (&self.backend, &self.restricted, self.redirect)
+            == (&other.backend, &other.restricted, other.redirect)
+    }
+}
+
+impl AddressRanges {
+    /// Whether a client with this address is admitted.
+    #[must_use]
+    pub fn allows(&self, client: IpAddr) -> bool {
+        let IpAddr::V4(client) = client.to_canonical() else { return false };
+        let contains = |range: &AddressRange| AddressRange::new(client, range.1) == *range;
+        self.allowed.iter().any(contains) && !self.denied.iter().any(contains)
+    }
+}
+
+impl AddressRange {
+    /// All addresses.
+    pub const ALL: Self = Self(Ipv4Addr::UNSPECIFIED, 0);
+
+    /// Returns the network of `address` whose prefix has this many bits.
+    #[must_use]
+    pub fn new(address: Ipv4Addr, bits: u8) -> Self {
+        let mask = !u32::MAX.checked_shr(bits.into()).unwrap_or(0);
+        Self(Ipv4Addr::from_bits(address.to_bits() & mask), bits)
+    }
+}
+
+impl fmt::Display for AddressRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.0, self.1)
+    }
+}
+
+impl Fallback {
+    /// The fallback of a host that the table does not list.
+    pub const ANY: Self = Self { wildcard: true, all: true };
+}
+
+/// Returns the wildcard that covers a host. It stands for one label, and covers itself.
+#[must_use]
+pub fn wildcard_of(host: &str) -> Option<String> {
+    Some(format!("*.{}", host.split_once('.')?.1))
 }
 
 /// Returns the entries that apply to the lower-case `host`: its own, that of its wildcard, and that
-/// of all hosts. A wildcard stands for one label.
+/// of all hosts.
 pub fn for_host<'a, T>(
     entries: &'a BTreeMap<String, T>,
+    fallbacks: &'a HostFallbacks,
     host: &str,
 ) -> impl Iterator<Item = &'a T> {
-    let wildcard = move || entries.get(&format!("*.{}", host.split_once('.')?.1));
-    let others = std::iter::once_with(move || wildcard().into_iter().chain(entries.get("")));
+    let others = std::iter::once_with(move || {
+        let wildcard = wildcard_of(host);
+        let fallback = fallbacks.get(host).or_else(|| fallbacks.get(wildcard.as_ref()?));
+        let fallback = fallback.unwrap_or(&Fallback::ANY);
+        let names = [wildcard.filter(|_| fallback.wildcard), fallback.all.then(String::new)];
+        names.into_iter().filter_map(|name| entries.get(&name?))
+    });
     entries.get(host).into_iter().chain(others.flatten())
-}
-
-/// Returns the backend of the first route that matches. `host` is in lower case and has no port;
-/// `path` has no query.
-#[must_use]
-pub fn find_backend<'a>(routes: &'a HostRoutes, host: &str, path: &str) -> Option<&'a str> {
-    for_host(routes, host)
-        .flatten()
-        .find(|route| route.matches(path))
-        .map(|route| route.backend.as_str())
 }

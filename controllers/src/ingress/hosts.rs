@@ -1,0 +1,368 @@
+//! Decides which namespace owns each host, so that no tenant gets the requests for another's.
+//!
+//! The first namespace that names a host owns it until none of its Ingresses does. A claim records
+//! this, because the age of an Ingress does not say since when it names a host. A wildcard is a
+//! host, and so is the empty host of rules without one, default backends and the default
+//! certificate.
+use super::rules::{IngressRules, Rule};
+use crate::framework::objects::or_warning;
+use crate::framework::writes::{batch, create, remove, replace};
+use api::kinds::networking::ingress::annotations::SHARE_HOSTS;
+use api::kinds::networking::ingress::route_table::{
+    Fallback, HOST_CLAIMS, HostFallbacks, RouteTable, TABLE_VERSION, wildcard_of,
+};
+use api::parts::{self, INGRESS_HOSTS};
+use api::typed::core_v1::ConfigMap;
+use model::decision::Decision;
+use model::object::Object;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use store::view::View;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Claim {
+    host: String,
+    /// The owner.
+    namespace: String,
+    /// The owner of the host's wildcard, if the claim lasts only while that namespace consents.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    granted_by: Option<String>,
+    /// The rules of other namespaces that were served before hosts had owners.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    kept_rules: BTreeSet<(String, String)>,
+    /// The namespaces whose wildcard or empty host applied to the host at that time.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    kept_fallbacks: BTreeSet<String>,
+}
+
+#[derive(Deserialize)]
+struct StoredClaim {
+    spec: Claim,
+}
+
+/// The right with which a rule is served. Of two rules for the same thing, the lesser one wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Right {
+    /// It was served before hosts had owners.
+    Kept,
+    Owner,
+    /// The owner consents.
+    Guest,
+}
+
+pub(super) struct HostOwners<'a> {
+    /// The Ingresses of each namespace that name each host.
+    named: BTreeMap<(&'a str, &'a str), Vec<&'a IngressRules>>,
+    stored: BTreeMap<String, (&'a Object, Claim)>,
+    claims: BTreeMap<String, Claim>,
+    /// The claimed hosts that each wildcard covers, by their owners.
+    covered: BTreeMap<String, BTreeMap<String, Vec<String>>>,
+    /// The reason why a namespace could not claim a host that has no owner.
+    obstacles: BTreeMap<(&'a str, &'a str), String>,
+    /// Whether the cluster's setting lets all namespaces use all hosts.
+    shared: bool,
+}
+
+impl<'a> HostOwners<'a> {
+    /// Releases the claims that no Ingress needs, and lets the `fitting` Ingresses claim the free
+    /// hosts in their order. The namespaces in `unread` keep their claims, and get no new ones.
+    pub(super) fn assign(
+        view: &'a View,
+        table: &RouteTable,
+        all: &'a [IngressRules],
+        fitting: &[&'a IngressRules],
+        unread: &BTreeSet<&str>,
+    ) -> Self {
+        let mut owners = Self::read(view, all);
+        let needed = owners.stored.values().map(|(_, claim)| claim).filter(|claim| {
+            owners.named.contains_key(&(&claim.host, &claim.namespace))
+                || unread.contains(&*claim.namespace)
+        });
+        // Wildcards sort before the hosts that depend on them.
+        for mut claim in Vec::from_iter(needed.cloned()) {
+            let wildcard = owners.wildcard_claim(&claim.host);
+            let grantor = wildcard.filter(|one| Some(&one.namespace) == claim.granted_by.as_ref());
+            match grantor {
+                Some(grantor) if !owners.consents(grantor, &claim.namespace) => continue,
+                Some(_) => {}
+                None => claim.granted_by = None,
+            }
+            owners.insert(claim);
+        }
+
+        // A namespace that is served on a host precedes those that wait for it.
+        let served = served_rules(table);
+        let mut requests = Vec::from_iter(fitting.iter().flat_map(|rules| {
+            rules.hosts.keys().map(|host| (host.as_str(), rules.namespace.as_str()))
+        }));
+        requests.retain(|(host, _)| !owners.claims.contains_key(*host));
+        requests.sort_by_key(|request| !served.contains_key(request));
+        let mut upgraded = BTreeSet::new();
+        for request @ (host, namespace) in requests {
+            if owners.claims.contains_key(host) || owners.obstacles.contains_key(&request) {
+                continue;
+            }
+            if table.version < TABLE_VERSION && served.contains_key(&request) {
+                let (host, namespace) = (host.to_owned(), namespace.to_owned());
+                upgraded.insert(host.clone());
+                owners.insert(Claim { host, namespace, ..Claim::default() });
+            } else if unread.contains(namespace) {
+                let obstacle =
+                    format!("namespace {namespace} has too many rules to get a new host");
+                owners.obstacles.insert(request, obstacle);
+            } else {
+                owners.claim(host, namespace);
+            }
+        }
+
+        owners.keep(&served, &upgraded);
+        owners.forget_unused();
+        owners
+    }
+
+    /// Returns the right with which `namespace` may have each of its rules for `host`.
+    pub(super) fn rights(&self, host: &str, namespace: &str) -> impl Fn(&Rule) -> Option<Right> {
+        let claim = self.claims.get(host);
+        let general = match claim {
+            _ if self.shared => Some(Right::Owner),
+            Some(claim) if claim.namespace == namespace => Some(Right::Owner),
+            Some(claim) if self.consents(claim, namespace) => Some(Right::Guest),
+            _ => None,
+        };
+        let kept = claim.map(|claim| &claim.kept_rules).filter(|kept| !kept.is_empty());
+        move |rule| {
+            let is_kept = kept.is_some_and(|kept| kept.contains(&(namespace.into(), rule.name())));
+            if is_kept { Some(Right::Kept) } else { general }
+        }
+    }
+
+    /// Explains why rules of `namespace` for `host` are not served.
+    pub(super) fn refusal(&self, host: &str, namespace: &str) -> String {
+        let obstacle = match self.claims.get(host) {
+            Some(claim) => owned_by(claim),
+            None => self.obstacles.get(&(host, namespace)).cloned().unwrap_or_default(),
+        };
+        format!(
+            "The rules and the certificate for {} are ignored, because {obstacle}: choose another \
+             host, let that namespace name {namespace} in the annotation {SHARE_HOSTS} of its \
+             Ingress, or set {INGRESS_HOSTS} to shared in the ConfigMap kube-system/parts",
+            describe(host)
+        )
+    }
+
+    /// Tells the owner of `host` that another namespace still has a rule from before the upgrade.
+    pub(super) fn notice(&self, host: &str, namespace: &str) -> Option<String> {
+        let claim = self.claims.get(host).filter(|claim| claim.namespace == namespace)?;
+        let (guest, _) = claim.kept_rules.first()?;
+        (!self.shared).then(|| {
+            format!(
+                "Namespace {guest} keeps the rules that it had for {} before hosts had owners: set \
+                 the annotation {SHARE_HOSTS} to the namespaces that may use the host, or to \"\" \
+                 for none",
+                describe(host)
+            )
+        })
+    }
+
+    /// Returns those of the `served` hosts to which the wildcard or the empty host of another
+    /// namespace must not apply.
+    pub(super) fn fallbacks(&self, served: &BTreeSet<&str>) -> HostFallbacks {
+        let mut fallbacks = HostFallbacks::new();
+        if self.shared {
+            return fallbacks;
+        }
+        let named = served.iter().filter(|host| !host.is_empty());
+        for claim in named.filter_map(|host| self.claims.get(*host)) {
+            let admits = |other: &Claim| {
+                other.namespace == claim.namespace
+                    || claim.granted_by.as_ref() == Some(&other.namespace)
+                    || claim.kept_fallbacks.contains(&other.namespace)
+                    || self.consents(claim, &other.namespace)
+            };
+            let wildcard = self.wildcard_claim(&claim.host);
+            let fallback = Fallback {
+                wildcard: wildcard.is_none_or(admits),
+                all: self.claims.get("").is_none_or(admits),
+            };
+            let inherited = wildcard.and_then(|wildcard| fallbacks.get(&wildcard.host));
+            if fallback != *inherited.unwrap_or(&Fallback::ANY) {
+                fallbacks.insert(claim.host.clone(), fallback);
+            }
+        }
+        fallbacks
+    }
+
+    /// Returns the commands that record the claims.
+    pub(super) fn record(&self, view: &View) -> Decision {
+        let released = self.stored.iter().filter(|(host, _)| !self.claims.contains_key(*host));
+        let changed = self.claims.values().filter_map(|claim| {
+            let stored = self.stored.get(&claim.host);
+            if stored.is_some_and(|(_, stored)| stored == claim) {
+                return None;
+            }
+            let name =
+                if claim.host.is_empty() { "_".into() } else { claim.host.replace('*', "_") };
+            let value = json!({
+                "apiVersion": "rutter.dev/v1", "kind": "IngressHost",
+                "metadata": {"name": name},
+                "spec": claim,
+            });
+            let write = match stored {
+                Some((object, _)) => replace(object, &value),
+                None => create(HOST_CLAIMS, &value).map(Some),
+            };
+            or_warning(view, view.time(), write)
+        });
+
+        let mut writes = released.map(|(_, (object, _))| remove(object)).chain(changed).peekable();
+        let mut decision = Decision::idle();
+        while writes.peek().is_some() {
+            decision
+                .push(batch(&mut writes), "a host belongs to the first namespace that names it");
+        }
+        decision
+    }
+
+    fn read(view: &'a View, all: &'a [IngressRules]) -> Self {
+        let mut named: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for rules in all {
+            for host in rules.hosts.keys() {
+                named.entry((host.as_str(), rules.namespace.as_str())).or_default().push(rules);
+            }
+        }
+        let stored = view.list(HOST_CLAIMS, None).filter_map(|object| {
+            let StoredClaim { spec } = serde_json::from_slice(&object.bytes).ok()?;
+            Some((spec.host.clone(), (&**object, spec)))
+        });
+        let settings = view.get_key(&parts::key()).map(|parts| parts.value()).unwrap_or_default();
+        Self {
+            named,
+            stored: stored.collect(),
+            claims: BTreeMap::new(),
+            covered: BTreeMap::new(),
+            obstacles: BTreeMap::new(),
+            shared: ConfigMap::new(&settings).data().get(INGRESS_HOSTS) == Some("shared"),
+        }
+    }
+
+    fn insert(&mut self, claim: Claim) {
+        if let Some(wildcard) = wildcard_of(&claim.host) {
+            let owners = self.covered.entry(wildcard).or_default();
+            owners.entry(claim.namespace.clone()).or_default().push(claim.host.clone());
+        }
+        self.claims.insert(claim.host.clone(), claim);
+    }
+
+    /// Claims a free host, unless it overlaps a host or a wildcard whose owner does not consent.
+    fn claim(&mut self, host: &'a str, namespace: &'a str) {
+        let wildcard = self.wildcard_claim(host).filter(|claim| claim.namespace != namespace);
+        let covered = self.covered.get(host).into_iter().flatten();
+        let covered = covered.filter(|(owner, _)| *owner != namespace).flat_map(|(_, hosts)| hosts);
+        let mut overlapping = wildcard.into_iter().chain(covered.map(|host| &self.claims[host]));
+        if let Some(obstacle) = overlapping.find(|claim| !self.consents(claim, namespace)) {
+            let obstacle = owned_by(obstacle);
+            self.obstacles.insert((host, namespace), obstacle);
+            return;
+        }
+
+        // The next owner takes over what the upgrade has kept.
+        let previous = self.stored.get(host).map(|(_, claim)| claim.clone()).unwrap_or_default();
+        let granted_by = wildcard.map(|claim| claim.namespace.clone());
+        self.insert(Claim {
+            host: host.into(),
+            namespace: namespace.into(),
+            granted_by,
+            ..previous
+        });
+    }
+
+    /// Records what other namespaces serve on the `upgraded` hosts.
+    fn keep(&mut self, served: &ServedRules<'_>, upgraded: &BTreeSet<String>) {
+        for ((host, namespace), rules) in served {
+            if let Some(claim) = self.claims.get_mut(*host).filter(|_| upgraded.contains(*host)) {
+                let names = rules.iter().map(|rule| ((*namespace).to_owned(), rule.name()));
+                claim.kept_rules.extend(names);
+            }
+        }
+        for host in upgraded {
+            let owners = self.fallback_owners(host);
+            self.claims.get_mut(host).expect("the host was claimed").kept_fallbacks = owners;
+        }
+    }
+
+    /// Removes what the upgrade has kept if it is no longer used, or if the owner has said with
+    /// whom it shares the host.
+    fn forget_unused(&mut self) {
+        let keeping = self
+            .claims
+            .values()
+            .filter(|claim| !claim.kept_rules.is_empty() || !claim.kept_fallbacks.is_empty());
+        for mut claim in Vec::from_iter(keeping.cloned()) {
+            let decided = self.shares(&claim).next().is_some();
+            let guests: BTreeSet<&str> = claim.kept_rules.iter().map(|(name, _)| &**name).collect();
+            let mut wanted = BTreeSet::new();
+            for guest in guests.into_iter().filter(|guest| *guest != claim.namespace) {
+                let ingresses = self.named.get(&(&claim.host, guest)).into_iter().flatten();
+                let rules = ingresses.flat_map(|rules| &rules.hosts[&claim.host]);
+                wanted.extend(rules.map(|rule| (guest.to_owned(), rule.name())));
+            }
+            let owners = self.fallback_owners(&claim.host);
+            claim.kept_rules.retain(|rule| !decided && wanted.contains(rule));
+            claim.kept_fallbacks.retain(|owner| !decided && owners.contains(owner));
+            self.claims.insert(claim.host.clone(), claim);
+        }
+    }
+
+    /// Returns the other namespaces that own the wildcard of a claimed host or the empty host.
+    fn fallback_owners(&self, host: &str) -> BTreeSet<String> {
+        let claims = self.wildcard_claim(host).into_iter().chain(self.claims.get(""));
+        let owners = claims.map(|claim| claim.namespace.clone());
+        owners.filter(|owner| *owner != self.claims[host].namespace).collect()
+    }
+
+    fn wildcard_claim(&self, host: &str) -> Option<&Claim> {
+        self.claims.get(&wildcard_of(host).filter(|wildcard| wildcard != host)?)
+    }
+
+    /// Returns the annotations with which the owner shares its host.
+    fn shares<'b>(&'b self, claim: &'b Claim) -> impl Iterator<Item = &'b BTreeSet<String>> {
+        let ingresses = self.named.get(&(&claim.host, &claim.namespace)).into_iter().flatten();
+        ingresses.filter_map(|rules| rules.shared_with.as_ref())
+    }
+
+    fn consents(&self, claim: &Claim, namespace: &str) -> bool {
+        self.shares(claim).any(|names| names.contains(namespace) || names.contains("*"))
+    }
+}
+
+/// The rules of each host and namespace.
+type ServedRules<'a> = BTreeMap<(&'a str, &'a str), Vec<Rule>>;
+
+fn served_rules(table: &RouteTable) -> ServedRules<'_> {
+    let routes = table.routes.iter().flat_map(|(host, routes)| {
+        routes.iter().map(move |route| (host, route.destination(), Rule::Path(route.clone())))
+    });
+    let certificates =
+        table.tls.iter().map(|(host, name)| (host, name.as_str(), Rule::Certificate(name.clone())));
+    let mut served = ServedRules::new();
+    for (host, object, rule) in routes.chain(certificates) {
+        if let Some((namespace, _)) = object.split_once('/') {
+            served.entry((host, namespace)).or_default().push(rule);
+        }
+    }
+    served
+}
+
+fn owned_by(claim: &Claim) -> String {
+    format!("namespace {} was the first to name {}", claim.namespace, describe(&claim.host))
+}
+
+fn describe(host: &str) -> String {
+    if host.is_empty() {
+        "all hosts (by a rule without a host, or a defaultBackend)".into()
+    } else {
+        format!("host {host}")
+    }
+}
