@@ -8,6 +8,7 @@ pub mod default_toleration_seconds;
 pub mod deny_service_external_ips;
 #[cfg(test)]
 mod fake_cluster;
+pub mod ingress;
 pub mod limit_ranger;
 pub mod persistent_volume_claim_resize;
 pub mod pod_security;

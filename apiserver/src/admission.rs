@@ -42,6 +42,7 @@ const ORDER: &[&Plugin] = &[
     &certificates::SUBJECT,
     &default_ingress_class::PLUGIN,
     &deny_service_external_ips::PLUGIN,
+    &api::admission::ingress::PLUGIN,
     &pod_topology_labels::PLUGIN,
 ];
 

@@ -21,6 +21,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/admission/default_storage_class.rs", "PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/default_toleration_seconds.rs", "Pod", PLUGIN),
     ("api/src/admission/deny_service_external_ips.rs", "Service", PLUGIN),
+    ("api/src/admission/ingress.rs", "ConfigMap Ingress", PLUGIN),
     ("api/src/admission/limit_ranger.rs", "PersistentVolumeClaim Pod", PLUGIN),
     ("api/src/admission/persistent_volume_claim_resize.rs", "PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/pod_security.rs", "Namespace Pod", PLUGIN),
