@@ -18,6 +18,7 @@ mod durability;
 mod field_ownership;
 mod garbage_collection;
 mod ingress_exposure;
+mod ingress_hosts;
 mod job_counts;
 #[cfg(test)]
 mod log_example;
@@ -196,6 +197,7 @@ pub const ALL: &[Invariant] = &[
         "the ingress table and the proxy's roles name only Services and Secrets that an Ingress of \
          their namespace names"
     ),
+    invariant!(ingress_hosts, "one namespace serves each host, and keeps it while it names it"),
     invariant!(authorization, "no request succeeds without a rule that authorizes it"),
     invariant!(dry_run, "a dry run stores nothing"),
     invariant!(

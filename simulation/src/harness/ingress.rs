@@ -19,6 +19,8 @@ use std::time::Duration;
 
 /// The namespace of the workload `ingress`.
 pub(crate) const NAMESPACE: &str = "ingress";
+/// The namespace in which the workload competes for the same hosts.
+pub(crate) const OTHER_NAMESPACE: &str = "ingress-other";
 /// The key that the workload puts into a Secret to break it, in base64.
 pub(crate) const BROKEN_KEY: &str = "AAAA";
 /// The interval for finding containers that have started or ended.

@@ -2,7 +2,7 @@
 //! and pods.
 use super::worker::{Workload, WorkloadClient};
 use crate::harness::authority::{CERTIFICATE, KEY};
-use crate::harness::ingress::{BROKEN_KEY, NAMESPACE};
+use crate::harness::ingress::{BROKEN_KEY, NAMESPACE, OTHER_NAMESPACE};
 use api::format::base64::encode;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -33,7 +33,9 @@ async fn act(worker: &mut WorkloadClient) {
                 "http": {"paths": [path]},
             });
             let ingress = json!({"spec": {"rules": [rule], "tls": [{"secretName": name}]}});
-            change(worker, ("/apis/networking.k8s.io/v1", "ingresses", name), ingress).await;
+            let namespace = if worker.random.chance(200) { OTHER_NAMESPACE } else { NAMESPACE };
+            let api = "/apis/networking.k8s.io/v1";
+            change(worker, namespace, (api, "ingresses", name), ingress).await;
         }
         4..=5 => {
             // PEM allows text before a certificate, which distinguishes the renewals.
@@ -42,6 +44,7 @@ async fn act(worker: &mut WorkloadClient) {
                 if worker.random.chance(300) { BROKEN_KEY.into() } else { encode(KEY.as_bytes()) };
             change(
                 worker,
+                NAMESPACE,
                 ("/api/v1", "secrets", name),
                 json!({"data": {"tls.crt": chain, "tls.key": key}}),
             )
@@ -52,7 +55,7 @@ async fn act(worker: &mut WorkloadClient) {
                 "selector": {"app": app},
                 "ports": [{"name": name, "port": 80, "targetPort": 8080}],
             });
-            change(worker, ("/api/v1", "services", app), json!({"spec": spec})).await;
+            change(worker, NAMESPACE, ("/api/v1", "services", app), json!({"spec": spec})).await;
         }
         _ => {
             let container =
@@ -60,6 +63,7 @@ async fn act(worker: &mut WorkloadClient) {
             let spec = json!({"terminationGracePeriodSeconds": 2, "containers": [container]});
             change(
                 worker,
+                NAMESPACE,
                 ("/api/v1", "pods", name),
                 json!({"metadata": {"labels": {"app": app}}, "spec": spec}),
             )
@@ -72,10 +76,11 @@ async fn act(worker: &mut WorkloadClient) {
 /// Deletes the object, or patches or creates it.
 async fn change(
     worker: &mut WorkloadClient,
+    namespace: &str,
     (api, plural, name): (&str, &str, &str),
     mut object: Value,
 ) {
-    let all = format!("{api}/namespaces/{NAMESPACE}/{plural}");
+    let all = format!("{api}/namespaces/{namespace}/{plural}");
     object["metadata"]["name"] = name.into();
     if worker.random.chance(250) {
         worker.ask("DELETE", &format!("{all}/{name}"), Value::Null).await;
@@ -84,6 +89,6 @@ async fn change(
         Some((404, _))
     ) && matches!(worker.ask("POST", &all, object).await, Some((404, _)))
     {
-        worker.namespace(NAMESPACE).await;
+        worker.namespace(namespace).await;
     }
 }

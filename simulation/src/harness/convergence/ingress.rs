@@ -3,8 +3,8 @@
 //! its own name.
 use super::workloads::ready;
 use crate::adapters::ingress::SimulatedIngress;
-use crate::harness::ingress::{BROKEN_KEY, NAMESPACE};
-use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
+use crate::harness::ingress::{BROKEN_KEY, NAMESPACE, OTHER_NAMESPACE};
+use api::kinds::networking::ingress::route_table::{HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE};
 use api::unstructured::{list, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -28,6 +28,13 @@ pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result
         let [proxy] = proxies else { return Err(format!("{} proxies serve {key}", proxies.len())) };
         let (host, rule) =
             (text(&value, "/spec/rules/0/host"), &value["spec"]["rules"][0]["http"]["paths"][0]);
+        let claim = view.get(HOST_CLAIMS, "", host).map(|claim| claim.value()).unwrap_or_default();
+        if text(&claim, "/spec/namespace") == OTHER_NAMESPACE {
+            if view.count(INGRESSES, Some(OTHER_NAMESPACE)) == 0 {
+                return Err(format!("{OTHER_NAMESPACE} has no Ingress, but owns {host}"));
+            }
+            continue;
+        }
         if paths.insert(format!("{host}{}", text(rule, "/path"))) {
             check_rule(view, proxy, host, rule)?;
         }
