@@ -54,9 +54,9 @@ pub(super) struct Operation {
 }
 
 enum Step {
-    Create(Streams, NewContainer),
-    Start(Streams, NewContainer),
-    Exec(Streams),
+    Create(ProcessIo, NewContainer),
+    Start(ProcessIo, NewContainer),
+    Exec(ProcessIo),
     /// A call that starts no process.
     Other,
 }
@@ -69,7 +69,7 @@ struct NewContainer {
     limited: bool,
 }
 
-struct Streams {
+struct ProcessIo {
     pipes: Pipes,
     console: Option<ConsoleSocket>,
 }
@@ -128,7 +128,7 @@ impl OciEngine {
             limited: limited && !self.handler.gvisor,
         };
         let scratch = Scratch::create(&self.dir)?;
-        let streams = Streams::open(&scratch, spec.stdin, spec.tty)?;
+        let streams = ProcessIo::open(&scratch, spec.stdin, spec.tty)?;
         self.create(scratch, streams, container)
     }
 
@@ -153,7 +153,7 @@ impl OciEngine {
         let scratch = Scratch::create(&self.dir)?;
         let file = scratch.0.join("process.json");
         protocol::write_file(&file, &process).cannot_on("write", &file)?;
-        let streams = Streams::open(&scratch, exec.stdin, exec.tty)?;
+        let streams = ProcessIo::open(&scratch, exec.stdin, exec.tty)?;
         let mut command = self.command(&scratch, "exec");
         command.args(["--detach", "--process"]).arg(file);
         if self.handler.gvisor {
@@ -259,7 +259,7 @@ impl OciEngine {
     fn create(
         &self,
         scratch: Scratch,
-        streams: Streams,
+        streams: ProcessIo,
         container: NewContainer,
     ) -> Result<Progress, ShimError> {
         let mut command = self.command(&scratch, "create");
@@ -301,7 +301,7 @@ impl OciEngine {
         };
         let scratch = Scratch::create(&self.dir)?;
         let streams =
-            Streams { pipes: Pipes::open(false, &scratch.0.join("null"))?, console: None };
+            ProcessIo { pipes: Pipes::open(false, &scratch.0.join("null"))?, console: None };
         let mut progress = self.create(scratch, streams, root)?;
         loop {
             let operation = match progress {
@@ -329,7 +329,7 @@ impl OciEngine {
     }
 }
 
-impl Streams {
+impl ProcessIo {
     fn open(scratch: &Scratch, stdin: bool, tty: bool) -> Result<Self, ShimError> {
         let console = tty.then(|| ConsoleSocket::open(&scratch.0)).transpose()?;
         Ok(Self { pipes: Pipes::open(stdin, &scratch.0.join("null"))?, console })
