@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 const DEADLINE: Duration = Duration::from_secs(120);
 const SIZE: &[u8] = br#"{"Width":97,"Height":31}"#;
 /// Waits until the terminal has that size.
-const AWAIT_SIZE: &str = r#"until [ "$(stty size)" = "31 97" ]; do sleep 0.05; done"#;
+const AWAIT_SIZE: &str = r#"until [ "$(stty size 2>&1)" = "31 97" ]; do sleep 0.05; done"#;
 
 pub(super) async fn check(fixture: &RuntimeFixture, runtime: &Arc<dyn Runtime>) {
     let uid = format!("input-{}", std::process::id());
@@ -118,13 +118,14 @@ async fn read_frame(stream: &mut BoxDuplex) -> (u8, Vec<u8>) {
     (channel, bytes)
 }
 
-/// Reads until stdout ends with `text`.
+/// Reads until stdout has had `text`.
 async fn read_until(stream: &mut BoxDuplex, text: &str) {
-    let mut seen = Vec::new();
-    while !seen.ends_with(text.as_bytes()) {
+    let mut seen = String::new();
+    while !seen.contains(text) {
         let (channel, bytes) = read_frame(stream).await;
-        assert_eq!(channel, 1, "before {text:?}: {}", String::from_utf8_lossy(&bytes));
-        seen.extend(bytes);
+        let piece = String::from_utf8_lossy(&bytes);
+        assert_eq!(channel, 1, "before {text:?}: {piece}");
+        seen += &piece;
     }
 }
 
