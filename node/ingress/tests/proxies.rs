@@ -17,6 +17,7 @@ use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -32,6 +33,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 struct RealProxy {
     proxy: Box<dyn IngressProxy>,
     name: &'static str,
+    dir: PathBuf,
     listen: ListenAddresses,
     endpoints: [SocketAddr; 3],
     /// The idle connection of each client. Clients with odd numbers use TLS.
@@ -67,7 +69,8 @@ async fn check(name: &'static str, port: u16) {
         opened => opened.expect("the proxy opens"),
     };
     let endpoints = [start_endpoint().await, start_endpoint().await, start_endpoint().await];
-    let real = RealProxy { proxy, name, listen, endpoints, connections: RefCell::default() };
+    let connections = RefCell::default();
+    let real = RealProxy { proxy, name, dir: dir.path().into(), listen, endpoints, connections };
     ingress_contract::check(&real).await;
     let (mut config, closed) = (ProxyConfig::default(), ([127, 0, 0, 1], 1).into());
     add_route(&mut config, "", "/grpc", false, &endpoints[..1]);
@@ -79,9 +82,11 @@ async fn check(name: &'static str, port: u16) {
     config.backends.get_mut("/grpc").expect("the backend").http2 = true;
     apply(&real, &config).await;
     let protocols = async {
+        real.check_one_address_cannot_take_all_connections().await;
+        // The new processes of HAProxy and NGINX have none of those connections.
+        apply(&real, &config).await;
         real.check_headers().await;
         real.check_raw_requests().await;
-        real.check_one_address_cannot_take_all_connections().await;
         real.check_bodies_and_retries().await;
         real.check_only_safe_requests_are_repeated().await;
         real.check_slow_clients_do_not_delay_others().await;
@@ -93,6 +98,19 @@ async fn check(name: &'static str, port: u16) {
         real.check_graceful_stop().await;
     };
     rt::timeout(Duration::from_secs(180), protocols).await.expect("nothing hangs");
+}
+
+/// Whether more workers accept connections than the one for each processor that NGINX starts.
+fn nginx_has_old_workers(dir: &Path) -> bool {
+    // A process may end at any time.
+    let read = |path: &str| std::fs::read_to_string(dir.join(path)).unwrap_or_default();
+    let master = read("nginx/nginx.pid");
+    let workers = read(&format!("/proc/{0}/task/{0}/children", master.trim()));
+    let accepting = workers
+        .split_whitespace()
+        .filter(|pid| !read(&format!("/proc/{pid}/cmdline")).contains("shutting down"));
+    let processors = read("/proc/cpuinfo");
+    accepting.count() > processors.lines().filter(|line| line.starts_with("processor")).count()
 }
 
 fn body(bytes: impl Into<Bytes>) -> TestBody {
@@ -496,6 +514,9 @@ impl ProxyFixture for RealProxy {
 
     async fn settle(&self) {
         self.connections.take();
+        while self.name == "nginx" && nginx_has_old_workers(&self.dir) {
+            rt::sleep(Duration::from_millis(20)).await;
+        }
         if self.name != "builtin" {
             rt::sleep(Duration::from_millis(500)).await;
         }
