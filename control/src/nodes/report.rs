@@ -64,6 +64,8 @@ pub(crate) fn register(
     if let Some(reported) = status.json_mut(&mut reported).filter(|status| status.is_object()) {
         status.set(&mut new, merge_status(status.json(&before), reported.take()));
         validation::complete(&key.resource, &mut new)?;
+        // The spec of an older Node may lack defaults, and the node may not change it.
+        copy(Node::FIELD.spec(), &before, &mut new);
     }
     check_node_update(node, node, &before, &new).map_or(Ok(()), Err)?;
     validation::updated(&key.resource, &before, &mut new)?;
