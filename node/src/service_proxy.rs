@@ -3,9 +3,9 @@
 mod endpoints;
 mod interface;
 pub(crate) mod members;
+mod port;
 pub mod protected;
 pub mod table;
 
-pub use interface::{
-    ProxyFuture, ServiceProxy, ServiceProxyError, UnservedPort, remove_taken_ports,
-};
+pub use interface::{ProxyFuture, ServiceProxy, ServiceProxyError, remove_taken_ports};
+pub use port::UnservedPort;

@@ -3,11 +3,12 @@
 use crate::test_network::TestNetwork;
 use crate::test_network::netns::must;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
-use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
 use std::time::Duration;
 
+const PATIENCE: Duration = Duration::from_secs(60);
 const GATEWAY: &str = "10.244.201.1";
 const BROADCAST: [u8; 6] = [0xff; 6];
 /// A bridge passes frames for this address to the host without applying its rules.
@@ -24,7 +25,7 @@ impl Receiver {
 
     pub(crate) fn new() -> Self {
         let socket = UdpSocket::bind(("0.0.0.0", Self::PORT)).expect("a port");
-        socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Self(socket)
     }
 
@@ -92,6 +93,10 @@ fn ip(arguments: &str) -> String {
 fn forgeries_that_arrive(net: &TestNetwork) -> Vec<String> {
     let (own, victim) = (net.pod(0), net.pod(1));
     let (pod, node) = (net.in_pod(1, Receiver::new), net.in_node(Receiver::new));
+    // No frame below is repeated, so wait until the bridge forwards.
+    let server: std::net::SocketAddr = (Ipv4Addr::from(octets(&victim)), 8080).into();
+    net.in_pod(0, || TcpStream::connect_timeout(&server, PATIENCE))
+        .expect("the pods are connected");
     net.in_pod(1, || must("ip neighbour flush all"));
     net.in_pod(0, || {
         let mac = eth0().addr().expect("a MAC address");
@@ -134,6 +139,7 @@ fn a_pod_sends_only_with_its_own_addresses_unless_the_checks_are_off() {
 
     // An earlier version left pods with a random MAC address, and without a link group.
     net.in_pod(0, || must("ip link set eth0 address 06:00:00:00:00:01"));
+    net.in_pod(1, || must("ip neighbour flush all"));
     let group = u32::from_be_bytes(octets(&net.pod(0)));
     net.in_node(|| {
         let link = ip(&format!("-brief link show group {group}"));

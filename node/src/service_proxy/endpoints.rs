@@ -1,7 +1,7 @@
 //! Chooses the endpoints of each port of a Service. Every slice is read once, and a port costs no
 //! more than the endpoints that it gets. Pure.
 use super::members::{is_slice_of_members, on_machine};
-use super::table::{Endpoint, Protocol, port_number};
+use super::port::{Endpoint, Protocol, port_number};
 use api::typed::discovery_v1::{EndpointConditions, EndpointSlice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

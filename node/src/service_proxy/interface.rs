@@ -1,11 +1,12 @@
 //! The interface of a Service proxy. An implementation changes only its own rules, never exposes a
 //! half-written state, and does not take a load balancer's port from a process of the machine.
-use super::table::{Endpoint, Protocol, ServicePort};
+use super::port::{Endpoint, Protocol, UnservedPort};
+use super::table::ServicePort;
 use crate::network::address::Cidr;
 use crate::network::nft::NftError;
 use crate::system_error::SystemError;
 use std::future::Future;
-use std::io::{Error, ErrorKind};
+use std::io::ErrorKind;
 use std::net::SocketAddrV4;
 use std::pin::Pin;
 
@@ -46,37 +47,6 @@ pub trait ServiceProxy: Send + Sync {
     }
 
     fn name(&self) -> &'static str;
-}
-
-/// A port of a Service that this node cannot open. The agent records an Event on the Service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnservedPort {
-    /// `<namespace>/<name>`.
-    pub service: String,
-    /// The port, the reason and the remedy.
-    pub message: String,
-}
-
-impl UnservedPort {
-    pub fn new(service: &str, protocol: Protocol, address: SocketAddrV4, error: &Error) -> Self {
-        let reason = match error.kind() {
-            ErrorKind::AddrInUse => {
-                "another process uses it; stop that process, or choose another port".into()
-            }
-            ErrorKind::PermissionDenied => {
-                "the agent does not run as root; choose a port from 1024, or lower the sysctl \
-                 net.ipv4.ip_unprivileged_port_start"
-                    .into()
-            }
-            _ => error.to_string(),
-        };
-        let (ip, port, protocol) =
-            (address.ip(), address.port(), protocol.text().to_ascii_uppercase());
-        Self {
-            service: service.to_owned(),
-            message: format!("cannot open port {port}/{protocol} on {ip}: {reason}"),
-        }
-    }
 }
 
 /// Removes the load balancer addresses whose port a process of the machine holds, and returns them.

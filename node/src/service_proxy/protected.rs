@@ -2,7 +2,7 @@
 //! them would intercept the traffic of pods, or cut a node off from the members, which alone can
 //! withdraw the rule. Pure.
 use super::members::Members;
-use super::table::Protocol;
+use super::port::Protocol;
 use crate::network::VXLAN_PORT;
 use crate::network::address::Cidr;
 use std::collections::BTreeSet;

@@ -1,8 +1,10 @@
 //! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is
 //! skipped.
-use super::UnservedPort;
+pub use super::port::{Endpoint, Protocol};
+
 use super::endpoints::ServiceEndpoints;
 use super::members::Members;
+use super::port::{UnservedPort, port_number};
 use super::protected::{ClusterAddresses, Protected};
 use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::{SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE};
@@ -17,39 +19,6 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
-}
-
-impl Protocol {
-    pub(super) fn parse(name: &str) -> Option<Self> {
-        match name {
-            "" | "TCP" => Some(Self::Tcp),
-            "UDP" => Some(Self::Udp),
-            "SCTP" => Some(Self::Sctp),
-            _ => None,
-        }
-    }
-
-    #[must_use]
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Endpoint {
-    pub ip: Ipv4Addr,
-    pub port: u16,
-}
 
 /// A traffic policy: which endpoints may receive a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -463,10 +432,6 @@ fn policy(policy: typed::TrafficPolicy) -> TrafficPolicy {
 
 fn addresses<'a>(addresses: List<'a, &'a str>) -> BTreeSet<Ipv4Addr> {
     addresses.iter().filter_map(|ip| ip.parse().ok()).collect()
-}
-
-pub(super) fn port_number(number: Option<i64>) -> Option<u16> {
-    u16::try_from(number?).ok().filter(|port| *port != 0)
 }
 
 #[cfg(test)]

@@ -123,8 +123,8 @@ def comparable(server, name, kind, mode):
     """The response. Which records a truncated one keeps is free, if the whole one has them."""
     response = wire.ask(server, name, kind, mode)
     if mode.version:
-        # CoreDNS 1.8 leaves the question out of this error, against RFC 6891.
-        return response._replace(question=None)
+        # CoreDNS 1.8 leaves the question and the payload size out of this error.
+        return response._replace(question=None, opt=response.opt[1:])
     if "tc" not in response.flags or mode.tcp:
         return response
     whole = wire.ask(server, name, kind, mode._replace(tcp=True))

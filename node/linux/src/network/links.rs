@@ -175,7 +175,9 @@ pub(super) async fn adopt(
 
     netns::inside(Some(netns), || async {
         ignore_router_advertisements("eth0")?;
-        let mut found = open()?.link().get().match_name("eth0".to_owned()).execute();
+        // The connection ends with its last handle.
+        let handle = open()?;
+        let mut found = handle.link().get().match_name("eth0".to_owned()).execute();
         // A privileged pod may have renamed its link.
         let attributes = found.try_next().await.ok().flatten().map(|link| link.attributes);
         Ok(attributes.into_iter().flatten().find_map(|attribute| match attribute {
