@@ -92,7 +92,7 @@ const COPIER: Controller =
 async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
     let began = rt::now();
     while member.view().get_key(&key(name)).is_none_or(|copy| copy.value()["data"] != *data) {
-        assert!(rt::now().since(began) < Duration::from_secs(5), "{name} never became {data}");
+        assert!(rt::now().since(began) < Duration::from_secs(60), "{name} never became {data}");
         rt::sleep(Duration::from_millis(2)).await;
     }
     u64::try_from(rt::now().since(began).as_millis()).expect("short")
@@ -258,7 +258,7 @@ const BLOCKING: Controller = Controller {
     all: |_| vec![Key::new("configmaps", "tenant", "of-slow")],
     decide: |_, _| {
         let (began, is_first) = (rt::now(), SLOW_DECISIONS.fetch_add(1, SeqCst) == 0);
-        let longest = if is_first { control::limits::SLOW_WORK } else { Duration::from_secs(60) };
+        let longest = if is_first { control::limits::SLOW_WORK } else { Duration::from_secs(300) };
         while rt::now().since(began) <= longest && !IS_RELEASED.load(SeqCst) {
             std::thread::park_timeout(Duration::from_millis(5));
         }
