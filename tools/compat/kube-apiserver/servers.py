@@ -133,14 +133,18 @@ def command_lines(home, port, etcd_port):
 
 
 @contextlib.contextmanager
-def kube_apiserver():
-    """Runs a kube-apiserver without controllers. Raises Unavailable if it cannot be installed."""
+def kube_apiserver(production=False):
+    """Runs a kube-apiserver without controllers. Raises Unavailable if it cannot be installed.
+    With `production`, it has its watch cache and default features, and etcd writes to the disk.
+    The result's `pids` are those of etcd and kube-apiserver."""
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kube-apiserver-")))
         log = stack.enter_context((home / "log").open("w"))
         port, etcd_port = free_ports(2)
         processes = []
+        omitted = ("--unsafe-no-fsync", "--watch-cache", "--feature-gates") if production else ()
         for line in command_lines(home, port, etcd_port):
+            line = [word for word in line if not str(word).startswith(omitted)]
             processes.append(stack.enter_context(subprocess.Popen(line, stdout=log, stderr=log)))
             stack.callback(processes[-1].kill)
 
@@ -152,6 +156,7 @@ def kube_apiserver():
             except OSError:
                 ready = False
             if ready:
+                server.pids = [child.pid for child in processes]
                 yield server
                 return
             time.sleep(0.5)
