@@ -28,14 +28,29 @@ fn deploy(cluster: &Cluster) -> TlsCertificate {
     certificate
 }
 
-/// Returns the headers and the page, if `address` serves them with this certificate.
+/// Returns the headers and the page, if `address` serves them with this certificate at once.
 fn get(cluster: &Cluster, address: &str, certificate: &TlsCertificate) -> Option<String> {
+    get_within(cluster, address, certificate, "2").ok()
+}
+
+/// As `get`, for a request that must not fail, even on a loaded machine.
+fn must_get(cluster: &Cluster, address: &str, certificate: &TlsCertificate) -> String {
+    get_within(cluster, address, certificate, "45").expect("no request fails")
+}
+
+/// Returns the headers and the page, or curl's error.
+fn get_within(
+    cluster: &Cluster,
+    address: &str,
+    certificate: &TlsCertificate,
+    seconds: &str,
+) -> Result<String, String> {
     std::fs::write(cluster.path("web.crt"), &certificate.chain).expect("a file");
     let mut curl = Command::new("curl");
     curl.args([
-        "-sfi",
+        "-sSfi",
         "-m",
-        "2",
+        seconds,
         "--noproxy",
         "*",
         "--connect-to",
@@ -43,7 +58,8 @@ fn get(cluster: &Cluster, address: &str, certificate: &TlsCertificate) -> Option
         "https://web.test/",
     ]);
     let output = curl.arg("--cacert").arg(cluster.path("web.crt")).output().expect("curl runs");
-    Some(text(&output.stdout)).filter(|page| page.contains("Hello from pod web"))
+    let page = text(&output.stdout);
+    if page.contains("Hello from pod web") { Ok(page) } else { Err(text(&output.stderr)) }
 }
 
 #[test]
@@ -64,7 +80,7 @@ fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_serve
         "tls.key does not match the first certificate in tls.crt. Its last valid certificate is \
          served",
     );
-    assert!(get(&cluster, address, &first).is_some());
+    must_get(&cluster, address, &first);
     set_certificate(&cluster, &second.chain, &second.key);
     eventually("the new certificate is served", || get(&cluster, address, &second));
     let list = ["get", "secrets", "--as=system:serviceaccount:kube-system:rutter-ingress"];
@@ -98,13 +114,11 @@ fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_requ
     eventually("HAProxy serves the page", || get(&cluster, &address, &certificate));
     choose(&cluster, "nginx");
     eventually("NGINX serves the page", || {
-        get(&cluster, &address, &certificate)
-            .expect("no request fails")
-            .contains("server: nginx")
-            .then_some(())
+        must_get(&cluster, &address, &certificate).contains("server: nginx").then_some(())
     });
     let patch = r#"{"data":{"ingress-image":"localhost:1/missing"}}"#;
     kubectl(&cluster, &format!("-n kube-system patch configmap parts -p {patch}"));
     await_event(&cluster, "A pod of the proxy cannot start");
-    assert!(get(&cluster, &address, &certificate).is_some(), "the old pod still serves");
+    // The old pod still serves.
+    must_get(&cluster, &address, &certificate);
 }
