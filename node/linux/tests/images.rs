@@ -19,7 +19,9 @@ use std::path::{Path, PathBuf};
 
 const PASSWD: &[u8] = b"root:x:0:0::/root:/bin/sh\n\n# comment\nalias:x:1200:1299::/:/bin/sh\n \
     app:x:1200:1300:M\xfcller:/home/app:/bin/sh\r\nshort:x:5:6";
-const GROUP: &str = "root:x:0:\napp:x:1301:app\nextra:x:1400:\nweb:x:33:other,app\nold:x:34:alias";
+/// containerd 1.6.20 finds further groups only for a `runAsUser`, so only that user has some.
+const GROUP: &str =
+    "root:x:0:\napp:x:1301:app\nextra:x:1400:\nweb:x:33:other\nold:x:34:other,alias";
 
 /// One container of the comparison.
 struct Case {

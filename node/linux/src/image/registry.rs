@@ -387,9 +387,10 @@ fn is_local(address: IpAddr) -> bool {
 fn redirect_target(address: &str, location: &str) -> String {
     let path = address.split('?').next().unwrap_or_default();
     let scheme = address.split("//").next().unwrap_or_default();
-    match location.split('/').next().unwrap_or_default() {
+    match location.split(['/', '?']).next().unwrap_or_default() {
         first if first.ends_with(':') => location.to_owned(),
         "" if location.starts_with("//") => format!("{scheme}{location}"),
+        "" if location.starts_with('?') => format!("{path}{location}"),
         "" => format!("{}{location}", origin_of(address)),
         _ => format!("{}/{location}", path.rsplit_once('/').map_or(path, |(parent, _)| parent)),
     }

@@ -166,7 +166,8 @@ impl Generator {
         let exists = self.written.keys().any(|other| *other == path || other.starts_with(&inner));
         let (kind, made) = match self.below(10) {
             0 => {
-                self.written.entry(parent.clone()).or_insert(Directory);
+                // The time of an unlisted directory without content is a known difference.
+                self.written.keys().find(|other| other.starts_with(&parent))?;
                 return Some(file(&format!("{parent}/.wh..wh..opq"), ""));
             }
             // containerd refuses an unlisted directory below what is a file in a lower layer.
