@@ -8,6 +8,7 @@ use crate::runtime_fixture::{RuntimeFixture, shim};
 use crate::runtimes::{sandbox, shell};
 use archive::{Entry, Layout, directory, file, layer, symlink};
 use nix::libc;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::runtime::{ContainerSpec, Runtime};
 use node_linux::image::store::ImageStore;
 use serde_json::{Value, json};
@@ -80,7 +81,10 @@ fn cases() -> Vec<Case> {
 
 #[tokio::test]
 async fn a_container_sees_the_same_image_as_under_containerd() {
-    let (ours, theirs) = match (RuntimeFixture::oci(), RuntimeFixture::containerd().await) {
+    let memory = MemoryDirectory::new();
+    let home = memory.0.path();
+    let fixtures = (RuntimeFixture::oci_in(home), RuntimeFixture::containerd_in(home).await);
+    let (ours, theirs) = match fixtures {
         (Ok(ours), Ok(theirs)) => (ours, theirs),
         (Err(error), _) | (_, Err(error)) => return eprintln!("SKIPPED: {error}"),
     };
@@ -120,6 +124,25 @@ fn an_archive_of_docker_may_have_a_repeated_layer_as_a_symlink() {
     let store = ImageStore::open(&dir.path().join("images"), &shim()).expect("opens");
     let loaded = node_linux::image::archive::load(&store, &dir.path().join("saved.tar"), Some("a"));
     assert_eq!(loaded.expect("loads")[0].lowers.len(), 2);
+}
+
+/// On a busy disk, containerd takes minutes to sync its records of so many layers.
+struct MemoryDirectory(tempfile::TempDir);
+
+impl MemoryDirectory {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        // Without root this fails, and the test is skipped.
+        let _ = mount(Some("tmpfs"), dir.path(), Some("tmpfs"), MsFlags::empty(), None::<&str>);
+        Self(dir)
+    }
+}
+
+impl Drop for MemoryDirectory {
+    fn drop(&mut self) {
+        // It fails if nothing was mounted.
+        let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
+    }
 }
 
 /// The archive with the images of all cases.

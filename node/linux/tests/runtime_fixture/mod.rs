@@ -31,25 +31,33 @@ enum Kind {
 #[allow(dead_code, reason = "each test file uses its part")]
 impl RuntimeFixture {
     pub(crate) fn process() -> Result<Self, String> {
-        Self::new(Engine::Process, "")
+        Self::new(Engine::Process, "", &std::env::temp_dir())
     }
 
     pub(crate) fn oci() -> Result<Self, String> {
+        Self::oci_in(&std::env::temp_dir())
+    }
+
+    pub(crate) fn oci_in(parent: &Path) -> Result<Self, String> {
         if !nix::unistd::geteuid().is_root() {
             return Err("needs root".into());
         }
-        Self::new(Engine::Oci, &format!("rx{}", std::process::id()))
+        Self::new(Engine::Oci, &format!("rx{}", std::process::id()), parent)
     }
 
     /// Starts a private containerd.
     pub(crate) async fn containerd() -> Result<Self, String> {
-        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+        Self::containerd_in(&std::env::temp_dir()).await
+    }
+
+    pub(crate) async fn containerd_in(parent: &Path) -> Result<Self, String> {
+        let dir = tempfile::tempdir_in(parent).map_err(|error| error.to_string())?;
         let kind = Kind::Cri(Containerd::start(dir.path(), true).await?);
         Ok(Self { dir, kind })
     }
 
-    fn new(engine: Engine, bridge: &str) -> Result<Self, String> {
-        let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+    fn new(engine: Engine, bridge: &str, parent: &Path) -> Result<Self, String> {
+        let dir = tempfile::tempdir_in(parent).map_err(|error| error.to_string())?;
         let archive_path = dir.path().join("busybox.tar");
         busybox(&archive_path)?;
         let images = ImageStore::open(&dir.path().join("images"), &shim())
