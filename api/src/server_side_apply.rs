@@ -116,7 +116,7 @@ fn prune(
     let removed = merge::with_named_fields(schema, &present)
         .intersection(&merge::with_named_fields(schema, last))
         .difference(&merge::with_named_fields(schema, &managed));
-    merge::remove(schema, merged, &removed)
+    merge::remove(schema, merged, &removed).unwrap_or_else(|| json!({}))
 }
 
 fn without_unowned(mut difference: Difference) -> Difference {

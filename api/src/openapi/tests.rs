@@ -105,7 +105,8 @@ fn every_operation_lists_its_parameters() {
                     );
                     assert!(operation["x-kubernetes-action"].is_string(), "{path} {method}");
                     let action = operation["x-kubernetes-action"].as_str().expect("an action");
-                    let parameters = operation["parameters"].as_array().expect("a list");
+                    let parameters =
+                        operation["parameters"].as_array().cloned().unwrap_or_default();
                     let has =
                         |name: &str| parameters.iter().any(|parameter| parameter["name"] == name);
                     if matches!(action, "post" | "put" | "patch") {

@@ -233,29 +233,30 @@ pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> Field
     FieldSet { member: set.member, below: below.collect() }
 }
 
-/// Returns `value` without a set of fields. An object or list that becomes empty becomes null, so
-/// that applying null removes it. Its parent stays.
-pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Value {
-    let left =
-        |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
-            Some(below) if below.member => None,
-            Some(below) => Some(remove(inner, value, below)),
-            None => Some(value.clone()),
-        };
-    match form(schema, value) {
-        TypedValue::Leaf => value.clone(),
-        TypedValue::Members(fields) => {
+/// Returns `value` without a set of fields, or `None` if the set has all its fields or items. So
+/// applying null removes an object, and the parent of that object stays.
+pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Option<Value> {
+    let mut all_removed = true;
+    let mut left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value| {
+        let below = removed.below.get(step);
+        if below.is_some_and(|below| below.member) {
+            return None;
+        }
+        all_removed = false;
+        below.map_or_else(|| Some(value.clone()), |below| remove(inner, value, below))
+    };
+    let kept = match form(schema, value) {
+        TypedValue::Members(fields) if !fields.is_empty() => {
             let kept = fields.iter().filter_map(|(name, value)| {
                 let step = PathElement::Field(name.clone());
                 Some((name.clone(), left(schema.field(name).0, &step, value)?))
             });
-            let kept: Map<_, _> = kept.collect();
-            if kept.is_empty() && !fields.is_empty() { Value::Null } else { Value::Object(kept) }
+            Value::Object(kept.collect())
         }
-        TypedValue::Items(items) => {
-            let kept: Vec<_> =
-                items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect();
-            if kept.is_empty() && !items.is_empty() { Value::Null } else { Value::Array(kept) }
-        }
-    }
+        TypedValue::Items(items) if !items.is_empty() => Value::Array(
+            items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect(),
+        ),
+        _ => return Some(value.clone()),
+    };
+    (!all_removed).then_some(kept)
 }
