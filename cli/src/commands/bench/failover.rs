@@ -113,13 +113,26 @@ async fn hashes_agree(member: &ApiClient) -> Result<bool, Failure> {
     ))
 }
 
+/// Lists what the writers have stored. An election may still be in progress, so it retries.
+async fn list_objects(member: &ApiClient) -> Result<Value, Failure> {
+    let began = rt::now();
+    loop {
+        let list =
+            async { member.connect().await?.json(Method::GET, &collection(NAMESPACE), None).await };
+        match list.await {
+            Err(_) if rt::now().since(began) < WAIT_MAX => rt::sleep(RETRY * 10).await,
+            result => return result,
+        }
+    }
+}
+
 async fn evaluate(
     members: &[ApiClient],
     results: Vec<WriterResults>,
     seen: &[ReceivedEvent],
     kills: &[rt::Instant],
 ) -> Result<Value, Failure> {
-    let list = members[0].connect().await?.json(Method::GET, &collection(NAMESPACE), None).await?;
+    let list = list_objects(&members[0]).await?;
     let items = list.get("items").and_then(Value::as_array).into_iter().flatten();
     let stored: BTreeMap<&str, &Value> =
         items.filter_map(|item| Some((item.pointer("/metadata/name")?.as_str()?, item))).collect();
