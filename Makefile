@@ -10,8 +10,8 @@ CASES ?= 100000
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help build release up quick test-build test compat check bench simulate scheduler-equality fuzz
-.PHONY: cgroup2 install uninstall package package-test clean
+.PHONY: help build release up quick test-build test compat check bench simulate
+.PHONY: scheduler-equality fuzz cgroup2 install uninstall package package-test clean
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
