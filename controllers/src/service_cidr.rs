@@ -59,7 +59,8 @@ fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, Enc
             } else {
                 "Kubernetes Service CIDR is ready"
             };
-            StatusCondition { kind: "Ready", status: "True", reason: "", message }
+            // Typed clients refuse a `metav1.Condition` without a reason.
+            StatusCondition { kind: "Ready", status: "True", reason: "Ready", message }
         }
         Some(_) if !has_finalizer(object, FINALIZER) => return Ok(Decision::idle()),
         Some(_) if is_needed(view, ServiceCIDR::new(&cidr)) => TERMINATING,
