@@ -12,9 +12,10 @@ use kube::{Client, CustomResource, CustomResourceExt as _, Resource as _, Resour
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const FINALIZER: &str = "kube-rs.rutter.dev/hold";
@@ -44,7 +45,8 @@ pub struct BuoyStatus {
 
 struct Context {
     client: Client,
-    cleaned: AtomicUsize,
+    /// The uids of the objects that were cleaned up. kube-rs may repeat a cleanup from its cache.
+    cleaned: Mutex<BTreeSet<Option<String>>>,
     failed: AtomicUsize,
 }
 
@@ -55,8 +57,8 @@ async fn reconcile(buoy: Arc<Buoy>, context: Arc<Context>) -> Result<Action, Fai
     let by_state = |event| async {
         match event {
             finalizer::Event::Apply(buoy) => apply(&buoy, &context.client).await,
-            finalizer::Event::Cleanup(_) => {
-                context.cleaned.fetch_add(1, Ordering::Relaxed);
+            finalizer::Event::Cleanup(buoy) => {
+                context.cleaned.lock().expect("no holder panics").insert(buoy.uid());
                 Ok(Action::await_change())
             }
         }
@@ -124,7 +126,7 @@ pub async fn run(client: &Client) {
     .await;
     let context = Arc::new(Context {
         client: client.clone(),
-        cleaned: AtomicUsize::new(0),
+        cleaned: Mutex::default(),
         failed: AtomicUsize::new(0),
     });
     for (kind, config) in [
@@ -139,8 +141,8 @@ pub async fn run(client: &Client) {
     }
     step("controller: changes made while it was stopped", beside_later(&context, &buoys, &maps))
         .await;
-    step("the finalizer was called once each", async {
-        equal(context.cleaned.load(Ordering::Relaxed), 3)
+    step("the finalizer was called for each object", async {
+        equal(context.cleaned.lock().expect("no holder panics").len(), 3)
     })
     .await;
     step("the definition is deleted", async {
