@@ -216,6 +216,8 @@ impl BudgetSync<'_> {
         for condition in PodDisruptionBudget::FIELD.status().conditions().items_mut(value) {
             if meta_v1::Condition::new(condition).r#type() == ALLOWED {
                 meta_v1::Condition::FIELD.observed_generation().set(condition, observed);
+                // Typed clients require the field, even if it is empty.
+                meta_v1::Condition::FIELD.message().set(condition, message);
             }
         }
     }

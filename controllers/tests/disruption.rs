@@ -48,6 +48,7 @@ fn budgets_are_computed_from_the_scale_of_the_controllers() {
         let recorded =
             if want[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
         assert_eq!(condition(&object, "DisruptionAllowed"), recorded, "{spec}");
+        assert_eq!(object["status"]["conditions"][0]["message"], "");
         assert_eq!(object["status"]["observedGeneration"], 1);
     }
 }
