@@ -125,6 +125,9 @@ def comparable(server, name, kind, mode):
     if mode.version:
         # CoreDNS 1.8 leaves the question and the payload size out of this error.
         return response._replace(question=None, opt=response.opt[1:])
+    if kind == "NS":
+        # CoreDNS repeats its own address for each interface of the machine that has it.
+        response = response._replace(additional=sorted(set(response.additional)))
     if "tc" not in response.flags or mode.tcp:
         return response
     whole = wire.ask(server, name, kind, mode._replace(tcp=True))
