@@ -2,16 +2,23 @@
 //! an object's facet and does not decode its JSON.
 use crate::status::Status;
 use crate::validation::names;
-use model::object::facet::Facet;
+use model::object::facet::{self, Facet};
 use model::object::key::Key;
 use serde_json::Value;
 
-/// Requirements that must all match. An empty list selects everything.
+/// Requirements that must all match. An empty selector selects everything.
+///
+/// A selector can have tens of thousands of requirements and meet every pod, so matching costs
+/// O(labels) and a logarithm, whatever the selector's size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
-    pub requirements: Vec<Requirement>,
+    /// The requirements that need their label. Like `excluded`, they are sorted by key, and there
+    /// is at most one for each key and operator.
+    needed: Vec<Requirement>,
+    /// The requirements that hold without their label.
+    excluded: Vec<Requirement>,
     /// A selector object that was null selects nothing.
-    pub nothing: bool,
+    nothing: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +29,7 @@ pub struct Requirement {
     pub values: Vec<Box<str>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operator {
     In,
     NotIn,
@@ -33,6 +40,22 @@ pub enum Operator {
 }
 
 impl LabelSelector {
+    /// The selector that selects nothing.
+    pub const NOTHING: Self = Self { needed: Vec::new(), excluded: Vec::new(), nothing: true };
+
+    /// Adds requirements.
+    #[must_use]
+    pub fn and(self, further: impl IntoIterator<Item = Requirement>) -> Self {
+        let mut all: Vec<_> = self.needed.into_iter().chain(self.excluded).chain(further).collect();
+        all.sort_by(|one, other| (&one.key, one.operator).cmp(&(&other.key, other.operator)));
+        all.dedup_by(|next, kept| kept.absorb(next));
+        for requirement in &mut all {
+            requirement.values.sort_unstable();
+        }
+        let (excluded, needed) = all.into_iter().partition(|requirement| requirement.holds(None));
+        Self { needed, excluded, nothing: self.nothing }
+    }
+
     /// Reads `a=b,c!=d,e in (f,g),h notin (i),j,!k,l>3`.
     ///
     /// # Errors
@@ -73,7 +96,7 @@ impl LabelSelector {
                 }
             }
         }
-        Ok(Self { requirements, nothing: false })
+        Ok(Self::default().and(requirements))
     }
 
     /// Reads a LabelSelector: `{"matchLabels": …, "matchExpressions": …}`. Null selects nothing,
@@ -82,9 +105,7 @@ impl LabelSelector {
     /// # Errors
     /// 400 if an operator is unknown or has the wrong number of values.
     pub fn of(selector: &Value) -> Result<Self, Status> {
-        let Some(fields) = selector.as_object() else {
-            return Ok(Self { requirements: Vec::new(), nothing: true });
-        };
+        let Some(fields) = selector.as_object() else { return Ok(Self::NOTHING) };
         let mut requirements = Vec::new();
         for (key, value) in
             fields.get("matchLabels").and_then(Value::as_object).into_iter().flatten()
@@ -117,7 +138,7 @@ impl LabelSelector {
                 values,
             )?);
         }
-        Ok(Self { requirements, nothing: false })
+        Ok(Self::default().and(requirements))
     }
 
     /// Builds a selector from a plain label map, as in Services and ReplicationControllers.
@@ -129,32 +150,45 @@ impl LabelSelector {
             operator: Operator::In,
             values: vec![value.as_str().unwrap_or_default().into()],
         });
-        Self { requirements: requirements.collect(), nothing: map.is_null() }
+        Self { nothing: map.is_null(), ..Self::default() }.and(requirements)
     }
 
+    /// The requirements, of which those with the same key and operator are merged.
+    pub fn requirements(&self) -> impl Iterator<Item = &Requirement> {
+        self.needed.iter().chain(&self.excluded)
+    }
+
+    /// Whether the selector selects everything, because it has no requirements.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.requirements.is_empty() && !self.nothing
+        !self.has_requirements() && !self.nothing
+    }
+
+    /// False for an empty selector, and for one that was null.
+    #[must_use]
+    pub fn has_requirements(&self) -> bool {
+        self.requirements().next().is_some()
     }
 
     #[must_use]
     pub fn matches(&self, facet: &Facet) -> bool {
-        !self.nothing
-            && self
-                .requirements
-                .iter()
-                .all(|requirement| requirement.holds(facet.label(&requirement.key)))
+        let holds = |requirement: &Requirement| requirement.holds(facet.label(&requirement.key));
+        if self.nothing || !self.needed.iter().all(holds) {
+            return false;
+        }
+        if self.excluded.len() <= facet.labels.len() {
+            return self.excluded.iter().all(holds);
+        }
+        facet.labels.iter().all(|(key, _)| {
+            let first = self.excluded.partition_point(|requirement| requirement.key < *key);
+            self.excluded[first..].iter().take_while(|found| found.key == *key).all(holds)
+        })
     }
 
     /// Like `matches`, for a JSON map of labels, such as a pod template's.
     #[must_use]
     pub fn matches_map(&self, labels: &Value) -> bool {
-        let label = |key: &str| labels.get(key).and_then(Value::as_str);
-        !self.nothing
-            && self
-                .requirements
-                .iter()
-                .all(|requirement| requirement.holds(label(&requirement.key)))
+        self.matches(&Facet { labels: facet::labels(labels), ..Facet::default() })
     }
 }
 
@@ -195,6 +229,26 @@ impl Requirement {
         }
         values.sort();
         Ok(Self { key: key.into(), operator, values })
+    }
+
+    /// Merges `other` into this requirement if both have the same key and operator, and returns
+    /// whether it did. The values of `NotIn` must be sorted afterwards.
+    fn absorb(&mut self, other: &mut Self) -> bool {
+        if (&self.key, self.operator) != (&other.key, other.operator) {
+            return false;
+        }
+        match self.operator {
+            Operator::In => self.values.retain(|value| other.holds(Some(value))),
+            Operator::NotIn => self.values.append(&mut other.values),
+            Operator::Exists | Operator::DoesNotExist => {}
+            // The stricter bound is the one that satisfies the other.
+            Operator::GreaterThan | Operator::LessThan => {
+                if self.holds(other.values.first().map(|bound| &**bound)) {
+                    std::mem::swap(self, other);
+                }
+            }
+        }
+        true
     }
 
     /// Whether the requirement matches this label value. `None` means that the label is absent.

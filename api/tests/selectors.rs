@@ -75,7 +75,7 @@ fn wants() -> impl Strategy<Value = Vec<(String, ModelRequirement, usize)>> {
         (0..9_i64).prop_map(ModelRequirement::Less),
     ];
     let key = prop_oneof![Just("a"), Just("b"), Just("in"), Just("x.io/c")].prop_map(str::to_owned);
-    proptest::collection::vec((key, want, 0..3_usize), 0..4)
+    proptest::collection::vec((key, want, 0..3_usize), 0..6)
 }
 
 fn labels() -> impl Strategy<Value = BTreeMap<String, String>> {

@@ -124,7 +124,7 @@ impl Class {
         let selectors = terms
             .map(|term| &term.selector)
             .chain(self.template.spread.iter().map(|(_, selector)| selector));
-        let mut requirements = selectors.flat_map(|selector| &selector.labels.requirements);
+        let mut requirements = selectors.flat_map(|selector| selector.labels.requirements());
         !requirements.any(|requirement| is_index_label(&requirement.key))
             // Default constraints use the selectors of Services.
             && !self.profile.default_constraints.iter().any(|constraint| constraint.required)
@@ -235,14 +235,10 @@ impl Class {
 fn default_selector(pod: &Object, cluster: &Cluster, view: &View) -> Option<Arc<PodSelector>> {
     let services =
         cluster.summary.services.get(&pod.key.namespace).into_iter().flat_map(BTreeMap::values);
-    let selectors = services
-        .filter(|selector| selector.matches(&pod.facet))
-        .cloned()
-        .chain(owner_selector(pod, view));
-    let labels = LabelSelector {
-        requirements: selectors.flat_map(|selector| selector.requirements).collect(),
-        nothing: false,
-    };
+    let owner = owner_selector(pod, view);
+    let selectors = services.filter(|selector| selector.matches(&pod.facet)).chain(&owner);
+    let labels =
+        LabelSelector::default().and(selectors.flat_map(LabelSelector::requirements).cloned());
     (!labels.is_empty()).then(|| PodSelector::in_namespace(labels, &pod.key.namespace))
 }
 

@@ -104,6 +104,20 @@ fn field_selectors_are_parsed_and_matched() {
     }
 }
 
+#[test]
+fn matching_looks_only_at_the_requirements_of_the_objects_labels() {
+    let of_one_key = (0..1_000).map(|number| format!("a!=v{number},a,a>{number},a in (1000,v)"));
+    let of_other_keys = (0..1_000).map(|number| format!("!k{number}"));
+    let text = of_one_key.chain(of_other_keys).collect::<Vec<_>>().join(",");
+    let mut selector = LabelSelector::parse(&text).expect("a selector");
+    assert_eq!(selector.requirements().filter(|found| &*found.key == "a").count(), 4);
+    assert!(!selector.matches_map(&json!({"a": "1000", "k7": ""})));
+
+    // This requirement would fail if it were evaluated.
+    selector.excluded.last_mut().expect("a requirement").operator = super::Operator::Exists;
+    assert!(selector.matches_map(&json!({"a": "1000"})));
+}
+
 proptest! {
     #[test]
     fn arbitrary_text_does_not_panic(text in ".{0,60}", mixed in "[a-z=!,()<> /\\\\]{0,40}") {

@@ -7,7 +7,7 @@ use model::object::Object;
 
 /// A `LabelSelector`; `None` if it is malformed, null or empty.
 pub(crate) fn read(selector: meta_v1::LabelSelector<'_>) -> Option<LabelSelector> {
-    LabelSelector::of(selector.json()).ok().filter(|labels| !labels.requirements.is_empty())
+    LabelSelector::of(selector.json()).ok().filter(LabelSelector::has_requirements)
 }
 
 /// Like `read`, for a stored workload of which it decodes nothing else. All workloads have their
@@ -23,7 +23,7 @@ pub(crate) fn selects(workload: &Object, dependent: &Object) -> bool {
 
 /// A plain map of labels, as a Service has it; `None` if it is empty.
 pub(crate) fn of_labels(labels: Map<'_, &str>) -> Option<LabelSelector> {
-    Some(LabelSelector::of_map(labels.json())).filter(|labels| !labels.requirements.is_empty())
+    Some(LabelSelector::of_map(labels.json())).filter(LabelSelector::has_requirements)
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ impl<'a> Target<'a> {
                 .or_else(|| selectors::of_labels(labels));
         };
         let selector = text(&self.value, &paths.label_selector.as_ref()?.replace('.', "/"));
-        LabelSelector::parse(selector).ok().filter(|selector| !selector.requirements.is_empty())
+        LabelSelector::parse(selector).ok().filter(LabelSelector::has_requirements)
     }
 
     /// Returns the names of the first two autoscalers of this target. Naming all of them would be

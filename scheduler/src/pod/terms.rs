@@ -52,16 +52,19 @@ impl PodSelector {
         constraint: TopologySpreadConstraint<'_>,
         metadata: ObjectMeta<'_>,
     ) -> Arc<Self> {
-        let mut labels = label_selector(constraint.label_selector().json());
-        add_label_keys(&mut labels, constraint.match_label_keys(), Operator::In, metadata);
+        let labels = label_selector(constraint.label_selector().json()).and(own_labels(
+            constraint.match_label_keys(),
+            Operator::In,
+            metadata,
+        ));
         Self::in_namespace(labels, metadata.namespace())
     }
 
     /// Reads the selectors of an affinity term of the pod with this `metadata`.
     fn of_term(term: PodAffinityTerm<'_>, metadata: ObjectMeta<'_>) -> Arc<Self> {
-        let mut labels = label_selector(term.label_selector().json());
-        add_label_keys(&mut labels, term.match_label_keys(), Operator::In, metadata);
-        add_label_keys(&mut labels, term.mismatch_label_keys(), Operator::NotIn, metadata);
+        let labels = label_selector(term.label_selector().json())
+            .and(own_labels(term.match_label_keys(), Operator::In, metadata))
+            .and(own_labels(term.mismatch_label_keys(), Operator::NotIn, metadata));
 
         let named: Vec<String> = term.namespaces().iter().map(Into::into).collect();
         match term.namespace_selector().present() {
@@ -83,27 +86,21 @@ impl PodSelector {
     }
 }
 
-/// Adds a requirement for each of `keys` that is a label in `metadata`, with that label's value.
-fn add_label_keys<'a>(
-    selector: &mut LabelSelector,
+/// Returns a requirement for each of `keys` that is a label in `metadata`, with that label's value.
+fn own_labels<'a>(
     keys: List<'a, &'a str>,
     operator: Operator,
-    metadata: ObjectMeta<'_>,
-) {
-    for key in keys {
-        if let Some(value) = metadata.labels().get(key) {
-            selector.requirements.push(Requirement {
-                key: key.into(),
-                operator,
-                values: vec![value.into()],
-            });
-        }
-    }
+    metadata: ObjectMeta<'a>,
+) -> impl Iterator<Item = Requirement> {
+    keys.into_iter().filter_map(move |key| {
+        let values = vec![metadata.labels().get(key)?.into()];
+        Some(Requirement { key: key.into(), operator, values })
+    })
 }
 
 /// Reads a label selector. A malformed one selects nothing.
 pub(crate) fn label_selector(selector: &Value) -> LabelSelector {
-    LabelSelector::of(selector).unwrap_or(LabelSelector { requirements: Vec::new(), nothing: true })
+    LabelSelector::of(selector).unwrap_or(LabelSelector::NOTHING)
 }
 
 /// A `topologyKey`. Nodes with the same value of this label form a domain.

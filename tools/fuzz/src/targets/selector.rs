@@ -13,8 +13,7 @@ pub fn run(bytes: &[u8]) {
     if let Ok(labels) = LabelSelector::parse(text) {
         assert_eq!(labels.matches(&facet), labels.matches_map(&pod["metadata"]["labels"]));
         let each = labels
-            .requirements
-            .iter()
+            .requirements()
             .all(|requirement| requirement.holds(facet.label(&requirement.key)));
         assert_eq!(labels.matches(&facet), each);
     }
