@@ -11,6 +11,7 @@ use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const MEASURE_EVERY: Duration = Duration::from_secs(15);
 /// A new leader has no samples. For this long, it waits for missing ones and does not record their
 /// absence.
 const NEW_LEADER_GRACE: Duration = Duration::from_secs(15);
+/// Larger autoscalers are measured in a loop of their own. They can have thousands of metrics, each
+/// of which is summed over all pods.
+const USUAL_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) struct AutoscalerMetrics {
     pub(crate) member: Member,
@@ -33,12 +37,15 @@ impl AutoscalerMetrics {
     pub(crate) async fn run(self, stop: Stop) {
         while stop.unless(rt::sleep(POLL)).await.is_some() {
             if let Some(term) = self.member.leading() {
-                stop.unless(self.run_term(term)).await;
+                let usual = self.run_term(term, 0..USUAL_BYTES_MAX);
+                let large = self.run_term(term, USUAL_BYTES_MAX..usize::MAX);
+                stop.unless(futures::future::join(usual, large)).await;
             }
         }
     }
 
-    async fn run_term(&self, term: u64) {
+    /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other.
+    async fn run_term(&self, term: u64, sizes: Range<usize>) {
         let elected = rt::now();
         // The key includes the generation, so a changed autoscaler is due at once.
         let mut measured: BTreeMap<(Uid, u64), rt::Instant> = BTreeMap::new();
@@ -48,7 +55,7 @@ impl AutoscalerMetrics {
             let autoscalers: Vec<_> = self.member.view().list(RESOURCE, None).cloned().collect();
             for autoscaler in autoscalers {
                 let version = (autoscaler.uid, autoscaler.facet.generation);
-                if measured.contains_key(&version) {
+                if !sizes.contains(&autoscaler.bytes.len()) || measured.contains_key(&version) {
                     continue;
                 }
                 if self.measure(term, &autoscaler.key, now.since(elected) < NEW_LEADER_GRACE).await
@@ -70,9 +77,9 @@ impl AutoscalerMetrics {
         if needs_all_samples && samples.as_ref().is_ok_and(|samples| samples.contains(&None)) {
             return false;
         }
-        let Some(proposed) = query.record(samples, view.time().max(rt::wall())) else {
-            return true;
-        };
+        let now = view.time().max(rt::wall());
+        let recorded = rt::blocking("measure autoscaler", move || query.record(samples, now)).await;
+        let Ok(Some(proposed)) = recorded else { return true };
         let command = Command {
             id: CommandId(rt::unique()),
             actor: MEMBER_ACTOR.into(),

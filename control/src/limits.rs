@@ -14,9 +14,13 @@ pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
-/// The duration of a decision, or of finding the keys of an event, that makes its namespace slow,
-/// and how long the namespace stays slow. The first also ends a turn of a slow lane.
+/// The time for decisions and for finding the keys of events, within `SLOW_WINDOW`, that makes a
+/// namespace slow. It also ends a turn of a slow lane.
 pub const SLOW_WORK: Duration = Duration::from_millis(100);
+pub const SLOW_WINDOW: Duration = Duration::from_secs(1);
+/// Shorter work does not count, because it costs about as much as the write that caused it.
+pub const COUNTED_WORK_MIN: Duration = Duration::from_millis(2);
+/// How long a namespace stays slow.
 pub const SLOW_FOR: Duration = Duration::from_secs(300);
 /// Threads that work for slow namespaces at once.
 pub const SLOW_THREADS_MAX: usize = 2;

@@ -1,9 +1,12 @@
 //! Keeps the work of expensive namespaces out of the loop that all controllers share.
 //!
-//! A namespace whose decision or event took long is slow for a while. Its work then waits in its
+//! A namespace whose decisions and events took long is slow for a while. Its work then waits in its
 //! own lane and runs on another thread. The lanes take turns. Simulated time stands still during a
 //! decision, so a simulation has no slow namespaces.
-use crate::limits::{DECISIONS_BURST, SLOW_BACKLOG_MAX, SLOW_FOR, SLOW_THREADS_MAX, SLOW_WORK};
+use crate::limits::{
+    COUNTED_WORK_MIN, DECISIONS_BURST, SLOW_BACKLOG_MAX, SLOW_FOR, SLOW_THREADS_MAX, SLOW_WINDOW,
+    SLOW_WORK,
+};
 use model::object::key::Key;
 use model::revision::Millis;
 use model::watch_event::WatchEvent;
@@ -23,6 +26,9 @@ pub(super) enum Work {
 pub(super) struct SlowLanes {
     /// When each slow namespace returns to the shared loop.
     slow_until: BTreeMap<Arc<str>, Millis>,
+    /// The work of each namespace in the window that began at `counting_since`.
+    counted: BTreeMap<Arc<str>, Duration>,
+    counting_since: Millis,
     /// No lane is empty.
     waiting: BTreeMap<Arc<str>, VecDeque<Work>>,
     running: BTreeSet<Arc<str>>,
@@ -39,9 +45,19 @@ fn lane(key: &Key) -> &Arc<str> {
 impl SlowLanes {
     /// Records how long some work for `key` took.
     pub(super) fn record(&mut self, key: &Key, took: Duration, now: Millis) {
-        if took < SLOW_WORK {
+        if took < COUNTED_WORK_MIN {
             return;
         }
+        if now.0.abs_diff(self.counting_since.0) >= SLOW_WINDOW.as_millis() as u64 {
+            self.counting_since = now;
+            self.counted.clear();
+        }
+        let total = self.counted.entry(lane(key).clone()).or_default();
+        *total += took;
+        if *total < SLOW_WORK {
+            return;
+        }
+
         self.slow_until.retain(|_, until| *until > now);
         let until = Millis(now.0.saturating_add(SLOW_FOR.as_millis() as u64));
         if self.slow_until.insert(lane(key).clone(), until).is_none() {
@@ -117,6 +133,17 @@ mod tests {
         assert!(lanes.is_slow(&key("a"), Millis(1)) && !lanes.is_slow(&key("b"), Millis(1)));
         assert!(lanes.is_slow(&Key::new("namespaces", "", "a"), Millis(1)));
         assert!(!lanes.is_slow(&key("a"), Millis(SLOW_FOR.as_millis() as u64)));
+    }
+
+    #[test]
+    fn shorter_work_adds_up_within_a_window() {
+        let mut lanes = SlowLanes::default();
+        let next_window = Millis(SLOW_WINDOW.as_millis() as u64);
+        lanes.record(&key("b"), SLOW_WORK / 2, Millis(0));
+        for namespace in ["a", "b", "a"] {
+            lanes.record(&key(namespace), SLOW_WORK / 2, next_window);
+        }
+        assert!(lanes.is_slow(&key("a"), next_window) && !lanes.is_slow(&key("b"), next_window));
     }
 
     #[test]

@@ -18,19 +18,19 @@ use std::sync::Arc;
 use store::view::View;
 
 /// The pods whose usage one autoscaler needs.
-pub struct Query<'a> {
-    view: &'a View,
-    object: &'a Object,
+pub struct Query {
+    view: View,
+    object: Arc<Object>,
     value: Value,
     replicas: u32,
-    pods: Vec<&'a Arc<Object>>,
+    pods: Vec<Arc<Object>>,
 }
 
-impl<'a> Query<'a> {
+impl Query {
     /// Returns `None` if the part is off, or if the autoscaler at `key` has no target with a
     /// selector.
     #[must_use]
-    pub fn new(view: &'a View, key: &Key) -> Option<Self> {
+    pub fn new(view: &View, key: &Key) -> Option<Self> {
         let object = reconcile::active(view, key)?;
         let value = object.value();
         let target = Target::find(view, HorizontalPodAutoscaler::new(&value)).ok()?;
@@ -41,8 +41,9 @@ impl<'a> Query<'a> {
                 && !PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default())
                     .is_terminal()
         };
-        let pods = view.list(Pod::RESOURCE, Some(&key.namespace)).filter(counts).collect();
-        Some(Self { view, object, value, replicas: target.replicas, pods })
+        let pods = view.list(Pod::RESOURCE, Some(&key.namespace)).filter(counts).cloned().collect();
+        let replicas = target.replicas;
+        Some(Self { view: view.clone(), object: object.clone(), value, replicas, pods })
     }
 
     #[must_use]
@@ -66,15 +67,15 @@ impl<'a> Query<'a> {
         let shown: Value =
             metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
         HorizontalPodAutoscaler::FIELD.status().current_metrics().set(&mut new, shown);
-        let write = match replace(self.object, &new) {
+        let write = match replace(&self.object, &new) {
             Ok(write) => write?,
             Err(error) => {
-                let writes = vec![error.warning(self.view, now)?];
+                let writes = vec![error.warning(&self.view, now)?];
                 return Some(ProposedCommand { writes, note: error.to_string() });
             }
         };
         let matters = self.has_moved(&measurement)
-            || !reconcile::decide(self.view, self.object, new, now)
+            || !reconcile::decide(&self.view, &self.object, new, now)
                 .is_ok_and(|decision| decision.commands.is_empty());
         matters.then(|| ProposedCommand {
             writes: vec![write],

@@ -21,6 +21,7 @@ use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::Value;
 use std::cmp::Ordering;
+use std::sync::Arc;
 use store::view::View;
 
 const STATUS: Field<HorizontalPodAutoscalerStatus<'static>> =
@@ -35,7 +36,7 @@ const MEASUREMENT_AGE_MILLIS_MAX: u64 = 5_000;
 const CORRECTION_PAUSE_MILLIS: u64 = 15_000;
 
 /// Returns the autoscaler at `key`, unless it is being deleted or the part is off.
-pub(super) fn active<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
+pub(super) fn active<'a>(view: &'a View, key: &Key) -> Option<&'a Arc<Object>> {
     let object = view.get_key(key).filter(|object| object.facet.deleting.is_none())?;
     (Part::Autoscaler.choice(view.get_key(&parts::key())) == Choice::Builtin).then_some(object)
 }
