@@ -51,7 +51,7 @@ pub fn apply(
     managers.put(&own, wanted);
     let mut new = merge::merge(schema, live, config);
     if let Some(last) = last {
-        new = prune(schema, &new, &last, &managers);
+        new = prune(schema, &new, config, &last, &managers);
     }
     let difference = without_unowned(merge::compare(schema, live, &new));
     let allowed = last_applied::allowed_conflicts(schema, live, writer.name);
@@ -98,6 +98,7 @@ pub fn check(schema: SchemaPath<'_>, config: &Value) -> Result<(), String> {
 fn prune(
     schema: SchemaPath<'_>,
     merged: &Value,
+    config: &Value,
     last: &FieldSet,
     managers: &ManagedFields<'_>,
 ) -> Value {
@@ -116,7 +117,7 @@ fn prune(
     let removed = merge::with_named_fields(schema, &present)
         .intersection(&merge::with_named_fields(schema, last))
         .difference(&merge::with_named_fields(schema, &managed));
-    merge::remove(schema, merged, &removed).unwrap_or_else(|| json!({}))
+    merge::remove(schema, merged, Some(config), &removed).unwrap_or_else(|| json!({}))
 }
 
 fn without_unowned(mut difference: Difference) -> Difference {

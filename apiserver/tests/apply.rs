@@ -352,6 +352,21 @@ async fn an_applied_null_removes_an_object_and_keeps_its_parent() {
 }
 
 #[tokio::test]
+async fn an_applied_empty_object_stays_when_its_last_field_is_removed() {
+    let server = serve::standalone().await;
+    let with = |source: Value| {
+        let mut deployment = web(&json!([]));
+        let volumes = json!([{"name": "v", "downwardAPI": source}]);
+        deployment["spec"]["template"]["spec"]["volumes"] = volumes;
+        deployment
+    };
+    apply(&server, WEB, "first", &with(json!({"defaultMode": 256}))).await;
+    let applied = apply(&server, WEB, "first", &with(json!({}))).await.json();
+    let volume = &applied["spec"]["template"]["spec"]["volumes"][0];
+    assert_eq!(volume["downwardAPI"], json!({"defaultMode": 420}));
+}
+
+#[tokio::test]
 async fn a_load_balancer_that_stops_allocating_keeps_its_node_ports() {
     let server = serve::standalone().await;
     let service = |allocate: bool| {

@@ -233,30 +233,41 @@ pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> Field
     FieldSet { member: set.member, below: below.collect() }
 }
 
-/// Returns `value` without a set of fields, or `None` if the set has all its fields or items. So
-/// applying null removes an object, and the parent of that object stays.
-pub(super) fn remove(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Option<Value> {
+/// Returns `value` without a set of fields. An object or list that becomes empty stays, because it
+/// can have a meaning, as `emptyDir: {}` has. Only if `config`, the applied value at the same path,
+/// is null, the result is `None`.
+pub(super) fn remove(
+    schema: SchemaPath<'_>,
+    value: &Value,
+    config: Option<&Value>,
+    removed: &FieldSet,
+) -> Option<Value> {
     let mut all_removed = true;
-    let mut left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value| {
+    let mut left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value, config| {
         let below = removed.below.get(step);
         if below.is_some_and(|below| below.member) {
             return None;
         }
         all_removed = false;
-        below.map_or_else(|| Some(value.clone()), |below| remove(inner, value, below))
+        below.map_or_else(|| Some(value.clone()), |below| remove(inner, value, config, below))
     };
     let kept = match form(schema, value) {
         TypedValue::Members(fields) if !fields.is_empty() => {
             let kept = fields.iter().filter_map(|(name, value)| {
                 let step = PathElement::Field(name.clone());
-                Some((name.clone(), left(schema.field(name).0, &step, value)?))
+                let applied = config.and_then(|config| config.get(name));
+                Some((name.clone(), left(schema.field(name).0, &step, value, applied)?))
             });
             Value::Object(kept.collect())
         }
-        TypedValue::Items(items) if !items.is_empty() => Value::Array(
-            items.iter().filter_map(|(step, item)| left(schema.item(), step, item)).collect(),
-        ),
+        TypedValue::Items(present) if !present.is_empty() => {
+            let applied = items(config.map(|config| form(schema, config)));
+            let kept = present.iter().filter_map(|(step, item)| {
+                left(schema.item(), step, item, applied.get(step).copied())
+            });
+            Value::Array(kept.collect())
+        }
         _ => return Some(value.clone()),
     };
-    (!all_removed).then_some(kept)
+    (!all_removed || !config.is_some_and(Value::is_null)).then_some(kept)
 }

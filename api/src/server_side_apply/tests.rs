@@ -126,7 +126,7 @@ fn apply_removes_omitted_fields_unless_another_manager_owns_them() {
     assert_eq!(less["data"], json!({"b": "1"}), "two still wants b");
     let none =
         apply(schema, Some(&less), &config(json!({})), writer("two", "v1")).expect("applies");
-    assert!(none.get("data").is_none(), "{none}");
+    assert_eq!(none["data"], json!({}), "the write path drops the empty map");
     // An apply does not remove fields that an update wrote.
     let mut by_hand = config(json!({"a": "1", "h": "1"}));
     record_update(schema, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
