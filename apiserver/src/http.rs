@@ -170,7 +170,8 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>,
         };
         match accepted {
             Ok((socket, peer)) => {
-                let Some(slot) = slots.acquire(Holder::of(None, Some(peer.ip()))) else {
+                let Some(slot) = slots.acquire_provisional(Holder::of(None, Some(peer.ip())))
+                else {
                     tracing::debug!(%peer, "all connections are busy; closing the new one");
                     continue;
                 };
@@ -217,7 +218,7 @@ struct Client {
     peer: SocketAddr,
     /// The user of the client certificate.
     user: Option<UserInfo>,
-    /// It is busy while a request is open.
+    /// It is busy while a request is open, once the connection has had a user.
     slot: Slot<Holder>,
 }
 

@@ -155,8 +155,12 @@ async fn serve(
     let authenticated = context
         .user
         .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
-    if let Some(connection) = connection {
-        connection.reassign(Holder::of(Some(authenticated), http.from));
+    // All pods of a node share its address, so a connection never returns to that holder.
+    if let Some(connection) = connection
+        && let holder @ (Holder::User(_) | Holder::Namespace(_)) =
+            Holder::of(Some(authenticated), http.from)
+    {
+        connection.reassign(holder);
     }
     context.impersonated = impersonation::impersonated_user(state, authenticated, &http).await?;
     let user = context.impersonated.as_ref().unwrap_or(authenticated).clone();

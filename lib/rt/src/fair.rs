@@ -47,13 +47,21 @@ impl<K: Ord + Clone> Slots<K> {
     /// all slots are taken and `holder` already has its share.
     #[must_use]
     pub fn acquire(&self, holder: K) -> Option<Slot<K>> {
-        self.insert(holder, 0)
+        self.insert(holder, 0, Standing::Confirmed)
+    }
+
+    /// As `acquire`, for a slot that counts as idle, whatever its uses, until `Slot::reassign`.
+    /// Several clients can have one address, and none may keep the others from identifying
+    /// themselves.
+    #[must_use]
+    pub fn acquire_provisional(&self, holder: K) -> Option<Slot<K>> {
+        self.insert(holder, 0, Standing::Provisional)
     }
 
     /// As `acquire`, for a slot that is never idle, as for a request.
     #[must_use]
     pub fn acquire_busy(&self, holder: K) -> Option<Slot<K>> {
-        self.insert(holder, 1)
+        self.insert(holder, 1, Standing::Confirmed)
     }
 
     /// The number of slots that are taken. An evicted slot does not count.
@@ -62,7 +70,7 @@ impl<K: Ord + Clone> Slots<K> {
         self.table().entries.len()
     }
 
-    fn insert(&self, holder: K, uses: usize) -> Option<Slot<K>> {
+    fn insert(&self, holder: K, uses: usize, standing: Standing) -> Option<Slot<K>> {
         let mut table = self.table();
         let mut evicted = None;
         if table.entries.len() >= table.capacity {
@@ -72,7 +80,7 @@ impl<K: Ord + Clone> Slots<K> {
 
         let id = table.next_sequence();
         let eviction = Arc::new(Eviction::default());
-        table.insert(id, Entry { holder, uses, since: id, eviction: eviction.clone() });
+        table.insert(id, Entry { holder, uses, standing, since: id, eviction: eviction.clone() });
         drop(table);
 
         if let Some(entry) = evicted {
@@ -121,7 +129,7 @@ impl<K: Ord + Clone> Slot<K> {
     pub fn reassign(&self, holder: K) {
         let mut table = self.0.slots.table();
         if let Some(entry) = table.remove(self.0.id) {
-            table.insert(self.0.id, Entry { holder, ..entry });
+            table.insert(self.0.id, Entry { holder, standing: Standing::Confirmed, ..entry });
         }
     }
 
@@ -161,10 +169,17 @@ struct Eviction {
     notify: Notify,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Provisional,
+    Confirmed,
+}
+
 struct Entry<K> {
     holder: K,
     /// The slot is idle while this is zero.
     uses: usize,
+    standing: Standing,
     /// The sequence number at which the slot last became idle or busy.
     since: u64,
     eviction: Arc<Eviction>,
@@ -172,7 +187,7 @@ struct Entry<K> {
 
 impl<K> Entry<K> {
     fn position(&self) -> Position {
-        Position { busy: self.uses > 0, since: self.since }
+        Position { busy: self.uses > 0 && self.standing == Standing::Confirmed, since: self.since }
     }
 }
 
@@ -288,6 +303,19 @@ mod tests {
         assert_eq!(task.await.expect("no panic"), None);
         assert_eq!(second.run(async { 7 }).await, Some(7));
         assert_eq!(slots.taken(), 1);
+    }
+
+    #[test]
+    fn a_provisional_slot_is_idle_until_it_is_reassigned() {
+        let slots = Slots::new(1);
+        let first = slots.acquire_provisional("address").expect("a free slot");
+        let _request = first.busy();
+        let second = slots.acquire_provisional("address").expect("replaces the first");
+        assert!(first.is_evicted());
+
+        let _request = second.busy();
+        second.reassign("user");
+        assert!(slots.acquire_provisional("address").is_none());
     }
 
     /// A slot, and what the test knows about it.
