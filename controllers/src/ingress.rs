@@ -15,6 +15,7 @@ use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, create, replace};
 use crate::limits::INGRESS_READ_BYTES;
 use api::event_recorder::KubernetesEvent;
+use api::kinds::networking::ingress::annotations::Guards;
 use api::kinds::networking::ingress::class::{self, ServedClasses};
 use api::kinds::networking::ingress::route_table::{
     HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, TABLE_VERSION,
@@ -24,12 +25,13 @@ use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod, Secret, Service};
 use api::typed::networking_v1::{Ingress, IngressClass};
 use model::command::Write;
 use model::decision::Decision;
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, Uid};
 use model::watch_event::WatchEvent;
 use rules::ServedIngress;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -187,7 +189,7 @@ fn reconcile_class(
 
 /// Returns the Ingresses of this controller's classes, oldest first. Those beyond the share of
 /// their namespace are not decoded.
-fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
+fn served_ingresses<'a>(view: &'a View) -> Vec<ServedIngress<'a>> {
     let classes = ServedClasses::of(view);
     let live = view
         .list(Ingress::RESOURCE, None)
@@ -195,17 +197,35 @@ fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
     let mut served: Vec<_> = live.filter(|one| classes.serves_stored(one)).collect();
     served.sort_by_key(|ingress| ingress.created);
 
-    let (mut ingresses, mut read) = (Vec::new(), BTreeMap::new());
-    for object in served {
-        let bytes = read.entry(&object.key.namespace).or_insert(0);
-        *bytes += object.bytes.len();
-        ingresses.push(if *bytes <= INGRESS_READ_BYTES {
-            ServedIngress::new(object)
-        } else {
-            ServedIngress::unread(object)
-        });
+    let mut by_namespace: BTreeMap<_, Vec<&Object>> = BTreeMap::new();
+    for object in &served {
+        by_namespace.entry(&object.key.namespace).or_default().push(object);
     }
-    ingresses
+    let unread: BTreeSet<Uid> = by_namespace.into_values().flat_map(beyond_share).collect();
+    let read = |object: &'a Arc<Object>| match unread.contains(&object.uid) {
+        true => ServedIngress::unread(object),
+        false => ServedIngress::new(object),
+    };
+    served.into_iter().map(read).collect()
+}
+
+/// Returns the Ingresses of one namespace that exceed its share, which are the newest. Guarded ones
+/// count first, because open ones would get their requests.
+fn beyond_share(mut oldest_first: Vec<&Object>) -> Vec<Uid> {
+    if oldest_first.iter().map(|object| object.bytes.len()).sum::<usize>() <= INGRESS_READ_BYTES {
+        return Vec::new();
+    }
+    oldest_first.sort_by_cached_key(|object| {
+        let (mut value, annotations) = (json!({}), Ingress::FIELD.metadata().annotations());
+        annotations.set(&mut value, annotations.decode(object));
+        !Guards::of(Ingress::new(&value)).restricts()
+    });
+    let mut bytes = 0;
+    let beyond = oldest_first.into_iter().skip_while(|object| {
+        bytes += object.bytes.len();
+        bytes <= INGRESS_READ_BYTES
+    });
+    beyond.map(|object| object.uid).collect()
 }
 
 /// Returns the Ingresses that name a missing class, each with its warning.

@@ -254,6 +254,45 @@ fn a_guard_that_is_not_applied_closes_its_routes_until_it_is_ignored() {
 }
 
 #[test]
+fn a_guarded_pattern_closes_every_route_that_its_requests_could_reach() {
+    let requests = ["/", "/api/v1/admin", "/admin/a", "/admin"];
+    for (pattern, path_type, expected) in [
+        ("/api/v[0-9]+/admin", "ImplementationSpecific", [false, true, false, false]),
+        ("/(admin|internal)/.*", "ImplementationSpecific", [true; 4]),
+        ("/internal/a|/admin", "ImplementationSpecific", [true; 4]),
+        ("/admin/.+", "ImplementationSpecific", [false, false, true, true]),
+        ("/admin$", "ImplementationSpecific", [false, false, true, true]),
+        ("/admin(/|$)(.*)", "Prefix", [false, false, true, true]),
+    ] {
+        let mut cluster = Cluster::new(0);
+        let open = ["/", "/api/v1"].map(|path| rule("h", path, "Prefix", "web"));
+        create(&mut cluster, "default", "open", json!({"rules": open}));
+        let rules = [rule("h", pattern, path_type, "web")];
+        create(&mut cluster, "default", "guarded", json!({"rules": rules}));
+        for (guard, value) in [("auth-url", "x"), ("allowlist-source-range", "10.0.0.0/8")] {
+            let name = format!("nginx.ingress.kubernetes.io/{guard}");
+            annotate(&mut cluster, "default", "guarded", json!({name: value}));
+            let table = table(&cluster);
+            let closed = requests.map(|path| reached(&table, "h", path) == Some(""));
+            assert_eq!(closed, expected, "{pattern} with {guard}");
+        }
+    }
+}
+
+#[test]
+fn a_namespace_beyond_its_share_keeps_its_guarded_routes() {
+    let mut cluster = Cluster::new(0);
+    create(&mut cluster, "default", "a", json!({"rules": [rule("h", "/", "Prefix", "web")]}));
+    for number in 0..6 {
+        let rules = [rule("other", &"/x".repeat(720_000), "Prefix", "web")];
+        create(&mut cluster, "default", &format!("b{number}"), json!({"rules": rules}));
+    }
+    create(&mut cluster, "default", "c", json!({"rules": [rule("h", "/admin", "Prefix", "web")]}));
+    annotate(&mut cluster, "default", "c", json!({"nginx.ingress.kubernetes.io/auth-url": "x"}));
+    assert_eq!(reached(&table(&cluster), "h", "/admin"), Some(""));
+}
+
+#[test]
 fn address_ranges_and_redirects_are_in_the_table() {
     let mut cluster = Cluster::new(0);
     let rules = [

@@ -17,6 +17,8 @@ use store::view::View;
 
 /// An ACME server asks for these paths before the host has a certificate (RFC 8555, section 8.3).
 const ACME_PREFIX: &str = "/.well-known/acme-challenge";
+/// The characters, besides the dot, that have a meaning in a regular expression.
+const PATTERN_CHARACTERS: [char; 10] = ['*', '(', '[', '+', '?', '$', '|', '{', '^', '\\'];
 /// The bytes that a host adds to the table besides its name, at most.
 const HOST_BYTES: usize = 40;
 
@@ -40,6 +42,8 @@ pub(super) struct IngressRules {
     pub(super) backends: BTreeMap<String, ServiceBackend>,
     pub(super) secrets: BTreeMap<String, TlsSecret>,
     pub(super) guards: Guards,
+    /// The host and the literal beginning of each guarded path that cannot be matched.
+    pub(super) closed: BTreeSet<(String, String)>,
     /// The namespaces with which it shares its hosts, if it has that annotation.
     pub(super) shared_with: Option<BTreeSet<String>>,
 }
@@ -170,8 +174,11 @@ impl Translator<'_, '_, '_> {
         let (path, exact) = (entry.path(), entry.path_type() == "Exact");
         let normal = normalize(path);
         let normal = if exact { &normal } else { normal.trim_end_matches('/') };
-        let is_pattern =
-            entry.path_type() == "ImplementationSpecific" && path.contains(['*', '(', '[']);
+        let is_pattern = match entry.path_type() {
+            "Exact" => false,
+            "Prefix" => path.contains(['*', '(', '[']) || path.contains(".+"),
+            _ => path.contains(PATTERN_CHARACTERS),
+        };
         let is_too_long = normal.len() > INGRESS_PATH_BYTES;
         if is_too_long {
             let message = format!(
@@ -189,9 +196,10 @@ impl Translator<'_, '_, '_> {
             self.add(host, Rule::Path(route));
         }
 
-        // Otherwise the requests that the guard was meant for could match a shorter, open rule.
+        // Otherwise the requests that the guard was meant for could match an open rule.
         if (is_pattern || is_too_long) && self.rules.guards.restricts() {
-            let path = literal_beginning(normal).to_owned();
+            let path = literal_beginning(path);
+            self.rules.closed.insert((host.into(), path.clone()));
             self.add(host, Rule::DefaultBackend(PathRoute { path, ..PathRoute::default() }));
         }
     }
@@ -265,13 +273,25 @@ impl Translator<'_, '_, '_> {
     }
 }
 
-/// Returns the prefix of a normalized path that ends before its first pattern or its length limit.
-fn literal_beginning(path: &str) -> &str {
-    let limited = if path.len() > INGRESS_PATH_BYTES {
-        path[..INGRESS_PATH_BYTES].rsplit_once('/').map_or("", |(directories, _)| directories)
-    } else {
-        path
-    };
-    let end = limited.find(['*', '(']).into_iter().chain(limited.find("%5B")).min();
-    limited[..end.unwrap_or(limited.len())].trim_end_matches(['.', '/'])
+/// Returns the whole segments with which all matches of a pattern begin, normalized and within the
+/// length limit.
+fn literal_beginning(pattern: &str) -> String {
+    let mut depth = 0;
+    let has_alternatives = pattern.chars().any(|character| {
+        depth += i32::from(character == '(') - i32::from(character == ')');
+        character == '|' && depth <= 0
+    });
+    if has_alternatives {
+        return String::new();
+    }
+
+    let (literal, rest) =
+        pattern.split_at(pattern.find(PATTERN_CHARACTERS).unwrap_or(pattern.len()));
+    let normal = normalize(literal);
+    let ends_segment = rest.is_empty() || rest == "$" || rest.starts_with("(/|$)");
+    let limited = &normal[..normal.len().min(INGRESS_PATH_BYTES)];
+    if ends_segment && limited.len() == normal.len() {
+        return limited.trim_end_matches('/').into();
+    }
+    limited.rsplit_once('/').map_or("", |(directories, _)| directories).into()
 }

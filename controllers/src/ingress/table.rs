@@ -172,25 +172,31 @@ fn add_routes(
     ingresses: &mut [ServedIngress<'_>],
     all: &[IngressRules],
 ) {
+    // By host, namespace and prefix.
     let mut closed = BTreeMap::new();
     for (index, rules) in all.iter().enumerate() {
-        if rules.guards.closure == Closure::Hosts {
-            closed.extend(rules.hosts.keys().map(|host| ((&**host, &rules.namespace), index)));
+        let hosts = rules.hosts.keys().filter(|_| rules.guards.closure == Closure::Hosts);
+        let prefixes = rules.closed.iter().map(|(host, prefix)| (host, prefix.as_str()));
+        for (host, prefix) in hosts.map(|host| (host, "")).chain(prefixes) {
+            closed.entry((&**host, &rules.namespace, prefix)).or_insert_with(Vec::new).push(index);
         }
     }
 
     for &Candidate { host, rule, index, .. } in winners {
-        let (Rule::Path(route) | Rule::DefaultBackend(route)) = rule else { continue };
-        let (mut route, rules) = (route.clone(), &all[index]);
-        if let Some(cause) = closed.get(&(host, &rules.namespace))
+        let (Rule::Path(original) | Rule::DefaultBackend(original)) = rule else { continue };
+        let (mut route, rules, path) = (original.clone(), &all[index], original.path.as_str());
+        let prefixes = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
+        let causes = prefixes.filter_map(|prefix| closed.get(&(host, &rules.namespace, prefix)));
+        // An Ingress applies its own address ranges to all its routes.
+        if let Some(&cause) = causes.flatten().find(|cause| **cause != index)
             && !rules.guards.ignored
             && rules.guards.closure == Closure::None
         {
             let message = format!(
-                "Requests for host {host:?} get 503, because Ingress {} has a guard for the whole \
-                 host that Rutter cannot apply: set the annotation {IGNORE_GUARDS} to \"true\" to \
-                 serve this Ingress without it",
-                ingresses[*cause].name()
+                "Requests for {host}{path} get 503, because Ingress {} has a guard for them that \
+                 Rutter cannot apply: set the annotation {IGNORE_GUARDS} to \"true\" to serve \
+                 this Ingress without it",
+                ingresses[cause].name()
             );
             ingresses[index].warn(GUARD_NOT_APPLIED, message);
             route = PathRoute { path: route.path, exact: route.exact, ..PathRoute::default() };
