@@ -15,8 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 /// `ann:secret`.
 const WANTED: &str = "authorization: Basic YW5uOnNlY3JldA==";
 
-/// Serves the paths of `content`, if `private` only with the right name and password. A path that
-/// ends in `/slow` gets no answer. Content that starts with `HTTP/1.1 ` is a status and headers.
+/// Serves the paths of `content`, if `private` only with the right name and password. Content that
+/// is `slow` gets no answer. Content that starts with `HTTP/1.1 ` is a status and headers.
 pub(crate) async fn registry(content: BTreeMap<String, Vec<u8>>, private: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("an address").to_string();
@@ -43,7 +43,7 @@ async fn answer(
             }
         }
         let path = head.split([' ', '?']).nth(1).unwrap_or_default();
-        if path.ends_with("/slow") {
+        if content.get(path).is_some_and(|body| body == b"slow") {
             std::future::pending::<()>().await;
         }
         let (status, body): (&str, &[u8]) = match content.get(path) {
@@ -126,7 +126,10 @@ async fn a_slow_pull_does_not_block_other_pulls() {
     let dir = tempfile::tempdir().expect("a directory");
     let images = Arc::new(store(dir.path()));
     let address = registry(image("app"), false).await;
-    let slow = (images.clone(), format!("{address}/app:slow"));
+    // Another registry never sends a layer of the same image.
+    let mut content = image("app");
+    content.insert(format!("/v2/app/blobs/{}", digest_of(&[0; 1_024])), b"slow".into());
+    let slow = (images.clone(), format!("{}/app:1", registry(content, false).await));
     let slow = rt::spawn("slow pull", async move { pull(&slow.0, &slow.1, None).await });
     rt::sleep(Duration::from_millis(100)).await;
     let other =

@@ -18,7 +18,8 @@ const SIZE: &[u8] = br#"{"Width":97,"Height":31}"#;
 const AWAIT_SIZE: &str = r#"until [ "$(stty size 2>&1)" = "31 97" ]; do sleep 0.05; done"#;
 
 pub(super) async fn check(fixture: &RuntimeFixture, runtime: &Arc<dyn Runtime>) {
-    let uid = format!("input-{}", std::process::id());
+    // The pod's cgroup has this name, and several runtimes can be tested in one process.
+    let uid = format!("input-{:x}", rt::unique() as u32);
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let run = async |spec| {
         let container = runtime.create(&id, spec).await.expect("creates");
@@ -94,9 +95,27 @@ async fn exec_with_input(runtime: &dyn Runtime, container: &str) {
     let command = exec(&["/bin/sh", "-c", "echo probe; exit 4"], false).command;
     let done = runtime.exec_sync(container, command).await.expect("runs");
     assert_eq!((done.code, &done.stdout[..]), (4, &b"probe\n"[..]));
+    a_cancelled_probe_is_killed(runtime, container).await;
     if let Ok(mut stream) = runtime.exec(container, exec(&["/no/such/program"], false)).await {
         assert_ne!(exit(&mut stream).await, Ok(0));
     }
+}
+
+async fn a_cancelled_probe_is_killed(runtime: &dyn Runtime, container: &str) {
+    let command = |script| exec(&["/bin/sh", "-c", script], false).command;
+    let wait_until_running = async |wanted: bool| {
+        loop {
+            let found = runtime.exec_sync(container, command("kill -0 $(cat probe.pid)")).await;
+            if (found.expect("runs").code == 0) == wanted {
+                return;
+            }
+            rt::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let probe = command("echo $$ >probe.pid; exec sleep 600");
+    let probe = async { panic!("it ended: {:?}", runtime.exec_sync(container, probe).await.err()) };
+    rt::timeout(DEADLINE, rt::race(probe, wait_until_running(true))).await.expect("it starts");
+    rt::timeout(DEADLINE, wait_until_running(false)).await.expect("the probe's command is killed");
 }
 
 async fn exec_with_terminal(runtime: &dyn Runtime, container: &str) {

@@ -184,8 +184,9 @@ impl Registry<'_> {
         count: impl FnMut(usize) -> Result<(), ImageError>,
     ) -> Result<(), RuntimeError> {
         let path = images.blob(&descriptor.digest).map_err(RuntimeError::InvalidImage)?;
-        // Images share layers.
-        let _lock = images.fetching.hold(&descriptor.digest).await;
+        // Images share layers. A slow registry must not delay the same layer from another.
+        let download_name = format!("{} {}", self.endpoint.origin, descriptor.digest);
+        let _lock = images.fetching.hold(&download_name).await;
         if path.is_file() {
             return Ok(());
         }

@@ -310,6 +310,11 @@ fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// Returns the directory that the pod's containers see as `/dev/shm`.
+pub(crate) fn shared_memory(pod_dir: &Path, sandbox: &SandboxRecord) -> PathBuf {
+    if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") }
+}
+
 fn mounts(
     pod_dir: &Path,
     dir: &Path,
@@ -342,11 +347,7 @@ fn mounts(
         ),
         special("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         special("/sys", "sysfs", &["nosuid", "noexec", "nodev", sys]),
-        bind(
-            "/dev/shm",
-            if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") },
-            false,
-        ),
+        bind("/dev/shm", shared_memory(pod_dir, sandbox), false),
     ];
     mounts.extend(limits);
     let taken =

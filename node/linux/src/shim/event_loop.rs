@@ -160,7 +160,8 @@ impl EventLoop {
             let mut flags = PollFlags::empty();
             flags.set(PollFlags::POLLIN, !session.ended && self.accepts_input(session));
             flags.set(PollFlags::POLLOUT, !session.output.is_empty());
-            if !flags.is_empty() {
+            // `poll` always reports a closed connection, which must end the command of an exec.
+            if !flags.is_empty() || matches!(session.state, SessionState::Exec { .. }) {
                 tokens.push(Token::Session(*key));
                 fds.push(PollFd::new(session.stream.as_fd(), flags));
             }
@@ -263,7 +264,8 @@ impl EventLoop {
 
     fn read_session(&mut self, key: u64, flags: PollFlags) {
         let Some(session) = self.sessions.get_mut(&key) else { return };
-        if flags.intersects(PollFlags::POLLERR) {
+        let is_exec = matches!(session.state, SessionState::Exec { .. });
+        if flags.contains(PollFlags::POLLERR) || is_exec && flags.contains(PollFlags::POLLHUP) {
             session.broken = true;
         }
         let mut buffer = [0; 16 * 1024];

@@ -8,8 +8,8 @@ use std::path::{Component, Path, PathBuf};
 /// The symlinks that runc follows in one path.
 const LINKS_MAX: usize = 255;
 
-/// Checks the container whose root is mounted at `rootfs`.
-pub(super) fn check(rootfs: &Path, spec: &ContainerSpec) -> Result<(), ShimError> {
+/// Checks the container whose root is mounted at `rootfs`, and whose `/dev/shm` is `shm`.
+pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(), ShimError> {
     if std::fs::symlink_metadata(rootfs.join("dev")).is_ok_and(|dev| !dev.is_dir()) {
         return Err(ShimError::DevIsNoDirectory);
     }
@@ -19,6 +19,7 @@ pub(super) fn check(rootfs: &Path, spec: &ContainerSpec) -> Result<(), ShimError
 
     let mut tree = Tree { mounts: vec![("/".into(), Some(rootfs))] };
     tree.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), None)));
+    tree.mounts.push(("/dev/shm".into(), Some(shm)));
     for mount in &spec.mounts {
         let mut links_left = LINKS_MAX;
         let target = tree.resolve("/".into(), Path::new(&mount.target), &mut links_left);
@@ -96,7 +97,7 @@ mod tests {
                 ..Mount::default()
             };
             let mounts = targets.iter().map(mount).collect();
-            check(&rootfs, &ContainerSpec { mounts, ..ContainerSpec::default() }).is_ok()
+            check(&rootfs, &volume, &ContainerSpec { mounts, ..ContainerSpec::default() }).is_ok()
         };
 
         assert!(allowed(&volume, &["/data", "/data/in", "/dev/shm", "/loop"]));
@@ -107,6 +108,7 @@ mod tests {
             &["/a/../dev/pts"],
             &["/devices/null"],
             &["/data", "/data/up"],
+            &["/dev/shm/up"],
             &["/proc/self/root/dev"],
         ] {
             assert!(!allowed(&volume, targets), "{targets:?}");

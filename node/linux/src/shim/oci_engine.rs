@@ -117,7 +117,8 @@ impl OciEngine {
     ) -> Result<Progress, ShimError> {
         let spec = &record.spec;
         oci::mount_root(dir, &record.run.lowers, spec.privileged).map_err(ShimError::Oci)?;
-        mount_targets::check(&dir.join("rootfs"), spec)?;
+        let shm = bundle::shared_memory(&self.dir, &self.sandbox);
+        mount_targets::check(&dir.join("rootfs"), &shm, spec)?;
 
         let limited = spec.limits().is_bounded() || self.sandbox.spec.limits.is_bounded();
         let container = NewContainer {
