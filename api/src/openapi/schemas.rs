@@ -245,7 +245,10 @@ fn schema(message: &Message, fields: &[&'static MessageField]) -> Value {
                 .insert(name.into(), json!({"type": "string", "description": description(name)}));
         }
     }
-    let mut schema = json!({"type": "object", "properties": properties});
+    let mut schema = json!({"type": "object"});
+    if !properties.is_empty() {
+        schema["properties"] = properties.into();
+    }
     if let Some((_, required)) = REQUIRED.iter().find(|(known, _)| *known == message.name) {
         schema["required"] = json!(required);
     }

@@ -246,12 +246,14 @@ fn v2_in_protobuf_has_the_numbers_of_gnostic() {
 }
 
 #[test]
-fn no_document_has_an_empty_list_that_go_would_omit() {
+fn no_document_has_an_empty_list_or_map_that_go_would_omit() {
     let kinds = KindRegistry::new([]);
     for group in kinds.groups() {
         for version in kinds.versions(group) {
             let text = document(&kinds, group, version).expect("served").to_string();
-            assert!(!text.contains("\":[]"), "{group}/{version}");
+            for empty in [r#"":[]"#, r#""properties":{}"#] {
+                assert!(!text.contains(empty), "{group}/{version} has {empty}");
+            }
         }
     }
 }

@@ -10,6 +10,20 @@ pub struct Scope {
     pub values: Vec<String>,
 }
 
+impl Scope {
+    /// Whether the requirement holds for an object that has the `class`, or none.
+    pub(crate) fn selects(&self, class: Option<&str>) -> bool {
+        let listed = self.values.iter().any(|value| Some(value.as_str()) == class);
+        match self.operator.as_str() {
+            "In" => listed,
+            "NotIn" => !listed,
+            "Exists" => class.is_some(),
+            "DoesNotExist" => class.is_none(),
+            _ => false,
+        }
+    }
+}
+
 /// The scopes of a quota's spec.
 pub(super) fn read(spec: &Value) -> Vec<Scope> {
     let texts = |list: &Value| -> Vec<String> {

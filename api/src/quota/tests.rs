@@ -153,6 +153,21 @@ fn scopes_select_pods() {
     }
 }
 
+#[test]
+fn the_scope_of_a_volume_attributes_class_selects_claims() {
+    let gold = json!({"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["gold"]});
+    let mut value = quota(json!({"persistentvolumeclaims": "9"}));
+    value["spec"]["scopeSelector"] = json!({"matchExpressions": [gold]});
+    let counted = [("", ""), ("gold", ""), ("silver", ""), ("silver", "gold")].map(|(new, old)| {
+        let claim = json!({
+            "spec": {"volumeAttributesClassName": new},
+            "status": {"currentVolumeAttributesClassName": old},
+        });
+        !Quota::read(&value).usage_of("persistentvolumeclaims", &claim).is_empty()
+    });
+    assert_eq!(counted, [false, true, false, true]);
+}
+
 /// Builds a stored quota with these limits and this usage.
 fn kept(hard: Value, used: Value) -> Arc<Object> {
     let mut value = quota(hard);

@@ -4,6 +4,7 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity, thousandths};
+use crate::quota::scope::Scope;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
@@ -30,10 +31,23 @@ pub const STRATEGY: Strategy = Strategy {
             matches!(name, RESOURCE | "requests.storage") || name.contains(STORAGE_CLASS_SUFFIX)
         },
         usage: quota_usage,
+        matches_scope: Some(matches_scope),
         ..UsageEvaluator::NONE
     }),
     ..Strategy::NONE
 };
+
+/// During a change of its VolumeAttributesClass, a claim counts for each class that it names.
+fn matches_scope(scope: &Scope, claim: &Value) -> bool {
+    let classes = [
+        text(&claim["spec"], "volumeAttributesClassName"),
+        text(&claim["status"], "currentVolumeAttributesClassName"),
+        text(&claim["status"]["modifyVolumeStatus"], "targetVolumeAttributesClassName"),
+    ];
+    let mut classes = classes.into_iter().filter(|class| !class.is_empty());
+    scope.name == "VolumeAttributesClass"
+        && (scope.selects(classes.next()) || classes.any(|class| scope.selects(Some(class))))
+}
 
 const COLUMNS: &[Column] = &[
     Column::NAME,

@@ -99,11 +99,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     validation::validate_spec(spec, "spec", errors);
 }
 
-/// A negative grace period of a new pod becomes one second.
-fn reset_fields(request: &AdmissionRequest<'_>, pod: &mut Value) {
-    if request.old.is_none()
-        && pod["spec"]["terminationGracePeriodSeconds"].as_i64().is_some_and(|grace| grace < 0)
-    {
+/// A negative grace period becomes one second.
+fn reset_fields(_: &AdmissionRequest<'_>, pod: &mut Value) {
+    if pod["spec"]["terminationGracePeriodSeconds"].as_i64().is_some_and(|grace| grace < 0) {
         pod["spec"]["terminationGracePeriodSeconds"] = 1.into();
     }
 }

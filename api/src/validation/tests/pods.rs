@@ -322,6 +322,13 @@ fn a_resize_changes_only_resources() {
 }
 
 #[test]
+fn a_resize_of_pod_level_resources_is_refused_and_not_dropped() {
+    let sized = |cpu: &str| pod(json!({"resources": {"requests": {"cpu": cpu}}}), json!({}));
+    let messages = message(through("resize", &sized("1"), &sized("2")));
+    assert!(messages.contains("pod-level resources cannot be resized"), "{messages}");
+}
+
+#[test]
 fn an_init_container_can_be_resized_unless_that_restarts_it() {
     let resize = |policy: &str| {
         let sized = |cpu: &str| {

@@ -91,15 +91,7 @@ fn matches_scope(scope: &Scope, pod: &Value) -> bool {
         "NotBestEffort" => !best_effort,
         "CrossNamespacePodAffinity" => has_cross_namespace_affinity(&spec["affinity"]),
         "PriorityClass" => {
-            let class = spec["priorityClassName"].as_str().unwrap_or_default();
-            let listed = scope.values.iter().any(|value| value == class);
-            match scope.operator.as_str() {
-                "In" => !class.is_empty() && listed,
-                "NotIn" => !listed,
-                "Exists" => !class.is_empty(),
-                "DoesNotExist" => class.is_empty(),
-                _ => false,
-            }
+            scope.selects(spec["priorityClassName"].as_str().filter(|class| !class.is_empty()))
         }
         _ => false,
     }

@@ -6,6 +6,8 @@ use serde_json::Value;
 /// Copies `resources` and `resizePolicy` of each container from the requested spec. If the
 /// container names differ, copies the whole list, which validation rejects.
 pub(super) fn copy_resources(requested: &Value, spec: &mut Value) {
+    // Validation refuses a change, which must not be dropped silently.
+    copy_field(requested, spec, "resources");
     for list in ["containers", "initContainers"] {
         if !names(spec, list).eq(names(requested, list)) {
             copy_field(requested, spec, list);

@@ -212,6 +212,11 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
         errors.forbidden("", "windows pods cannot be resized");
         return;
     }
+    if before["resources"] != after["resources"] {
+        let detail = "pod-level resources cannot be resized yet: replace the pod";
+        errors.forbidden("spec.resources", detail);
+        return;
+    }
     let class = qos::qos_class(after);
     let previous = match text(&old["status"], "qosClass") {
         "" => qos::qos_class(before),
