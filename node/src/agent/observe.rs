@@ -94,6 +94,7 @@ fn container_run(sandbox: &str, view: &ContainerView) -> ContainerRun {
         attempt: view.attempt,
         level: view.level,
         round: view.round,
+        image: view.image.clone(),
         image_id: view.image_id.clone(),
         limits: view.limits,
         resources: view.resources.clone(),

@@ -18,6 +18,7 @@ use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
 use model::revision::Millis;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub(crate) struct PodState {
     pub(crate) requests: Requests,
     /// A requested resize. It takes effect when the node has enough free resources.
     pending_resize: Option<(Requests, Arc<Pod>)>,
+    /// The containers whose image has changed during its pull.
+    outdated_pulls: BTreeSet<String>,
     /// The result of node admission; `None` until it is decided.
     pub(crate) admission: Option<Result<(), Rejection>>,
     /// The status that was generated last. The next status reuses its timestamps.
@@ -71,6 +74,7 @@ impl PodState {
             observed: Observed::default(),
             requests: Requests::of(object),
             pending_resize: None,
+            outdated_pulls: BTreeSet::new(),
             admission: None,
             status: None,
             tokens: Tokens::default(),
@@ -106,6 +110,17 @@ impl PodState {
         }
         let old = std::mem::replace(&mut self.pod, pod);
         let (Ok(old), Ok(new)) = (&old, &self.pod) else { return false };
+        let mains = old.spec.containers.iter().zip(&new.spec.containers);
+        for (was, is) in old.spec.init_containers.iter().zip(&new.spec.init_containers).chain(mains)
+        {
+            // The pod's right to use an image was checked for the old name only.
+            if was.image != is.image {
+                self.observed.images.remove(&is.name);
+                if self.observed.is_busy(&ActionKey::Image(is.name.clone())) {
+                    self.outdated_pulls.insert(is.name.clone());
+                }
+            }
+        }
         let (was, is) = (&old.metadata, &new.metadata);
         (&was.labels, &was.annotations, &old.spec) != (&is.labels, &is.annotations, &new.spec)
     }
@@ -295,7 +310,9 @@ impl PodState {
             }
             ActionResult::Image(container, result) => {
                 self.observed.busy.remove(&ActionKey::Image(container.clone()));
-                self.record_image(container, result.map(|image| image.id), now);
+                if !self.outdated_pulls.remove(&container) {
+                    self.record_image(container, result.map(|image| image.id), now);
+                }
             }
             ActionResult::Started(container, result) => {
                 // The next start checks the image pull policy again.
@@ -479,6 +496,29 @@ mod tests {
                 ImageState::Failed(failure) if failure.count == count
             ));
         }
+    }
+
+    #[test]
+    fn the_result_of_a_pull_does_not_count_for_another_image() {
+        let object = |image: &str| {
+            json!({
+                "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+                "spec": {"containers": [{"name": "c", "image": image}]},
+            })
+        };
+        let pull = Action::Image { container: "c".into() };
+        let pulled = || ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into())));
+        let mut state = PodState::new(core_v1::Pod::new(&object("own")));
+        state.begin(&pull, Millis(0));
+        state.update(core_v1::Pod::new(&object("private")));
+        state.finish(pulled(), Millis(1));
+        assert!(state.observed.images.is_empty());
+
+        state.begin(&pull, Millis(2));
+        state.finish(pulled(), Millis(3));
+        assert!(state.observed.images.contains_key("c"));
+        state.update(core_v1::Pod::new(&object("other")));
+        assert!(state.observed.images.is_empty());
     }
 
     #[test]

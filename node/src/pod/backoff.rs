@@ -95,6 +95,7 @@ mod tests {
             attempt: level,
             level,
             round: 0,
+            image: String::new(),
             image_id: String::new(),
             limits: None,
             resources: serde_json::Value::Null,

@@ -54,6 +54,8 @@ pub struct ContainerRun {
     pub level: u32,
     /// How often all containers of the pod were restarted before this run.
     pub round: u32,
+    /// The image that the spec named at the start; empty if unknown.
+    pub image: String,
     pub image_id: String,
     /// The current limits; `None` if the runtime sets no limits.
     pub limits: Option<Limits>,

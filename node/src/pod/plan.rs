@@ -4,9 +4,9 @@ use super::action_key::ActionKey;
 use super::backoff;
 use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
-use super::resources::{Limits, limits};
+use super::resources::{Limits, container_limits};
 use super::round::{self, Round};
-use super::spec::{Container, Pod};
+use super::spec::{Container, Pod, RestartPolicy};
 use crate::limits::STOP_GRACE_MIN;
 use api::typed::PodPhase;
 use model::injected_bugs::{Bug, injected};
@@ -512,6 +512,7 @@ fn sync_container(
         let counts = RunCounts { attempt: 0, level: 0, round };
         return start_container(observed, container, counts, now, plan);
     };
+    let has_new_image = !newest.image.is_empty() && newest.image != container.image;
     match &newest.state {
         ContainerState::Created => {
             let starting = observed.is_busy(&ActionKey::Start(container.name.clone()));
@@ -528,6 +529,10 @@ fn sync_container(
                 let grace = grace.unwrap_or_else(|| pod.grace_period());
                 let by = StopOptions { kill_at: now + grace, may_signal: true, reason: &reason };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
+            } else if has_new_image && always_restarts(pod, container) {
+                let (kill_at, reason) = (now + pod.grace_period(), "its image has changed");
+                let by = StopOptions { kill_at, may_signal: true, reason };
+                stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {
                 resize(pod, observed, container, newest, now, plan);
             }
@@ -543,11 +548,11 @@ fn sync_container(
         ContainerState::Exited(exit) => {
             let moved = newest.sandbox != current.sandbox;
             let again = backoff::should_restart(pod, container, exit);
-            let due =
-                if moved && again { exit.finished } else { backoff::restart_due(newest, exit) };
+            let at_once = again && (moved || has_new_image);
+            let due = if at_once { exit.finished } else { backoff::restart_due(newest, exit) };
             let again = again || (moved && is_init_container(pod, container));
             if again && due <= now {
-                let level = backoff::level_after(newest, exit);
+                let level = if has_new_image { 0 } else { backoff::level_after(newest, exit) };
                 let counts = RunCounts { attempt: newest.attempt + 1, level, round };
                 start_container(observed, container, counts, now, plan);
             } else if again {
@@ -555,6 +560,15 @@ fn sync_container(
             }
         }
     }
+}
+
+/// Whether the container runs again after any exit. Another one keeps its image until it exits,
+/// because stopping it could end the pod.
+fn always_restarts(pod: &Pod, container: &Container) -> bool {
+    let policy = container.restart_policy.unwrap_or(pod.spec.restart_policy);
+    container.is_sidecar() && is_init_container(pod, container)
+        || policy == RestartPolicy::Always
+            && pod.spec.containers.iter().any(|main| main.name == container.name)
 }
 
 /// Applies changed CPU and memory to a running container. Restarts the container if its resize
@@ -567,7 +581,7 @@ fn resize(
     now: Millis,
     plan: &mut Plan,
 ) {
-    let desired = limits(&container.resources);
+    let desired = container_limits(pod, container);
     let Some(current) = attempt.limits.filter(|current| *current != desired) else { return };
     let memory = current.memory_bytes != desired.memory_bytes;
     let cpu = (current.cpu_shares, current.cpu_quota) != (desired.cpu_shares, desired.cpu_quota);

@@ -102,6 +102,20 @@ pub fn limits(resources: &Resources) -> Limits {
     Limits { cpu_shares: shares(resources), cpu_quota: quota(resources), memory_bytes }
 }
 
+/// The limits of a container's cgroup. Where it has none, it gets the pod-level one, because
+/// programs such as the JVM size themselves by their own cgroup (KEP-2837).
+#[must_use]
+pub fn container_limits(pod: &Pod, container: &Container) -> Limits {
+    let (own, of_pod) = (limits(&container.resources), limits(&pod.spec.resources));
+    let names_cpu = container.resources.requests.contains_key("cpu") || own.cpu_quota.is_some();
+    let cpu_limit = Resources { limits: pod.spec.resources.limits.clone(), ..Resources::default() };
+    Limits {
+        cpu_shares: if names_cpu { own.cpu_shares } else { shares(&cpu_limit) },
+        cpu_quota: own.cpu_quota.or(of_pod.cpu_quota),
+        memory_bytes: own.memory_bytes.or(of_pod.memory_bytes),
+    }
+}
+
 /// The limits from pod-level `resources`, with the overhead. Zero CPU shares mean the sum of the
 /// containers' shares.
 #[must_use]
@@ -222,6 +236,22 @@ mod tests {
         for (text, expected) in table {
             assert_eq!(thousandths(&Quantity::Text(text.into())), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_container_without_a_limit_gets_that_of_its_pod() {
+        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {
+            "resources": {"limits": {"cpu": "2", "memory": "1000"}},
+            "containers": [{"name": "a"}, {"name": "b", "resources": {"limits": {"cpu": "1"}}}],
+        }});
+        let pod: Pod = serde_json::from_value(pod).expect("a pod");
+        let found = pod.spec.containers.iter().map(|one| container_limits(&pod, one));
+        let expected = [2, 1].map(|cores: i64| Limits {
+            cpu_shares: cores.cast_unsigned() * 1_024,
+            cpu_quota: Some(cores * 100_000),
+            memory_bytes: Some(1_000),
+        });
+        assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::backoff;
 use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
 use super::plan::{Stage, stage, terminal_phase};
 use super::probe;
-use super::resources::{self, limits};
+use super::resources::{self, container_limits};
 use super::round::{self, Round};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
@@ -212,11 +212,15 @@ pub fn unreadable(cause: &str, host: &HostInfo, now: Millis) -> Value {
 /// The status of a pod that node admission rejected.
 #[must_use]
 pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<PodStatus<'_>>, now: Millis) -> Value {
-    json!({
+    let mut status = json!({
         "phase": "Failed", "reason": cause.reason, "message": cause.message,
         "qosClass": resources::qos(pod).name(),
         "startTime": start_time(before, now),
-    })
+    });
+    if pod.metadata.generation > 0 {
+        PodStatus::FIELD.observed_generation().set(&mut status, pod.metadata.generation);
+    }
+    status
 }
 
 /// The phase is terminal only when no container runs, sidecars included. Then the pod's resources
@@ -304,9 +308,8 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
             .iter()
             .chain(&pod.spec.init_containers)
             .find(|one| one.name == *name)?;
-        let differs = attempt
-            .limits
-            .is_some_and(|current| current != super::resources::limits(&container.resources));
+        let differs =
+            attempt.limits.is_some_and(|current| current != container_limits(pod, container));
         let key = ActionKey::Resize(attempt.id.clone());
         let failure = observed.failure(&key).map(|failure| ("Error", failure.message.clone()));
         failure.or_else(|| (differs || observed.is_busy(&key)).then(|| ("", String::new())))
@@ -379,6 +382,8 @@ fn container_status(
             ContainerState::Exited(exit) => (terminated(exit, attempt, host), previous),
         },
     };
+    let running = newest.filter(|run| run.is_running() && !run.image.is_empty());
+    let image = running.map_or(&container.image, |run| &run.image);
     let image_id = match (newest, observed.images.get(&container.name)) {
         (Some(attempt), _) => attempt.image_id.clone(),
         (None, Some(ImageState::Present { id })) => id.clone(),
@@ -386,7 +391,7 @@ fn container_status(
     };
     let mut status = json!({
         "name": container.name, "state": state, "lastState": {}, "ready": ready, "started": started,
-        "restartCount": newest.map_or(0, |attempt| attempt.attempt), "image": container.image,
+        "restartCount": newest.map_or(0, |attempt| attempt.attempt), "image": image,
         "imageID": image_id,
     });
     if let Some((exit, attempt)) = last {
@@ -395,12 +400,13 @@ fn container_status(
     if let Some(attempt) = newest {
         ContainerStatus::FIELD.container_id().set(&mut status, id(attempt, host));
     }
-    add_setup(container, newest, host, &mut status);
+    add_setup(pod, container, newest, host, &mut status);
     status
 }
 
 /// Adds the mounts, stop signal, resources and user of the container's newest run.
 fn add_setup(
+    pod: &Pod,
     container: &Container,
     newest: Option<&ContainerRun>,
     host: &HostInfo,
@@ -426,7 +432,7 @@ fn add_setup(
         ContainerStatus::FIELD.stop_signal().set(status, container.lifecycle.stop_signal.as_str());
     }
     let Some(newest) = newest else { return };
-    let resized = newest.is_running() && newest.limits == Some(limits(&container.resources));
+    let resized = newest.is_running() && newest.limits == Some(container_limits(pod, container));
     let resources = match resized {
         true => serde_json::to_value(&container.resources).unwrap_or_default(),
         false => newest.resources.clone(),

@@ -3,7 +3,7 @@
 use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::plan::RunCounts;
 use crate::pod::resources::{
-    Qos, memory_bytes, overhead, pod_limits, qos, quota, shares, total_limits,
+    Qos, container_limits, memory_bytes, overhead, pod_limits, qos, total_limits,
 };
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::pod::sysctl;
@@ -129,6 +129,7 @@ pub(crate) fn container(
         |args: &[String]| args.iter().map(|arg| crate::pod::env::expand(arg, &known)).collect();
     let mut groups = all.supplemental_groups.clone();
     groups.extend(all.fs_group);
+    let limits = container_limits(pod, container);
     ContainerSpec {
         name: container.name.clone(),
         attempt: start.counts.attempt,
@@ -152,10 +153,9 @@ pub(crate) fn container(
         capabilities_add: own.capabilities.add.clone(),
         capabilities_drop: own.capabilities.drop.clone(),
         seccomp: own.seccomp_profile.as_ref().or(all.seccomp_profile.as_ref()).map(profile),
-        cpu_shares: shares(&container.resources),
-        cpu_quota: quota(&container.resources),
-        memory_bytes: memory_bytes(&container.resources.limits)
-            .and_then(|bytes| i64::try_from(bytes).ok()),
+        cpu_shares: limits.cpu_shares,
+        cpu_quota: limits.cpu_quota,
+        memory_bytes: limits.memory_bytes,
         oom_score: oom_score(pod, container, start.defaults.memory_bytes),
         tty: container.tty,
         stdin: container.stdin,

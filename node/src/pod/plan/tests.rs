@@ -30,6 +30,7 @@ fn attempt(name: &str, number: u32, level: u32, state: ContainerState) -> Contai
         attempt: number,
         level,
         round: 0,
+        image: String::new(),
         image_id: "i@x".into(),
         limits: None,
         resources: serde_json::Value::Null,
@@ -696,9 +697,22 @@ fn a_running_init_container_is_resized() {
     let pod = pod(json!({"initContainers": [init], "containers": [{"name": "a"}]}));
     let run = attempt("x", 0, 0, ContainerState::Running { since: Millis(0) });
     let observed = with(up(), "x", vec![ContainerRun { limits: Some(Limits::default()), ..run }]);
-    let limits = limits(&pod.spec.init_containers[0].resources);
+    let limits = container_limits(&pod, &pod.spec.init_containers[0]);
     assert_eq!(
         plan(&pod, &observed, Millis(0)).actions,
         [Action::Resize { id: "x0".into(), limits }]
     );
+}
+
+#[test]
+fn a_new_image_replaces_a_running_container_and_ends_its_back_off() {
+    let old = |state| ContainerRun { image: "old".into(), ..attempt("a", 4, 4, state) };
+    let running = with(up(), "a", vec![old(ContainerState::Running { since: Millis(0) })]);
+    let actions = plan(&one(), &running, Millis(9)).actions;
+    assert!(matches!(actions[..], [Action::Stop { .. }]), "{actions:?}");
+    let once = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}));
+    assert_eq!(plan(&once, &running, Millis(9)).actions, []);
+
+    let stopped = with(up(), "a", vec![old(exited(1, 5))]);
+    assert_eq!(plan(&one(), &stopped, Millis(9)).actions, [start("a", 5, 0)]);
 }

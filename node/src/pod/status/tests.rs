@@ -25,6 +25,7 @@ fn attempt(number: u32, level: u32, state: ContainerState) -> ContainerRun {
         attempt: number,
         level,
         round: 0,
+        image: String::new(),
         image_id: "i@sha256:x".into(),
         limits: None,
         resources: json!({"requests": {"cpu": "1"}}),
@@ -426,4 +427,12 @@ fn a_pod_whose_containers_all_restart_has_not_ended() {
     assert!(
         conditions.any(|one| one.r#type() == ALL_CONTAINERS_RESTARTING && one.status().is_true())
     );
+}
+
+#[test]
+fn a_rejected_pod_has_its_observed_generation() {
+    let mut pod = pod(json!({"containers": [{"name": "c"}]}));
+    pod.metadata.generation = 3;
+    let cause = Rejection { reason: "OutOfcpu".into(), message: String::new() };
+    assert_eq!(rejected(&pod, &cause, None, Millis(0))["observedGeneration"], 3);
 }
