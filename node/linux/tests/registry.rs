@@ -108,6 +108,32 @@ async fn a_private_registry_requires_valid_credentials() {
 }
 
 #[tokio::test]
+async fn another_image_cannot_get_private_content_by_its_digest() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let images = Arc::new(store(dir.path()));
+    let private = format!("{}/app:1", registry(image("app"), true).await);
+    let known = || Some(Credentials { user: "ann".into(), password: "secret".into() });
+    let layers = pull(&images, &private, known()).await.expect("succeeds").lowers;
+    assert_eq!(pull(&images, &private, known()).await.expect("succeeds").lowers, layers);
+
+    // This registry answers for each blob, but does not have it.
+    let mut empty = image("app");
+    for (_, blob) in empty.iter_mut().filter(|(path, _)| path.contains("/blobs/")) {
+        blob.clear();
+    }
+    // This one has the configuration, which names the unpacked layer, and a layer of its own.
+    let mut other_layer = image("app");
+    let (private_layer, own) = (digest_of(&[0; 1_024]), vec![0; 2_048]);
+    let manifest = other_layer.get_mut("/v2/app/manifests/1").expect("a manifest");
+    *manifest = String::from_utf8_lossy(manifest).replace(&private_layer, &digest_of(&own)).into();
+    other_layer.insert(format!("/v2/app/blobs/{}", digest_of(&own)), own);
+    for content in [empty, other_layer] {
+        let found = pull(&images, &format!("{}/app:1", registry(content, false).await), None).await;
+        assert!(matches!(found, Err(RuntimeError::InvalidImage(_))), "{found:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_pull_tries_a_mirror_before_the_registry() {
     let dir = tempfile::tempdir().expect("a directory");
     let (empty, mirror) =

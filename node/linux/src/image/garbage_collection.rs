@@ -76,9 +76,8 @@ impl ImageStore {
             }
         }
         let mut unlinked = Vec::new();
-        for (dir, needed) in
-            [(self.dir.join("layers"), &layers), (self.dir.join("blobs/sha256"), &blobs)]
-        {
+        for (dir, needed) in [("layers", &layers), ("blobs/sha256", &blobs), ("origins", &blobs)] {
+            let dir = self.dir.join(dir);
             // Only layers of the built-in image are not named by a digest.
             let ours = |name: &String| hex(&format!("sha256:{name}")).is_ok();
             let unused = |path: &PathBuf| {

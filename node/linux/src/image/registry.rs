@@ -187,20 +187,30 @@ impl Registry<'_> {
         // Images share layers. A slow registry must not delay the same layer from another.
         let download_name = format!("{} {}", self.endpoint.origin, descriptor.digest);
         let _lock = images.fetching.hold(&download_name).await;
-        if path.is_file() {
+        let private =
+            images.private_origin(&descriptor.digest).map_err(RuntimeError::ImageStore)?;
+        if path.is_file() && private.is_none() {
             return Ok(());
         }
         let response = self.get(&self.address(&format!("blobs/{}", descriptor.digest))).await?;
+        // Anybody can name a digest. The registry of a private blob has now granted it to this
+        // pull, and any other registry must show that it has the content.
+        if path.is_file() && private.as_ref() == Some(&self.endpoint.origin) {
+            return Ok(());
+        }
         let temporary = TemporaryPath(images.temporary_path());
         let digest = download(response, &temporary.0, count).await?;
-        match digest == descriptor.digest {
-            true => images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::ImageStore),
-            false => Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
+        if digest != descriptor.digest {
+            return Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
                 content: "content",
                 found: digest,
                 expected: descriptor.digest.clone(),
-            })),
+            }));
         }
+
+        let origin = self.credentials.as_ref().map(|_| self.endpoint.origin.as_str());
+        images.set_private_origin(&digest, origin).map_err(RuntimeError::ImageStore)?;
+        images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::ImageStore)
     }
 
     /// Sends a GET request, authenticates on a challenge, and follows redirects.

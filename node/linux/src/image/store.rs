@@ -64,7 +64,7 @@ impl ImageStore {
     /// # Errors
     /// If the directory cannot be used.
     pub fn open(dir: &Path, binary: &Path) -> Result<Self, ImageError> {
-        for part in ["blobs/sha256", "layers", "names", "coming"] {
+        for part in ["blobs/sha256", "layers", "names", "origins", "coming"] {
             std::fs::create_dir_all(dir.join(part)).cannot("create the image store")?;
         }
         // The path must be absolute: the shim mounts layers from another working directory.
@@ -171,7 +171,7 @@ impl ImageStore {
         let mut lowers = Vec::new();
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
             let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
-            let layer_dir = self.layer_dir(diff, &lowers)?;
+            let layer_dir = self.layer_dir(&layer.digest, diff, &lowers)?;
             if !layer_dir.is_dir() {
                 let temporary = TemporaryPath(self.temporary_path());
                 let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
@@ -204,10 +204,11 @@ impl ImageStore {
     }
 
     /// The directory of the layer `diff` on top of `lowers`. An unpacked layer depends on those
-    /// below it, so its name covers theirs, as a ChainID does.
-    fn layer_dir(&self, diff: &str, lowers: &[PathBuf]) -> Result<PathBuf, ImageError> {
+    /// below it, so its name covers theirs, as a ChainID does. It also covers the `blob`, so that
+    /// an image cannot get a private layer by naming its `diff`.
+    fn layer_dir(&self, blob: &str, diff: &str, lowers: &[PathBuf]) -> Result<PathBuf, ImageError> {
         let below = lowers.first().and_then(|lower| lower.file_name()).unwrap_or_default();
-        let chain = format!("{FORMAT} {} {}", below.display(), hex(diff)?);
+        let chain = format!("{FORMAT} {} {} {}", below.display(), hex(diff)?, hex(blob)?);
         Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
     }
 
@@ -308,6 +309,29 @@ impl ImageStore {
         std::fs::rename(temporary, self.blob(digest)?)
             .cannot("move a blob into the image store")?;
         Ok(())
+    }
+
+    /// Returns the registry from which a blob was downloaded with credentials, or `None` if every
+    /// pod may use the blob.
+    pub(super) fn private_origin(&self, digest: &str) -> Result<Option<String>, ImageError> {
+        let path = self.dir.join("origins").join(hex(digest)?);
+        match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            result => Ok(Some(result.cannot_on("read", &path)?)),
+        }
+    }
+
+    /// Records the result of `private_origin`.
+    pub(super) fn set_private_origin(
+        &self,
+        digest: &str,
+        origin: Option<&str>,
+    ) -> Result<(), ImageError> {
+        let path = self.dir.join("origins").join(hex(digest)?);
+        match origin {
+            Some(origin) => self.write(&path, origin.as_bytes()),
+            None => Ok(tree::remove(&path).cannot_on("remove", &path)?),
+        }
     }
 
     pub(super) fn read_json<T: serde::de::DeserializeOwned>(

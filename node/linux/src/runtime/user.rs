@@ -1,10 +1,11 @@
 //! Resolves a container's user and groups from the pod's IDs, or from the image's user and
 //! `/etc/passwd`.
 use crate::image::Image;
-use crate::image::layers::Layers;
+use crate::image::layers::{Follow, Layers};
 use crate::limits::USER_FILE_BYTES_MAX;
 use node::runtime::{ContainerSpec, RuntimeError};
 use std::io::{self, Read as _};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 /// The largest UID and GID, as in Kubernetes and runc. The kernel reads 4294967295 as "unchanged".
@@ -65,6 +66,15 @@ pub fn resolve(spec: &ContainerSpec, image: &Image) -> Result<(u32, u32, Vec<u32
     }
     groups.sort_unstable();
     groups.dedup();
+    // runc looks each of these numbers up as a name first.
+    let is_misleading = |line: &Line<'_>| {
+        line.name.parse().is_ok_and(|id| id != line.id && groups.binary_search(&id).is_ok())
+    };
+    if let Some(Line { name, id, .. }) = lines(&group_file).find(is_misleading) {
+        return Err(RuntimeError::Config(format!(
+            "the image's /etc/group gives the name {name} to the group {id}: rename that group"
+        )));
+    }
     match groups.last().max(Some(&user)).copied().filter(|id| *id > ID_MAX) {
         Some(id) => Err(RuntimeError::Config(format!(
             "the image's user or group {id} is out of range: it must be at most {ID_MAX}"
@@ -95,8 +105,16 @@ fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
 /// The text of a file in the image; empty if there is no such file.
 fn read(image: &Image, path: &str) -> Result<String, RuntimeError> {
     let mut bytes = Vec::new();
-    let result = Layers(&image.lowers).open(Path::new(path)).and_then(|file| {
-        let Some(file) = file else { return Ok(()) };
+    let layers = Layers(&image.lowers);
+    let result = layers.open(Path::new(path)).and_then(|file| {
+        let Some(file) = file else {
+            // runc would wait for a pipe.
+            let node = layers.resolve(Path::new(path), Follow::All)?.node;
+            return match node.is_some_and(|node| node.meta.file_type().is_fifo()) {
+                true => Err(io::Error::other("it is a named pipe")),
+                false => Ok(()),
+            };
+        };
         if file.take(USER_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > USER_FILE_BYTES_MAX
         {
             return Err(io::Error::other(format!("it is larger than {USER_FILE_BYTES_MAX} bytes")));
@@ -133,6 +151,20 @@ mod tests {
             assert_eq!(resolve(&spec, &image).expect("resolves").1, group, "{target:?}");
             std::fs::remove_file(upper.join("etc")).expect("removes");
         }
+    }
+
+    #[test]
+    fn files_that_would_mislead_or_block_runc_are_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let image = Image { lowers: vec![dir.path().to_owned()], ..Image::default() };
+        let spec = ContainerSpec { groups: vec![2_000], ..ContainerSpec::default() };
+        let error = || resolve(&spec, &image).expect_err("it is refused").to_string();
+        std::fs::create_dir(dir.path().join("etc")).expect("makes");
+        std::fs::write(dir.path().join("etc/group"), "2000:x:6:\n").expect("writes");
+        assert!(error().contains("name 2000 to the group 6"));
+        let mode = nix::sys::stat::Mode::S_IRUSR;
+        nix::unistd::mkfifo(&dir.path().join("etc/passwd"), mode).expect("makes");
+        assert!(error().contains("/etc/passwd: it is a named pipe"));
     }
 
     #[test]

@@ -75,6 +75,8 @@ impl ShimEngine {
 
     /// Kills an exec of the container `id`.
     pub(super) fn kill_exec(&self, id: &str, child: &ChildProcess) -> Outcome {
+        // The command leads a process group, which has the children of a shell too.
+        send_signal(-child.pid, SIGKILL);
         send_signal(child.pid, SIGKILL);
         match (self.oci(), child.inner_pid) {
             (Some(engine), Some(pid)) => engine.call("kill", &["--pid", &pid.to_string(), id, "9"]),

@@ -2,7 +2,7 @@
 //! directory: it follows a symlink there to the host's files (CVE-2026-41579), and binds
 //! `/dev/null` and `/dev/pts/N` over other paths (CVE-2025-31133, CVE-2025-52565).
 use super::error::ShimError;
-use node::runtime::ContainerSpec;
+use node::runtime::{ContainerSpec, Mount};
 use std::path::{Component, Path, PathBuf};
 
 /// The symlinks that runc follows in one path.
@@ -20,7 +20,9 @@ pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(
     let mut tree = Tree { mounts: vec![("/".into(), Some(rootfs))] };
     tree.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), None)));
     tree.mounts.push(("/dev/shm".into(), Some(shm)));
-    for mount in &spec.mounts {
+    let termination = Mount { target: spec.termination_path.clone(), ..Mount::default() };
+    let has_termination = spec.termination_path.starts_with('/');
+    for mount in has_termination.then_some(&termination).into_iter().chain(&spec.mounts) {
         let mut links_left = LINKS_MAX;
         let target = tree.resolve("/".into(), Path::new(&mount.target), &mut links_left);
         let replaces_dev = ["/", "/dev", "/dev/null"].iter().any(|path| target == Path::new(path))
@@ -29,7 +31,7 @@ pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(
         if replaces_dev && (mount.source != target || target == Path::new("/")) {
             return Err(ShimError::MountReplacesDev { path: mount.target.clone(), target });
         }
-        tree.mounts.push((target, Some(&mount.source)));
+        tree.mounts.push((target, Some(&*mount.source).filter(|source| source.is_absolute())));
     }
     Ok(())
 }
@@ -77,7 +79,6 @@ impl Tree<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node::runtime::Mount;
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -102,6 +103,9 @@ mod tests {
 
         assert!(allowed(&volume, &["/data", "/data/in", "/dev/shm", "/loop"]));
         assert!(allowed(Path::new("/dev"), &["/dev"]));
+        let termination_path = "/devices/null".into();
+        let spec = ContainerSpec { termination_path, ..ContainerSpec::default() };
+        assert!(check(&rootfs, &volume, &spec).is_err());
         for targets in [
             &["/"][..],
             &["/dev/"],

@@ -161,10 +161,11 @@ pub(crate) fn container(
         stdin: container.stdin,
         stdin_once: container.stdin_once,
         stop_signal: container.lifecycle.stop_signal.clone(),
-        termination_path: container
-            .termination_message_path
-            .clone()
-            .unwrap_or_else(|| "/dev/termination-log".into()),
+        termination_path: match container.termination_message_path.as_deref() {
+            // Charts name this device to have no message. A file must not replace it.
+            None | Some("/dev/null") => "/dev/termination-log".into(),
+            Some(path) => path.into(),
+        },
         termination_log: container.termination_message_policy == "FallbackToLogsOnError",
         log_path: PathBuf::from(&container.name).join(format!("{}.log", start.counts.attempt)),
         env: start.env,

@@ -60,7 +60,14 @@ const GUARD_WORDS: &[&str] = &[
     "skipperfilter",
     "skipperpredicate",
 ];
-/// Words in a piece of raw configuration that restrict access.
+/// The beginnings of NGINX's and HAProxy's directives that are known not to restrict access.
+const HARMLESS_DIRECTIVES: &str = "add_header more_set_headers more_clear_headers expires gzip \
+    brotli charset etag client_ large_client_header_buffers keepalive_ send_timeout access_log \
+    error_log server_tokens sub_filter chunked_transfer_encoding proxy_set_header \
+    proxy_hide_header proxy_cookie_ proxy_buffer proxy_busy_ proxy_request_buffering proxy_cache \
+    proxy_http_version proxy_redirect proxy_connect_timeout proxy_read_timeout proxy_send_timeout \
+    grpc_set_header grpc_read_timeout grpc_send_timeout timeout compression";
+/// Words in another controller's settings that restrict access.
 const GUARD_DIRECTIVES: [&str; 8] =
     ["deny", "reject", "auth", "ssl_verify_client", "access_by_lua", "internal", "401", "403"];
 
@@ -206,7 +213,10 @@ fn is_off(value: &str) -> bool {
 
 fn is_guard(prefix: &str, key: &str, value: &str) -> bool {
     let word = key.replace(['-', '_', '.'], "").to_ascii_lowercase();
-    if word.contains("snippet") && !word.starts_with("auth") || word.starts_with("config") {
+    if word.contains("snippet") && !word.starts_with("auth") {
+        return !is_harmless_snippet(value);
+    }
+    if word.starts_with("config") {
         return GUARD_DIRECTIVES.iter().any(|directive| value.contains(directive));
     }
     // These only name a realm, exempt clients from a rate limit, or configure CORS.
@@ -216,6 +226,29 @@ fn is_guard(prefix: &str, key: &str, value: &str) -> bool {
     !is_off(value)
         && !is_harmless
         && (is_policy || GUARD_WORDS.iter().any(|part| word.contains(part)))
+}
+
+/// Whether each directive of a piece of raw configuration is known not to restrict access.
+fn is_harmless_snippet(snippet: &str) -> bool {
+    let (mut quote, mut escaped, mut comment) = (None, false, false);
+    let ends_directive = |character: char| {
+        match (character, quote) {
+            ('\n', None) => comment = false,
+            _ if comment || std::mem::take(&mut escaped) => return false,
+            ('\\', _) => escaped = true,
+            ('#', None) => comment = true,
+            ('"' | '\'', None) => quote = Some(character),
+            _ if quote == Some(character) => quote = None,
+            _ => {}
+        }
+        quote.is_none() && matches!(character, ';' | '\n')
+    };
+    let is_harmless = |directive: &str| {
+        directive.is_empty()
+            || directive.starts_with('#')
+            || HARMLESS_DIRECTIVES.split(' ').any(|known| directive.starts_with(known))
+    };
+    snippet.split(ends_directive).map(str::trim).all(is_harmless) && quote.is_none()
 }
 
 /// Parses addresses and ranges that are separated by commas. Those of IPv6 are valid but left out,
@@ -276,6 +309,9 @@ mod tests {
             ("nginx.ingress.kubernetes.io/enable-global-auth", "false", false),
             ("nginx.ingress.kubernetes.io/limit-whitelist", "10.0.0.0/8", false),
             ("nginx.ingress.kubernetes.io/configuration-snippet", "gzip on;", false),
+            ("nginx.ingress.kubernetes.io/server-snippet", "location /a { return 404; }", true),
+            ("nginx.org/location-snippets", "# it's\ngzip on; return 444;", true),
+            ("nginx.org/location-snippets", "add_header X-Frame-Options \"deny; a\";", false),
             ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", false),
             ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", false),
             ("example.com/author", "me", false),
