@@ -265,6 +265,17 @@ fn direct_routes_connect_pods_if_the_network_forwards_their_traffic() {
 }
 
 #[test]
+fn a_node_without_pods_forwards_the_traffic_of_services() {
+    let Some((_switch, hosts)) = hosts(1, RoutingMode::Direct) else { return };
+    let path = |name: &str| format!("/proc/sys/net/{name}");
+    hosts[0].namespace.run(|| std::fs::write(path("ipv4/ip_forward"), "0")).expect("writes");
+    hosts[0].apply(&reach(1, &[])).expect("succeeds");
+    let read = |name| hosts[0].namespace.run(|| std::fs::read_to_string(path(name)).ok());
+    assert_eq!(read("ipv4/ip_forward").as_deref(), Some("1\n"));
+    assert_eq!(read("netfilter/nf_conntrack_tcp_timeout_close_wait").as_deref(), Some("3600\n"));
+}
+
+#[test]
 fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);

@@ -199,7 +199,7 @@ pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String>
         "spec.nodeName" => sources.node_name.clone(),
         "spec.serviceAccountName" => pod.spec.service_account_name.clone(),
         "status.hostIP" | "status.hostIPs" => sources.host_ip.clone(),
-        "status.podIP" if pod.spec.host_network => sources.host_ip.clone(),
+        "status.podIP" | "status.podIPs" if pod.spec.host_network => sources.host_ip.clone(),
         "status.podIP" => first(),
         "status.podIPs" => sources.pod_ips.join(","),
         _ => return Err(format!("unsupported fieldPath: {path}")),

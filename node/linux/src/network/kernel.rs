@@ -112,6 +112,7 @@ impl KernelRoutes {
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
         let uplink = self.ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
         nft::apply(&self.rules(&plan, &desired.filter, uplink)).await?;
+        enable_forwarding();
         let device = self.ensure_tunnel(&table, &plan).await?;
         let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
             range: *range,
@@ -283,4 +284,16 @@ pub async fn mtu(ip: &str, mode: RoutingMode) -> Option<u32> {
 fn short_hash(text: &str) -> u32 {
     let digest = node::image::digest_of(text.as_bytes());
     u32::from_str_radix(&digest["sha256:".len()..][..8], 16).unwrap_or_default()
+}
+
+/// Sets what a node needs to pass on the traffic of Services, even while it has no pods.
+fn enable_forwarding() {
+    // As with kube-proxy, a half-closed connection keeps its translation for an hour, not a minute.
+    for (name, value) in
+        [("ipv4/ip_forward", "1"), ("netfilter/nf_conntrack_tcp_timeout_close_wait", "3600")]
+    {
+        if let Err(error) = std::fs::write(format!("/proc/sys/net/{name}"), value) {
+            tracing::warn!(name, value, %error, "cannot set a sysctl: set it for the machine");
+        }
+    }
 }

@@ -38,6 +38,15 @@ fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, Str
 }
 
 #[test]
+fn a_pod_on_the_host_network_has_the_address_of_its_node() {
+    for path in ["status.podIP", "status.podIPs"] {
+        let env = json!([{"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": path}}}]);
+        let all = variables(json!({"hostNetwork": true}), json!({"name": "c", "env": env}));
+        assert!(all.expect("made").contains(&("IP".into(), "192.0.2.1".into())), "{path}");
+    }
+}
+
+#[test]
 fn variables_resolve_every_kind_of_reference() {
     let env = json!([
         {"name": "A", "value": "x"},
