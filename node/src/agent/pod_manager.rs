@@ -98,7 +98,9 @@ impl PodManager {
     /// Applies the pending resizes for which the node has enough resources.
     pub(super) fn resize_pods(&mut self, context: &NodeContext) {
         let Some(node) = context.node() else { return };
-        for uid in self.select(|state| state.pending_resize().is_some()) {
+        let mut pending = self.select(|state| state.pending_resize().is_some());
+        pending.sort_by_key(|uid| self.pods[uid].resize_rank);
+        for uid in pending {
             let Some(requests) = self.pods[&uid].pending_resize() else { continue };
             let fits = admission::resize(requests, node, &self.allocated_to_others(&uid));
             if let Some(state) = self.pods.get_mut(&uid)

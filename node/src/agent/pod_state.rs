@@ -11,6 +11,7 @@ use crate::pod::admission::{Rejection, Requests};
 use crate::pod::observed::{Failure, ImageState, Observed};
 use crate::pod::plan::{Action, Stage, stage};
 use crate::pod::probe;
+use crate::pod::resources::{Qos, qos};
 use crate::pod::spec::Pod;
 use crate::pod::storage;
 use crate::runtime::RuntimeError;
@@ -18,10 +19,20 @@ use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
 use model::revision::Millis;
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+
+/// Orders pending resizes as a kubelet does: by priority, then by QoS class, then by age.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ResizeRank {
+    priority: Reverse<i64>,
+    is_burstable: bool,
+    /// The revision at which the pod began to wait.
+    revision: u64,
+}
 
 pub(crate) struct PodState {
     /// The desired pod, or the error if it could not be parsed.
@@ -34,6 +45,8 @@ pub(crate) struct PodState {
     pub(crate) requests: Requests,
     /// A requested resize. It takes effect when the node has enough free resources.
     pending_resize: Option<(Requests, Arc<Pod>)>,
+    /// The place of the pending resize among those of other pods.
+    pub(crate) resize_rank: ResizeRank,
     /// The containers whose image has changed during its pull.
     outdated_pulls: BTreeSet<String>,
     /// The result of node admission; `None` until it is decided.
@@ -74,6 +87,7 @@ impl PodState {
             observed: Observed::default(),
             requests: Requests::of(object),
             pending_resize: None,
+            resize_rank: ResizeRank::default(),
             outdated_pulls: BTreeSet::new(),
             admission: None,
             status: None,
@@ -93,12 +107,19 @@ impl PodState {
     /// can show.
     pub(crate) fn update(&mut self, object: core_v1::Pod<'_>) -> bool {
         self.deleted = false;
-        self.pending_resize = None;
+        let was_waiting = self.pending_resize.take().is_some();
         let (mut pod, requests) = (Pod::read(object.json()).map(Arc::new), Requests::of(object));
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
             && requests != self.requests
             && self.holds_resources()
         {
+            if !was_waiting {
+                self.resize_rank = ResizeRank {
+                    priority: Reverse(object.spec().priority().unwrap_or(0)),
+                    is_burstable: qos(new) != Qos::Guaranteed,
+                    revision: object.metadata().resource_version().parse().unwrap_or(0),
+                };
+            }
             self.pending_resize = Some((requests, new.clone()));
             let new = Arc::make_mut(new);
             new.spec.keep_resources(&current.spec);
@@ -519,6 +540,29 @@ mod tests {
         assert!(state.observed.images.contains_key("c"));
         state.update(core_v1::Pod::new(&object("other")));
         assert!(state.observed.images.is_empty());
+    }
+
+    #[test]
+    fn pending_resizes_are_ranked_by_priority_and_then_by_age() {
+        let rank = |priority: i32, revisions: &[&str]| {
+            let object = |cpu: &str, revision: &str| {
+                let container = json!({"name": "c", "resources": {"requests": {"cpu": cpu}}});
+                json!({
+                    "metadata": {
+                        "name": "p", "namespace": "d", "uid": "u", "resourceVersion": revision,
+                    },
+                    "spec": {"priority": priority, "containers": [container]},
+                })
+            };
+            let mut state = PodState::new(core_v1::Pod::new(&object("1", "1")));
+            state.admission = Some(Ok(()));
+            for revision in revisions {
+                state.update(core_v1::Pod::new(&object("2", revision)));
+            }
+            state.resize_rank
+        };
+        assert!(rank(1, &["9"]) < rank(0, &["2"]));
+        assert!(rank(0, &["2", "9"]) < rank(0, &["3"]));
     }
 
     #[test]
