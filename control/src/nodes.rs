@@ -27,7 +27,7 @@ use consensus::{Member, Watch};
 use link::authority::Authority;
 use link::error::LinkError;
 use link::frame::FrameError;
-use link::message::{FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use model::object::key::Key;
@@ -135,7 +135,8 @@ impl Nodes {
         let late = || closed("timed out waiting for the node's hello message");
         let (mut sender, receiver, hello) =
             rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
-        let Some(FromNode::Hello { node: named, seen, version }) = hello else {
+        let Some(FromNode::Hello { node: named, seen, version, features, seen_features }) = hello
+        else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
         // The version is written to the log with each of the node's commands.
@@ -159,6 +160,8 @@ impl Nodes {
                 closed("this member does not accept node sessions; connect to the leader")
             }));
         }
+        let features = Features::supported().shared_with(&features);
+        let seen = if seen_features.contains_all(&features) { seen } else { 0 };
         let generation = self.table.insert(node, session.clone(), version.clone(), rt::wall());
         tracing::info!(
             node,
@@ -176,7 +179,7 @@ impl Nodes {
             // The task ends with the session.
             rt::spawn("node certificate", certificate::serve(session, node, member, authority));
         }
-        let feeding = std::pin::pin!(self.feed(node, Revision(seen), outbox.clone()));
+        let feeding = std::pin::pin!(self.feed(node, &features, Revision(seen), outbox.clone()));
         let record_usage = |report| self.usage.record(&self.member.view(), node, report);
         let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
@@ -200,10 +203,16 @@ impl Nodes {
     /// Sends the node's updates after revision `seen`, until the session fails. A node that falls
     /// behind the history in memory gets a full resync in the same session: if it were
     /// disconnected, it would try other members first and appear dead meanwhile.
-    async fn feed(&self, node: &str, seen: Revision, outbox: mpsc::Sender<Bytes>) -> LinkError {
+    async fn feed(
+        &self,
+        node: &str,
+        features: &Features,
+        seen: Revision,
+        outbox: mpsc::Sender<Bytes>,
+    ) -> LinkError {
         let mut seen = seen;
         loop {
-            match self.feed_from(node, seen, &outbox).await {
+            match self.feed_from(node, features, seen, &outbox).await {
                 Ok(never) => match never {},
                 Err(FeedError::Behind) => seen = Revision(0),
                 Err(FeedError::Lost(error)) => return error,
@@ -214,6 +223,7 @@ impl Nodes {
     async fn feed_from(
         &self,
         node: &str,
+        features: &Features,
         seen: Revision,
         outbox: &mpsc::Sender<Bytes>,
     ) -> Result<std::convert::Infallible, FeedError> {
@@ -233,13 +243,14 @@ impl Nodes {
             member: self.name.to_string(),
             full,
             cluster_domain: CLUSTER_DOMAIN.into(),
+            features: features.clone(),
         };
         enqueue(outbox, json(&welcome)?).await?;
         let mut feed = Feed::new(node, &self.routes);
         // The newest view includes everything that the watches have delivered.
         let view = self.member.view();
         let updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
-        enqueue_updates(outbox, updates).await?;
+        enqueue_updates(outbox, features, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
         enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
         loop {
@@ -249,7 +260,7 @@ impl Nodes {
             };
             let updates = feed.changed(&self.member.view(), keys);
             let has_updates = !updates.is_empty();
-            enqueue_updates(outbox, updates).await?;
+            enqueue_updates(outbox, features, updates).await?;
             if has_updates
                 || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN)
             {
@@ -367,9 +378,10 @@ async fn enqueue(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Result<(), LinkE
 
 async fn enqueue_updates(
     outbox: &mpsc::Sender<Bytes>,
+    features: &Features,
     updates: Vec<NodeUpdate>,
 ) -> Result<(), LinkError> {
-    for one in updates {
+    for one in updates.into_iter().filter(|update| features.allow_resource(update.resource())) {
         let frame = match one {
             NodeUpdate::Set(object) => set(&object.key.resource, &object.bytes),
             NodeUpdate::Route(route) => set(ROUTES, &route),

@@ -10,7 +10,9 @@ use control::nodes::Nodes;
 use control::stop::Stop;
 use link::authority::{Authority, Key};
 use link::error::LinkError;
-use link::message::{FromNode, NodeStream, RenewalRequest, RenewalResponse, StreamReply, ToNode};
+use link::message::{
+    Features, FromNode, NodeStream, RenewalRequest, RenewalResponse, StreamReply, ToNode,
+};
 use link::peer::Peer;
 use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
@@ -65,6 +67,16 @@ fn settings(data: &str) -> Value {
     })
 }
 
+fn hello(node: &str, seen: u64) -> FromNode {
+    FromNode::Hello {
+        node: node.into(),
+        seen,
+        version: "test".into(),
+        features: Features::supported(),
+        seen_features: Features::supported(),
+    }
+}
+
 /// The agent's side of a session.
 pub struct Agent {
     session: Session,
@@ -74,13 +86,16 @@ pub struct Agent {
 
 impl Agent {
     pub async fn connect(nodes: &Nodes, node: &str, seen: u64) -> Self {
+        Self::connect_with(nodes, node, &json!(hello(node, seen))).await
+    }
+
+    async fn connect_with(nodes: &Nodes, node: &str, hello: &Value) -> Self {
         let (session, theirs) =
             link::memory::pair(Peer::Node(node.into()), Peer::Member("m1".into()));
         let nodes = nodes.clone();
         rt::spawn("serve", async move { nodes.serve(theirs).await });
         let (mut sender, receiver) = session.open().await.expect("opens");
-        let hello = FromNode::Hello { node: node.into(), seen, version: "test".into() };
-        sender.json(&hello).await.expect("says hello");
+        sender.json(hello).await.expect("says hello");
         Self { session, sender, receiver }
     }
 
@@ -172,6 +187,30 @@ async fn a_node_receives_its_objects_and_reports_status() {
     agent.receive_all(&["set configmaps settings", "through"]).await;
 }
 
+#[tokio::test]
+async fn only_a_node_that_gains_a_feature_gets_a_full_resync() {
+    let member = Member::standalone();
+    let nodes = Nodes::new(member.clone(), "m1", None);
+    put(&member, "pods", pod("mine", "n1")).await;
+    let older = json!({"node": "n1", "seen": member.view().revision().0, "version": "test"});
+    let with = |features: Value, seen_features: Value| {
+        let mut hello = older.clone();
+        hello["features"] = features;
+        hello["seen_features"] = seen_features;
+        hello
+    };
+
+    let resumed: &[&str] = &["welcome full=false", "through"];
+    for (hello, expected) in [
+        (older.clone(), resumed),
+        (with(json!(["networkPolicies", "later"]), json!(["networkPolicies"])), resumed),
+        (with(json!(["networkPolicies"]), json!([])), &["welcome full=true", "set pods mine"]),
+    ] {
+        let mut agent = Agent::connect_with(&nodes, "n1", &json!({"hello": hello})).await;
+        agent.receive_all(expected).await;
+    }
+}
+
 /// Sends a certificate request.
 async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
     let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
@@ -220,10 +259,7 @@ async fn a_deleted_node_is_not_registered_again() {
     let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     rt::spawn("serve", async move { nodes.serve(theirs.without_registration()).await });
     let (mut sender, _receiver) = session.open().await.expect("opens");
-    sender
-        .json(&FromNode::Hello { node: "n1".into(), seen: 0, version: "test".into() })
-        .await
-        .expect("sends");
+    sender.json(&hello("n1", 0)).await.expect("sends");
     sender.json(&FromNode::Register { object: node_object("n1") }).await.expect("sends");
     assert_eq!(
         certificate(&session, Some(&Key::generate().expect("a key"))).await,
@@ -294,10 +330,7 @@ async fn a_node_has_one_session_and_cannot_claim_another_name() {
         async move { nodes.serve(theirs).await }
     });
     let (mut sender, _receiver) = session.open().await.expect("opens");
-    sender
-        .json(&FromNode::Hello { node: "n2".into(), seen: 0, version: "test".into() })
-        .await
-        .expect("sends");
+    sender.json(&hello("n2", 0)).await.expect("sends");
     assert!(
         session
             .closed()

@@ -52,7 +52,7 @@ use crate::volume::Volumes;
 use crate::volume::driver::VolumeDriver;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::sessions::Sessions;
 use loop_event::LoopEvent;
 use machine::Machine;
@@ -61,7 +61,7 @@ use network_sync::NetworkInterfaces;
 use offline::OfflineEvent;
 use pressure::ResourceMeter;
 use session::dial::dial;
-use session::{SessionEnd, run_session};
+use session::{Seen, SessionEnd, run_session};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -207,6 +207,7 @@ impl Agent {
     ) {
         let mut addresses = self.members.clone();
         let mut next = 0;
+        let mut features = Features::default();
         // Since the last session with a leader: rounds over all members, and redirects.
         let (mut rounds, mut redirects) = (0_u32, 0_u32);
         loop {
@@ -225,7 +226,7 @@ impl Agent {
                     let ended = run_session(
                         &session,
                         self.name(),
-                        revision.load(Ordering::SeqCst),
+                        Seen { revision: revision.load(Ordering::SeqCst), features: &mut features },
                         inbox,
                         outgoing,
                         || {

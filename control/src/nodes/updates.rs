@@ -43,6 +43,16 @@ pub(crate) enum NodeUpdate {
     Delete(Key),
 }
 
+impl NodeUpdate {
+    pub(crate) fn resource(&self) -> &str {
+        match self {
+            Self::Set(object) => &object.key.resource,
+            Self::Route(_) => ROUTES,
+            Self::Delete(key) => &key.resource,
+        }
+    }
+}
+
 /// Tracks what one node has received.
 #[derive(Debug)]
 pub(crate) struct Feed {

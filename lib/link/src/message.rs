@@ -1,8 +1,10 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
 //! of JSON; objects are embedded unchanged.
 mod error_field;
+mod features;
 
 pub use error_field::IssuedToken;
+pub use features::{Feature, Features};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -12,7 +14,17 @@ use serde_json::value::RawValue;
 pub enum FromNode {
     /// Opens the session. `seen` is the last revision that the node has applied; 0 on a first
     /// start.
-    Hello { node: String, seen: u64, version: String },
+    Hello {
+        node: String,
+        seen: u64,
+        version: String,
+        #[serde(default)]
+        features: Features,
+        /// The features whose objects the node has, as of `seen`. If the session has another one,
+        /// the member sends all objects.
+        #[serde(default)]
+        seen_features: Features,
+    },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
     /// The status of an object as the node observes it: `status` replaces the status of the live
@@ -47,6 +59,24 @@ pub enum FromNode {
     Ping { sent: u64 },
 }
 
+impl FromNode {
+    /// The feature that a member needs to understand this message.
+    #[must_use]
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::Hello { .. }
+            | Self::Register { .. }
+            | Self::Status { .. }
+            | Self::Removed { .. }
+            | Self::Reclaimed { .. }
+            | Self::Event { .. }
+            | Self::Token { .. }
+            | Self::Usage(_)
+            | Self::Ping { .. } => None,
+        }
+    }
+}
+
 /// A node's request to check or renew its certificate, on a separate stream.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -78,6 +108,9 @@ pub enum ToNode {
         member: String,
         full: bool,
         cluster_domain: String,
+        /// The features that both the member and the node have.
+        #[serde(default)]
+        features: Features,
     },
     /// This member is not the leader. The node should try `leader` first.
     Elsewhere {

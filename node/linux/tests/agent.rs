@@ -6,7 +6,7 @@ use base64::Engine as _;
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::memory::pair;
-use link::message::{FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{BoxFuture, Receiver, Sender, Session};
 use link::sessions::{IncomingSession, Sessions};
@@ -90,6 +90,7 @@ async fn with_pod<T>(
             member: "m".into(),
             full: true,
             cluster_domain: "cluster.local".into(),
+            features: Features::supported(),
         };
         let node = json!({
             "metadata": {"name": "n"},
@@ -243,8 +244,12 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
-        let welcome =
-            ToNode::Welcome { member: "m".into(), full: true, cluster_domain: "local".into() };
+        let welcome = ToNode::Welcome {
+            member: "m".into(),
+            full: true,
+            cluster_domain: "local".into(),
+            features: Features::supported(),
+        };
         for message in [welcome, set("nodes", &node), set("secrets", &secret)] {
             sender.json(&message).await.expect("sends");
         }

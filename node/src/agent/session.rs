@@ -6,7 +6,7 @@ pub(crate) mod renewal;
 
 use link::error::LinkError;
 use link::frame::FrameError;
-use link::message::{FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::session::{Receiver, Sender, Session};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -22,12 +22,19 @@ pub(crate) enum SessionEnd {
     Failed(LinkError),
 }
 
+/// What the node has received in earlier sessions.
+pub(crate) struct Seen<'a> {
+    pub(crate) revision: u64,
+    /// The features of which the node has all objects. The session updates them.
+    pub(crate) features: &'a mut Features,
+}
+
 /// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of
 /// `outbox`.
 pub(crate) async fn run_session(
     session: &Session,
     node: &str,
-    seen: u64,
+    seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
     on_welcome: impl FnOnce(),
@@ -41,44 +48,61 @@ pub(crate) async fn run_session(
 async fn exchange_messages(
     session: &Session,
     node: &str,
-    seen: u64,
+    seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
     on_welcome: impl FnOnce(),
 ) -> Result<SessionEnd, LinkError> {
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
-    let hello =
-        FromNode::Hello { node: node.into(), seen, version: env!("CARGO_PKG_VERSION").into() };
+    let hello = FromNode::Hello {
+        node: node.into(),
+        seen: seen.revision,
+        version: env!("CARGO_PKG_VERSION").into(),
+        features: Features::supported(),
+        seen_features: seen.features.clone(),
+    };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
-    match first.ok_or_else(|| closed("the member did not answer in time"))?? {
-        Some(ToNode::Elsewhere { leader }) => return Ok(SessionEnd::Redirected(leader)),
-        Some(message @ ToNode::Welcome { .. }) => {
-            // Drop messages that were queued for the previous session. The sync loop sends its
-            // reports again.
-            while outbox.try_recv().is_ok() {}
-            on_welcome();
-            inbox.send(message).await.map_err(|_| closed("the agent is stopping"))?;
+    let first = first.ok_or_else(|| closed("the member did not answer in time"))??;
+    let first = first.ok_or_else(|| closed("the member gave no answer"))?;
+    let features = match &first {
+        ToNode::Elsewhere { leader } => return Ok(SessionEnd::Redirected(leader.clone())),
+        ToNode::Welcome { features, .. } => features.clone(),
+        _ => {
+            let problem = "the first message of a member must be Welcome";
+            return Err(FrameError::Malformed(problem.into()).into());
         }
-        Some(_) => {
-            return Err(FrameError::Malformed(
-                "the first message of a member must be Welcome".into(),
-            )
-            .into());
-        }
-        None => return Err(closed("the member gave no answer")),
-    }
-    let exchanging = rt::race(receive(receiver, inbox), send(sender, outbox));
+    };
+
+    // Drop messages that were queued for the previous session. The sync loop sends its reports
+    // again.
+    while outbox.try_recv().is_ok() {}
+    on_welcome();
+    inbox.send(first).await.map_err(|_| closed("the agent is stopping"))?;
+
+    // A lost feature counts at once, and a new one when all its objects have arrived.
+    *seen.features = seen.features.shared_with(&features);
+    let on_bookmark = || seen.features.clone_from(&features);
+    let exchanging =
+        rt::race(receive(receiver, inbox, on_bookmark), send(sender, outbox, &features));
     Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
-async fn receive(mut receiver: Receiver, inbox: &mpsc::Sender<ToNode>) -> LinkError {
+async fn receive(
+    mut receiver: Receiver,
+    inbox: &mpsc::Sender<ToNode>,
+    mut on_bookmark: impl FnMut(),
+) -> LinkError {
     loop {
         match receiver.json::<ToNode>().await {
             Ok(Some(message)) => {
+                let is_bookmark = matches!(message, ToNode::Through { .. });
                 if inbox.send(message).await.is_err() {
                     return LinkError::Closed("the agent is stopping".into());
+                }
+                if is_bookmark {
+                    on_bookmark();
                 }
             }
             Ok(None) => return LinkError::Closed("the member closed the stream".into()),
@@ -87,11 +111,55 @@ async fn receive(mut receiver: Receiver, inbox: &mpsc::Sender<ToNode>) -> LinkEr
     }
 }
 
-async fn send(mut sender: Sender, outbox: &mut mpsc::Receiver<FromNode>) -> LinkError {
+/// Drops the messages that the member would not understand.
+async fn send(
+    mut sender: Sender,
+    outbox: &mut mpsc::Receiver<FromNode>,
+    features: &Features,
+) -> LinkError {
     while let Some(message) = outbox.recv().await {
-        if let Err(error) = sender.json(&message).await {
+        if message.feature().is_none_or(|feature| features.contains(feature))
+            && let Err(error) = sender.json(&message).await
+        {
             return error;
         }
     }
     LinkError::Closed("the agent is stopping".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use link::peer::Peer;
+
+    /// Runs a session in which a member with `features` sends `Welcome` and then `messages`.
+    async fn run(seen: &mut Features, features: Features, messages: &[ToNode]) {
+        let (ours, theirs) = link::memory::pair(Peer::Node("n".into()), Peer::Member("m".into()));
+        let (inbox, mut incoming) = mpsc::channel(1);
+        let (_outbox, mut outgoing) = mpsc::channel(1);
+        let member = async {
+            let (mut sender, _receiver) = theirs.accept().await.expect("a stream");
+            let (member, cluster_domain) = ("m".into(), "d".into());
+            let welcome = ToNode::Welcome { member, full: true, cluster_domain, features };
+            for message in std::iter::once(&welcome).chain(messages) {
+                sender.json(message).await.expect("sends");
+                incoming.recv().await.expect("arrives");
+            }
+            theirs.close("done");
+        };
+        let seen = Seen { revision: 1, features: seen };
+        futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()), member)
+            .await;
+    }
+
+    #[tokio::test]
+    async fn a_feature_is_seen_from_a_bookmark_until_a_member_lacks_it() {
+        let mut seen = Features::default();
+        run(&mut seen, Features::supported(), &[]).await;
+        assert_eq!(seen, Features::default(), "the resync was interrupted");
+        run(&mut seen, Features::supported(), &[ToNode::Through { revision: 2 }]).await;
+        assert_eq!(seen, Features::supported());
+        run(&mut seen, Features::default(), &[]).await;
+        assert_eq!(seen, Features::default());
+    }
 }

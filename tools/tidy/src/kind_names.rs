@@ -154,6 +154,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
         "the controller for the finalizers of claims and volumes; it watches pods"),
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
+    ("lib/link/src/message/features.rs", "NetworkPolicy", "lists the resources of each feature"),
     ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret \
         Service ServiceCIDR",
         "dispatches the objects that the node receives"),
