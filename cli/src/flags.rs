@@ -4,5 +4,6 @@ pub(crate) mod authentication;
 pub(crate) mod cluster;
 pub(crate) mod images;
 pub(crate) mod join_token;
+pub(crate) mod network;
 pub(crate) mod parts;
 pub(crate) mod retention;

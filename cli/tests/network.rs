@@ -2,6 +2,8 @@
 //! Services and other hosts while processes are killed and nodes are replaced.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
+mod cni;
+
 use crate::client;
 use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::topology::Topology;
@@ -129,6 +131,10 @@ impl Hosts {
     }
 
     fn node(&mut self, host: &'static str, name: &str) {
+        self.node_with(host, name, &[]);
+    }
+
+    fn node_with(&mut self, host: &'static str, name: &str, flags: &[&str]) {
         let mut command = Command::new(rutter());
         command
             .args(["token", "--role", "node", "--output", "json", "--kubeconfig"])
@@ -140,7 +146,8 @@ impl Hosts {
         std::fs::write(&file, token["token"].as_str().expect("a token")).expect("writes");
         let (join, file) =
             (format!("{}:6543", self.topology.address("m1")), file.display().to_string());
-        self.start(host, &["node", "--name", name, "--join", &join, "--token-file", &file]);
+        let arguments = ["node", "--name", name, "--join", &join, "--token-file", &file];
+        self.start(host, &[&arguments, flags].concat());
     }
 
     fn kill(&mut self, host: &str) {
@@ -188,12 +195,44 @@ impl Hosts {
                 .any(|one| one["type"] == "Ready" && one["status"] == "True");
             ready.then(|| pod["status"]["podIP"].as_str().map(str::to_owned)).flatten()
         });
-        let networks =
-            std::fs::read_dir(self.home(host).join("network/netns")).expect("networks of pods");
-        let network = networks.flatten().next().expect("one pod a node").path();
+        let network = self.namespace_of_pod(host);
         let inside = NetworkNamespace::of(File::open(network).expect("the pod's network"));
         inside.run(|| answer(name));
         self.pods.insert(name, (inside, ip));
+    }
+
+    /// Creates the Service `web` for all pods.
+    fn create_service(&self) {
+        let ports = json!([
+            {"name": "tcp", "port": 80, "targetPort": 9000},
+            {"name": "udp", "port": 80, "targetPort": 9000, "protocol": "UDP"},
+        ]);
+        let service = json!({
+            "metadata": {"name": "web"},
+            "spec": {"clusterIP": SERVICE, "selector": {"app": "web"}, "ports": ports},
+        });
+        self.ask(Method::POST, "/api/v1/namespaces/default/services", Some(&service))
+            .expect("a Service");
+    }
+
+    fn await_both_endpoints(&self) {
+        for pod in self.pods.keys() {
+            eventually("the Service leads to both", || {
+                let answers = (0..20).map_while(|_| self.in_pod(pod, || udp(SERVICE, 80)).ok());
+                let names: BTreeSet<String> = answers.map(|answer| answer.0).collect();
+                (names.len() == 2).then_some(())
+            });
+        }
+    }
+
+    /// The network namespace of the host's only pod.
+    fn namespace_of_pod(&self, host: &str) -> PathBuf {
+        let sandboxes = std::fs::read_dir(self.home(host).join("sandboxes")).expect("sandboxes");
+        let mut namespaces = sandboxes.flatten().filter_map(|sandbox| {
+            let record = std::fs::read(sandbox.path().join("sandbox.json")).ok()?;
+            Some(PathBuf::from(serde_json::from_slice::<Value>(&record).ok()?["netns"].as_str()?))
+        });
+        namespaces.find(|path| path.exists()).expect("one pod a node")
     }
 
     fn in_pod<T: Send>(&self, name: &str, body: impl FnOnce() -> T + Send) -> T {
@@ -327,27 +366,11 @@ fn pods_of_all_hosts_share_one_network() {
     machines.node("n1", "n1");
     machines.node("n2", "n2");
     println!("a route to the new node after {:?}", machines.routed("n1", true));
-    let ports = json!([
-        {"name": "tcp", "port": 80, "targetPort": 9000},
-        {"name": "udp", "port": 80, "targetPort": 9000, "protocol": "UDP"},
-    ]);
-    let service = json!({
-        "metadata": {"name": "web"},
-        "spec": {"clusterIP": SERVICE, "selector": {"app": "web"}, "ports": ports},
-    });
-    machines
-        .ask(Method::POST, "/api/v1/namespaces/default/services", Some(&service))
-        .expect("a Service");
+    machines.create_service();
     machines.pod("one", "n1", "n1");
     machines.pod("two", "n2", "n2");
     println!("{:?}: two pods run", started.elapsed());
-    eventually("the Service leads to both", || {
-        let answers: Vec<Answer> =
-            (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
-        let names: BTreeSet<String> =
-            answers.into_iter().flatten().map(|answer| answer.0).collect();
-        (names.len() == 2).then_some(())
-    });
+    machines.await_both_endpoints();
     machines.assert_connectivity("at first", [("one", "n1"), ("two", "n2")]);
     machines.kill("m1");
     machines.assert_connectivity("without a member", [("one", "n1"), ("two", "n2")]);

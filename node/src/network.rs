@@ -1,5 +1,6 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
+pub mod cni;
 pub(crate) mod error;
 pub mod nft;
 pub mod plan;
@@ -40,8 +41,9 @@ pub trait PodNetwork: Send + Sync {
         id: &'a str,
         spec: &'a SandboxSpec,
     ) -> NetworkFuture<'a, Result<Attachment, NetworkError>>;
-    /// Undoes `attach`. Idempotent.
-    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()>;
+    /// Undoes `attach`. Idempotent. After an error the sandbox may still have its address, and the
+    /// caller must retry.
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>>;
     /// Sets whether a pod can send only with its own addresses, which is the default. Takes effect
     /// with the next `restore`.
     fn set_source_checks(&self, _enabled: bool) {}

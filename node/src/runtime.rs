@@ -308,6 +308,9 @@ pub struct SandboxView {
     pub namespace: String,
     pub attempt: u32,
     pub ready: bool,
+    /// The sandbox is not ready, but may hold an address until it is stopped, even if `ips` is
+    /// empty.
+    pub needs_stop: bool,
     pub ips: Vec<String>,
     pub created: Millis,
     pub containers: Vec<ContainerView>,

@@ -19,7 +19,7 @@ pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 34] = [
+pub const ALL: [&Fault; 35] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -54,6 +54,7 @@ pub const ALL: [&Fault; 34] = [
     &node::HUNG_VOLUMES,
     &offline::REBOOT_ISOLATED,
     &offline::BAD_STATE_FILE,
+    &node::FAILING_NETWORK_PLUGIN,
 ];
 
 /// Enough draws for a kind to produce every combination of members and agents that it supports.

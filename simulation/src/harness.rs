@@ -632,6 +632,7 @@ impl Harness {
         for host in self.hosts.values() {
             host.volumes.set_fault(None);
             host.network.set_broken(false);
+            host.network.set_plugin_fails(false);
             host.state_file.heal();
         }
         for node in self.processes() {

@@ -29,7 +29,8 @@ impl Addresses for Machine {
         self.network
             .detach(&self.pods.pop().expect("a pod"))
             .now_or_never()
-            .expect("the call does not block");
+            .expect("the call does not block")
+            .expect("detaches");
     }
 }
 

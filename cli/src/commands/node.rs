@@ -2,6 +2,7 @@
 use crate::failure::{Failure, Output};
 use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
+use crate::flags::network::NetworkFlags;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
 use node_linux::network::kernel::RoutingMode;
@@ -31,8 +32,10 @@ pub(crate) struct Node {
     /// as gvisor=runsc. The handler runc is the default. May be repeated.
     #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
     runtime_handlers: Vec<HandlerFlag>,
+    #[command(flatten)]
+    network: NetworkFlags,
     /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network
-    /// carries pod addresses), or none (a cloud provider sets up the routes).
+    /// carries pod addresses), or none (a cloud provider or a CNI plug-in sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
     #[command(flatten)]
@@ -61,6 +64,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         token: flags.token.read(&flags.dir)?,
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         runtime_handlers: flags.runtime_handlers.clone(),
+        cni: flags.network.cni()?,
         pod_routes: flags.pod_routes,
         images: flags.images.settings(),
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),

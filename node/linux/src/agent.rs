@@ -9,6 +9,7 @@ use crate::host::{self, HostMeter};
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
 use crate::network::bridge::Bridge;
+use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
 use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::runtime::cri::Cri;
@@ -91,6 +92,8 @@ pub struct Config {
     pub runtime: RuntimeChoice,
     /// The OCI runtime programs that RuntimeClasses can select.
     pub runtime_handlers: Vec<HandlerFlag>,
+    /// Where the CNI plug-ins are that attach pods; `None` for Rutter's bridge.
+    pub cni: Option<CniPaths>,
     /// How packets reach the pods of other nodes.
     pub pod_routes: RoutingMode,
     pub images: ImageSettings,
@@ -165,6 +168,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
 
     let pods = pod_network(&identity.node, dir)
         .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
+    let plugins = open_plugins(config, &pods, dir)?;
+    let pods = PodNetworks { bridge: pods, plugins };
     let OpenedRuntime { runtime, network, cni } =
         open_runtime(pods, &config.runtime, dir, &config.binary, &config.images, handlers).await?;
     if network.is_some() {
@@ -176,7 +181,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         open_network(network, cni, &identity, dir, &machine.ip, config.pod_routes);
     let root = nix::unistd::geteuid().is_root();
     let services = open_service_proxy(&identity.node, dir, network.is_some(), root);
-    let names = open_dns(&identity.node, dir, &config.binary, &runtime.info());
+    let names = open_dns(config, dir, &runtime.info());
     for limitation in runtime.info().limitations {
         tracing::warn!("{limitation}");
     }
@@ -289,16 +294,53 @@ fn pod_network(node: &str, dir: &Path) -> Bridge {
     Bridge::new(dir, &id, &format!("rub{id}"))
 }
 
+/// Opens the network of `--network cni`. Each network can detach only its own pods, so a directory
+/// keeps its network until it is purged.
+fn open_plugins(
+    config: &Config,
+    bridge: &Bridge,
+    dir: &Path,
+) -> Result<Option<Arc<CniNetwork>>, AgentError> {
+    let records = dir.join(plugins::DIR);
+    let other = |network| AgentError::OtherNetwork { dir: dir.to_owned(), network };
+    let Some(paths) = config.cni.clone() else {
+        return if records.exists() { Err(other("cni")) } else { Ok(None) };
+    };
+    let is_embedded = matches!(config.runtime, RuntimeChoice::Auto | RuntimeChoice::Oci);
+    if !is_embedded || !nix::unistd::geteuid().is_root() {
+        return Err(AgentError::CniWithoutOci);
+    }
+    if bridge.was_used() {
+        return Err(other("bridge"));
+    }
+    create_private_dir(&records)?;
+    Ok(Some(Arc::new(CniNetwork::new(paths, dir, &agent_id(&config.name, dir)))))
+}
+
 fn volume_drivers(dir: &Path) -> Vec<Arc<dyn VolumeDriver>> {
     vec![Arc::new(LocalDriver::new(dir))]
+}
+
+/// The networks that can attach pods.
+struct PodNetworks {
+    bridge: Bridge,
+    /// Replaces the bridge.
+    plugins: Option<Arc<CniNetwork>>,
+}
+
+/// The program that executes CNI plug-ins.
+enum CniCaller {
+    /// A CRI runtime, with these directories.
+    Runtime(CniPaths),
+    Agent(Arc<CniNetwork>),
 }
 
 struct OpenedRuntime {
     runtime: Arc<dyn Runtime>,
     /// `None` if pods share the host network, or if the agent does not manage their network.
     network: Option<Arc<Bridge>>,
-    /// The runtime's CNI directories, if the runtime sets up pod networks itself.
-    cni: Option<CniPaths>,
+    /// `None` if no CNI plug-ins attach the pods.
+    cni: Option<CniCaller>,
 }
 
 /// Finds the OCI runtime programs if the agent will run them.
@@ -313,7 +355,7 @@ async fn find_handlers(config: &Config) -> Result<BTreeMap<String, Handler>, Age
 }
 
 async fn open_runtime(
-    pods: Bridge,
+    pods: PodNetworks,
     choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
@@ -332,7 +374,7 @@ async fn open_runtime(
             let opened = Cri::open(socket)
                 .await
                 .map_err(|source| AgentError::CriUnreachable { socket: socket.clone(), source })?;
-            let (cni, network) = (opened.cni.clone(), Arc::new(pods));
+            let (cni, network) = (CniCaller::Runtime(opened.cni.clone()), Arc::new(pods.bridge));
             return Ok(OpenedRuntime {
                 runtime: Arc::new(opened),
                 network: root.then_some(network),
@@ -354,12 +396,16 @@ async fn open_runtime(
             .with_endpoints(images.registries.clone())
             .with_size_limit(images.gibibytes_max),
     );
-    let network = Arc::new(pods);
-    let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations).await?;
+    let network = Arc::new(pods.bridge);
+    let attaching: Arc<dyn PodNetwork> = match &pods.plugins {
+        Some(plugins) => plugins.clone(),
+        None => network.clone(),
+    };
+    let opened = Embedded::open(dir, binary, engine, images, attaching, limitations).await?;
     Ok(OpenedRuntime {
         runtime: Arc::new(opened.with_handlers(handlers)),
         network: (engine == Engine::Oci).then_some(network),
-        cni: None,
+        cni: pods.plugins.map(CniCaller::Agent),
     })
 }
 
@@ -368,14 +414,14 @@ type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
 /// Opens the local pod network and the routes to other nodes. `ip` is the host's address.
 fn open_network(
     network: Option<Arc<Bridge>>,
-    cni: Option<CniPaths>,
+    cni: Option<CniCaller>,
     identity: &NodeIdentity,
     dir: &Path,
     ip: &str,
     mode: RoutingMode,
 ) -> OpenedNetwork {
     let Some(bridge) = network else { return (None, Arc::new(NoRoutes)) };
-    // A CRI runtime may attach pods to another link than the agent's bridge.
+    // CNI plug-ins may attach pods to another link than the agent's bridge.
     let link = cni.is_none().then(|| bridge.name().to_owned());
     let others = Arc::new(KernelRoutes::new(
         &identity.cluster,
@@ -385,7 +431,10 @@ fn open_network(
         link,
     ));
     match cni {
-        Some(paths) => {
+        Some(CniCaller::Agent(network)) => {
+            (Some(network.clone()), Arc::new(CniRoutes { network, routes: others }))
+        }
+        Some(CniCaller::Runtime(paths)) => {
             let cni = Arc::new(Cni::new(paths, dir, bridge, others));
             (Some(cni.clone()), cni)
         }
@@ -404,11 +453,12 @@ fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<
 }
 
 /// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
-fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &RuntimeInfo) -> Arc<dyn ClusterDns> {
+fn open_dns(config: &Config, dir: &Path, runtime: &RuntimeInfo) -> Arc<dyn ClusterDns> {
     if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
         return Arc::new(NoDns);
     }
-    Arc::new(name_server(node, dir, binary, runtime.foreign_addresses))
+    let foreign_pods = runtime.foreign_addresses || config.cni.is_some();
+    Arc::new(name_server(&config.name, dir, &config.binary, foreign_pods))
 }
 
 fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> DnsSupervisor {
@@ -433,13 +483,18 @@ pub fn purge<'a>(
         };
         let _lock = lock_dir(&dir)?;
         DiskStateFile::new(&dir).remove().await?;
+        if dir.join(plugins::DIR).exists() {
+            // First, because a plug-in may need its own pod.
+            let id = agent_id(&identity.node, &dir);
+            CniNetwork::new(CniPaths::default(), &dir, &id).purge().await;
+        }
         let choice = match identity.runtime.parse() {
             Ok(choice @ RuntimeChoice::Cri(_)) => choice,
             _ if dir.join("network").exists() => RuntimeChoice::Oci,
             _ => RuntimeChoice::Process,
         };
         let OpenedRuntime { runtime, network, cni } = open_runtime(
-            pod_network(&identity.node, &dir),
+            PodNetworks { bridge: pod_network(&identity.node, &dir), plugins: None },
             &choice,
             &dir,
             binary,

@@ -74,6 +74,13 @@ pub const CRI_NETWORK_WAIT: Duration = Duration::from_millis(100);
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
+/// How long one call of a CNI plug-in may take, and the interval between checks for the exit of a
+/// plug-in that an earlier agent has started.
+pub const CNI_PLUGIN_WAIT: Duration = Duration::from_secs(60);
+pub const CNI_LOCK_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// Bytes of each output of a CNI plug-in, and the characters of it that an Event shows.
+pub const CNI_OUTPUT_BYTES_MAX: usize = 1024 * 1024;
+pub const CNI_MESSAGE_CHARACTERS_MAX: usize = 500;
 /// How long a peer may leave pings unanswered before the agent reports it.
 pub const ROUTES_SILENT: Duration = Duration::from_secs(5);
 /// Up to this many endpoints of a Service get an nftables rule each. A map chooses among more.

@@ -12,6 +12,7 @@ pub mod oci;
 pub mod process;
 mod se_linux;
 mod seccomp;
+mod shim_client;
 pub(crate) mod stats;
 mod termination;
 pub mod user;

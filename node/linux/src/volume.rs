@@ -5,7 +5,7 @@ mod empty_dir;
 mod host_path;
 mod image;
 pub mod local;
-mod mount;
+pub(crate) mod mount;
 mod nested;
 pub(crate) mod subpath;
 

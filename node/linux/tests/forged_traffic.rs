@@ -1,8 +1,10 @@
 //! Sends forged frames from a pod, as its default capability `NET_RAW` allows. A last, legitimate
 //! datagram marks the end of each attempt, so no test waits for silence. Needs root, nft and ip.
+use crate::cni::Plugins;
 use crate::test_network::TestNetwork;
 use crate::test_network::netns::must;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
+use node::runtime::SandboxSpec;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
@@ -152,4 +154,48 @@ fn a_pod_sends_only_with_its_own_addresses_unless_the_checks_are_off() {
     net.nft(&["flush", "ruleset"]);
     net.restore();
     assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+}
+
+#[test]
+fn pods_on_the_bridge_of_a_cni_plug_in_send_only_with_their_own_addresses() {
+    let Some(plugins) = Plugins::open() else { return };
+    plugins.configure(&[plugins.bridge()]);
+    let Some(mut net) = TestNetwork::open_with(0, Some(plugins)) else { return };
+    // The packets of this pod take a detour through another link.
+    let annotations = [("kubernetes.io/egress-bandwidth".into(), "1G".into())].into();
+    net.start(&SandboxSpec { annotations, ..SandboxSpec::default() });
+    net.start(&SandboxSpec::default());
+    assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+
+    net.set_source_checks(false);
+    let arrived = forgeries_that_arrive(&net);
+    assert!(["arp", "ip", "mac"].iter().all(|kind| arrived.contains(&(*kind).into())));
+
+    net.in_node(|| must("ip -6 route flush proto ra"));
+    net.nft(&["flush", "ruleset"]);
+    net.restart_agent();
+    net.restore();
+    assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+}
+
+#[test]
+fn routed_pods_of_a_cni_plug_in_cannot_forge_addresses_or_reach_the_hosts_loopback() {
+    let Some(plugins) = Plugins::open() else { return };
+    plugins.configure(&[plugins.ptp()]);
+    let Some(net) = TestNetwork::open_with(2, Some(plugins)) else { return };
+    let (own, other, node) = (net.pod(0), net.pod(1), net.in_node(Receiver::new));
+    let arrived = || {
+        net.in_pod(0, || {
+            let mac = eth0().addr().expect("a MAC address");
+            for (from, to, text) in
+                [(&other, GATEWAY, "ip"), (&own, "127.0.0.1", "loopback"), (&own, GATEWAY, "end")]
+            {
+                send_frame(BROADCAST, mac, IPV4, &ip_packet(from, to, text));
+            }
+        });
+        node.before_end()
+    };
+    assert_eq!(arrived(), [""; 0]);
+    net.nft(&["flush", "ruleset"]);
+    assert!(arrived().contains(&"loopback".into()));
 }

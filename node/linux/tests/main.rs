@@ -2,6 +2,7 @@
 #[path = "../../tests/addresses.rs"]
 mod addresses;
 mod agent;
+mod cni;
 mod corpus;
 mod deep_trees;
 mod dns;

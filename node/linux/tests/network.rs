@@ -1,11 +1,13 @@
-//! The contract test of pod networks: the built-in one, and containerd with Debian's CNI plug-ins.
-//! Each step uses a new agent, so only state on the host carries over. Needs root, nft and ip.
+//! The contract test of pod networks: the built-in one, and Debian's CNI plug-ins, which containerd
+//! or the agent executes. Each step uses a new agent, so only state on the host carries over. Needs
+//! root, nft and ip.
 use crate::addresses::{self, Addresses};
+use crate::cni::{Dhcp, Plugins};
 use crate::runtime_fixture::containerd::Containerd;
 use crate::test_network::Answer;
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
-use node::network::PodNetwork as _;
+use node::network::PodNetwork;
 use node::network::address::Cidr;
 use node::network::routes::{DesiredRoutes, NoRoutes, Routes as _};
 use node::runtime::{HostPort, Runtime as _, SandboxSpec};
@@ -30,6 +32,9 @@ const CLUSTER: &str = "10.96.0.10";
 struct Host {
     /// The first field, so that it is dropped before its directory.
     containerd: Option<Containerd>,
+    /// The agent executes these instead of using its bridge.
+    plugins: Option<Plugins>,
+    dhcp: Option<Dhcp>,
     dir: tempfile::TempDir,
     range: &'static str,
     node: NetworkNamespace,
@@ -61,7 +66,23 @@ impl Host {
             must("ip link set eth0 up");
         });
         let dir = tempfile::tempdir().expect("a directory");
-        Self { containerd: None, dir, range: RANGE, node, outside, pods: Vec::new() }
+        Self {
+            containerd: None,
+            plugins: None,
+            dhcp: None,
+            dir,
+            range: RANGE,
+            node,
+            outside,
+            pods: Vec::new(),
+        }
+    }
+
+    fn network(&self) -> Box<dyn PodNetwork> {
+        match &self.plugins {
+            Some(plugins) => Box::new(plugins.network(self.range)),
+            None => Box::new(self.bridge()),
+        }
     }
 
     fn bridge(&self) -> Bridge {
@@ -83,13 +104,15 @@ impl Host {
             uid,
             ..SandboxSpec::default()
         };
+        if let Some(dhcp) = &mut self.dhcp {
+            self.node.run(|| dhcp.serve(self.range));
+        }
         let (id, netns, ip) = match &self.containerd {
             None => {
                 let made = self
                     .node
-                    .run(|| wait(self.bridge().attach(name, &spec)))
+                    .run(|| wait(self.network().attach(name, &spec)))
                     .expect("a pod's network");
-                self.node.run(|| self.hairpin());
                 (name.to_owned(), made.netns, made.ips[0].clone())
             }
             Some(containerd) => self.node.run(|| wait(self.sandbox(containerd, spec))),
@@ -97,20 +120,6 @@ impl Host {
         let namespace = NetworkNamespace::of(File::open(netns).expect("the pod's namespace"));
         namespace.run(|| listen(name));
         self.pods.push(Pod { id, ip, namespace });
-    }
-
-    /// Enables hairpin mode with `ip`, because sysfs shows only the machine's own namespace.
-    fn hairpin(&self) {
-        let links = Command::new("ip")
-            .args(["-o", "link", "show", "master", "test"])
-            .output()
-            .expect("runs");
-        for link in String::from_utf8_lossy(&links.stdout)
-            .lines()
-            .filter_map(|line| line.split(['@', ' ']).nth(1))
-        {
-            must(&format!("ip link set dev {link} type bridge_slave hairpin on"));
-        }
     }
 
     async fn sandbox(
@@ -142,7 +151,7 @@ impl Host {
     fn stop(&mut self, index: usize) {
         let pod = self.pods.remove(index);
         self.node.run(|| match &self.containerd {
-            None => wait(self.bridge().detach(&pod.id)),
+            None => wait(self.network().detach(&pod.id)).expect("detaches"),
             Some(containerd) => wait(async {
                 let runtime = Cri::open(&containerd.socket()).await.expect("containerd answers");
                 runtime.stop_sandbox(&pod.id).await.expect("stops");
@@ -151,12 +160,13 @@ impl Host {
         });
     }
 
-    /// The number of pod links on the bridge.
+    /// The number of the node's veth pairs that lead to pods.
     fn links(&self) -> usize {
         let output = self
             .node
-            .run(|| Command::new("ip").args(["-o", "link", "show", "master", "test"]).output());
-        String::from_utf8_lossy(&output.expect("ip runs").stdout).lines().count()
+            .run(|| Command::new("ip").args(["-o", "link", "show", "type", "veth"]).output());
+        let listed = String::from_utf8(output.expect("ip runs").stdout).expect("text");
+        listed.lines().filter(|line| line.contains("link-netns") && !line.contains(" out@")).count()
     }
 
     /// The bridge's MAC address.
@@ -212,13 +222,20 @@ fn apply_service(host: &Host, endpoint: &str) -> Nftables {
 }
 
 fn check_contract(mut host: Host) {
+    check_connections(&mut host);
+    check_address_reuse(&mut host);
+    addresses::check(&mut host);
+    host.node.run(|| wait(host.network().purge()));
+}
+
+fn check_connections(host: &mut Host) {
     host.start("one", Vec::new());
     host.start("two", Vec::new());
     let port =
         HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
     host.start("three", vec![port]);
 
-    let [one, two, three] = [0, 1, 2].map(|index| host.pods[index].ip.clone());
+    let [one, two] = [0, 1].map(|index| host.pods[index].ip.clone());
     let pod = |index: usize, ip: &str, port| host.pods[index].namespace.run(|| ask_tcp(ip, port));
     assert_eq!(
         pod(0, &two, 8080),
@@ -233,11 +250,13 @@ fn check_contract(mut host: Host) {
     assert_eq!(pod(0, NODE, 8080), seen("node", &one), "to the node");
     assert_eq!(host.node.run(|| ask_tcp(&one, 8080)), seen("one", GATEWAY), "from the node");
 
-    let _services = apply_service(&host, &one);
+    let _services = apply_service(host, &one);
     assert_eq!(pod(0, CLUSTER, 80), seen("one", GATEWAY), "to itself through a Service");
+    // With macvlan the reply would bypass the node, so the client is masqueraded.
+    let client = if host.dhcp.is_some() { GATEWAY } else { &two };
     assert_eq!(
         pod(1, CLUSTER, 80),
-        seen("one", &two),
+        seen("one", client),
         "to another through a Service, with the client's own address"
     );
 
@@ -269,6 +288,10 @@ fn check_contract(mut host: Host) {
         Err("refused".into()),
         "a host port ends with its pod"
     );
+}
+
+fn check_address_reuse(host: &mut Host) {
+    let [one, two] = [0, 1].map(|index| host.pods[index].ip.clone());
     // Start enough pods that addresses must be reused.
     for turn in 0..5 {
         host.start(&format!("next-{turn}"), Vec::new());
@@ -277,23 +300,22 @@ fn check_contract(mut host: Host) {
         assert_eq!(host.pods[2].namespace.run(|| ask_tcp(&one, 8080)), seen("one", &next));
         host.stop(2);
     }
-    assert_eq!(host.links(), 2, "{three} and those after it are gone");
+    let links = if host.dhcp.is_some() { 0 } else { 2 };
+    assert_eq!(host.links(), links, "the links of the other pods are gone");
     host.stop(1);
-    let address = host.bridge_address();
+    let address = host.plugins.is_none().then(|| host.bridge_address());
     host.stop(0);
     assert_eq!(host.links(), 0);
-    assert_eq!(host.bridge_address(), address, "the bridge's address is not that of a pod's link");
+    if let Some(address) = address {
+        assert_eq!(host.bridge_address(), address, "the bridge has the address of a pod's link");
+    }
     // The Node was recreated with another pod CIDR.
     host.range = "10.244.203.0/29";
     host.start("new-cidr", Vec::new());
-    assert_eq!(host.pods[0].ip, "10.244.203.2");
-    assert_eq!(
-        host.node.run(|| ask_tcp("10.244.203.2", 8080)),
-        Ok(("new-cidr".into(), "10.244.203.1".into()))
-    );
+    let ip = host.pods[0].ip.clone();
+    assert!(ip.starts_with("10.244.203."), "{ip}");
+    assert_eq!(host.node.run(|| ask_tcp(&ip, 8080)), seen("new-cidr", "10.244.203.1"));
     host.stop(0);
-    addresses::check(&mut host);
-    host.node.run(|| wait(host.bridge().purge()));
 }
 
 #[test]
@@ -313,4 +335,26 @@ fn containerd() {
         Ok(containerd) => check_contract(Host { containerd: Some(containerd), ..host }),
         Err(error) => eprintln!("SKIPPED: containerd {error}"),
     }
+}
+
+#[test]
+fn the_cni_plug_in_bridge_passes_the_contract() {
+    let Some(plugins) = Plugins::open() else { return };
+    plugins.configure(&[plugins.bridge()]);
+    check_contract(Host { plugins: Some(plugins), ..Host::new() });
+}
+
+#[test]
+fn the_cni_plug_in_ptp_passes_the_contract() {
+    let Some(plugins) = Plugins::open() else { return };
+    plugins.configure(&[plugins.ptp()]);
+    check_contract(Host { plugins: Some(plugins), ..Host::new() });
+}
+
+#[test]
+fn the_cni_plug_ins_macvlan_and_dhcp_pass_the_contract() {
+    let Some(plugins) = Plugins::open() else { return };
+    let host = Host::new();
+    let dhcp = host.node.run(|| Dhcp::start(&plugins));
+    check_contract(Host { plugins: Some(plugins), dhcp: Some(dhcp), ..host });
 }

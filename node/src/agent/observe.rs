@@ -13,6 +13,7 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
         id: view.id.clone(),
         attempt: view.attempt,
         ready: view.ready,
+        needs_stop: view.needs_stop,
         ips: match host_ip {
             Some(ip) if view.ready && view.ips.is_empty() => vec![ip.to_owned()],
             _ => view.ips.clone(),

@@ -1,5 +1,6 @@
 //! The error of the pod network interface.
 use super::address::{Cidr, CidrError};
+use super::cni::CniError;
 use super::nft::NftError;
 use crate::system_error::SystemError;
 
@@ -21,6 +22,8 @@ pub enum NetworkError {
          bridges, set pod-source-checks to \"off\" in the ConfigMap kube-system/parts"
     )]
     SourceChecks(#[source] NftError),
+    #[error(transparent)]
+    Cni(#[from] CniError),
     #[error(transparent)]
     Nft(#[from] NftError),
     #[error(transparent)]

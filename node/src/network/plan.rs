@@ -153,8 +153,8 @@ pub fn own_cidr_conflict(
 ) -> Option<String> {
     let foreign = |network: &&HostNetwork| match pods {
         Some(link) => network.link != link,
-        // The bridge's name is unknown: take the link with exactly this CIDR for it.
-        None => network.range != own,
+        // CNI plug-ins create a bridge with exactly this CIDR, or a route to each pod.
+        None => network.range != own && network.range.length() < 32,
     };
     let network = networks.iter().filter(foreign).find(|network| network.conflicts_with(own))?;
     Some(conflict_message("this node", own, network))

@@ -40,6 +40,8 @@ pub struct ObservedSandbox {
     pub id: String,
     pub attempt: u32,
     pub ready: bool,
+    /// It may hold an address, even if `ips` is empty.
+    pub needs_stop: bool,
     pub ips: Vec<String>,
     pub created: Millis,
 }

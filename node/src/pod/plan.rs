@@ -298,7 +298,7 @@ fn terminate_pod(
     }
     match &observed.sandbox {
         // A dead sandbox holds its address until it is stopped.
-        Some(sandbox) if sandbox.ready || !sandbox.ips.is_empty() => {
+        Some(sandbox) if sandbox.ready || sandbox.needs_stop || !sandbox.ips.is_empty() => {
             if !observed.is_busy(&ActionKey::Sandbox)
                 && due_now(&ActionKey::StopSandbox, observed, now, plan)
             {

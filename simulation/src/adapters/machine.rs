@@ -77,6 +77,7 @@ pub(crate) struct MachineState {
 struct Sandbox {
     spec: SandboxSpec,
     ready: bool,
+    stopped: bool,
     ips: Vec<String>,
     created: Millis,
     containers: BTreeMap<String, Container>,
@@ -240,10 +241,21 @@ impl Machine {
     pub(crate) fn add_sandbox(&self, id: &str, spec: SandboxSpec, ips: Vec<String>) {
         let uid = spec.uid.clone();
         let mut state = self.lock();
-        let sandbox =
-            Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
+        let sandbox = Sandbox {
+            spec,
+            ready: true,
+            stopped: false,
+            ips,
+            created: rt::wall(),
+            containers: BTreeMap::new(),
+        };
         state.sandboxes.insert(id.to_owned(), sandbox);
         state.notify(&uid);
+    }
+
+    /// Ends the sandbox's containers. It keeps its address.
+    pub(crate) fn kill_sandbox(&self, id: &str) {
+        self.lock().halt(id, 137, "Error");
     }
 
     /// Stops the sandbox and its containers. Returns false if it does not exist.
@@ -252,6 +264,7 @@ impl Machine {
         state.halt(id, 137, "Error");
         let Some(sandbox) = state.sandboxes.get_mut(id) else { return false };
         sandbox.ips.clear();
+        sandbox.stopped = true;
         true
     }
 
@@ -501,6 +514,7 @@ impl Sandbox {
             namespace: self.spec.namespace.clone(),
             attempt: self.spec.attempt,
             ready: self.ready,
+            needs_stop: !self.ready && !self.stopped,
             ips: self.ips.clone(),
             created: self.created,
             containers,

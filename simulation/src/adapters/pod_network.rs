@@ -22,6 +22,17 @@ struct Allocations {
     last: Option<Ipv4Addr>,
     /// No pod can be attached.
     broken: bool,
+    /// Attaching fails after it has taken an address, and detaching fails.
+    plugin_fails: bool,
+}
+
+impl Allocations {
+    fn call_plugin(&self) -> Result<(), NetworkError> {
+        if self.plugin_fails {
+            return Err(injected(ErrorKind::BrokenPipe, "the network plug-in has crashed").into());
+        }
+        Ok(())
+    }
 }
 
 impl SimulatedPodNetwork {
@@ -34,10 +45,22 @@ impl SimulatedPodNetwork {
         self.lock().broken = broken;
     }
 
+    /// While `fails` is true, the network behaves like a CNI plug-in that crashes halfway.
+    pub fn set_plugin_fails(&self, fails: bool) {
+        self.lock().plugin_fails = fails;
+    }
+
+    /// The ids of the sandboxes that hold an address.
+    #[must_use]
+    pub fn sandboxes(&self) -> Vec<String> {
+        self.lock().addresses.keys().cloned().collect()
+    }
+
     /// Releases all addresses, as on a new machine.
     pub fn reinstall(&self) {
         let mut allocations = self.lock();
-        *allocations = Allocations { broken: allocations.broken, ..Allocations::default() };
+        let Allocations { broken, plugin_fails, .. } = *allocations;
+        *allocations = Allocations { broken, plugin_fails, ..Allocations::default() };
     }
 
     /// Forgets the pod CIDR when a new agent starts.
@@ -64,6 +87,7 @@ impl SimulatedPodNetwork {
         if known.is_none() {
             allocations.last = Some(ip);
         }
+        allocations.call_plugin()?;
         Ok(Attachment { netns: id.into(), ips: vec![ip.to_string()] })
     }
 }
@@ -82,8 +106,15 @@ impl PodNetwork for SimulatedPodNetwork {
         Box::pin(async move { self.allocate(id, spec.address) })
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
-        Box::pin(async move { _ = self.lock().addresses.remove(id) })
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let mut allocations = self.lock();
+            if allocations.addresses.contains_key(id) {
+                allocations.call_plugin()?;
+                allocations.addresses.remove(id);
+            }
+            Ok(())
+        })
     }
 
     fn purge(&self) -> NetworkFuture<'_, ()> {

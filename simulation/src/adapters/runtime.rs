@@ -42,15 +42,30 @@ impl SimulatedRuntime {
         self.work("creating a sandbox").await?;
         let ips = match spec.host_network {
             true => Vec::new(),
-            false => self.network.attach(&id, &spec).await?.ips,
+            false => match self.network.attach(&id, &spec).await {
+                Ok(attachment) => attachment.ips,
+                Err(error) => {
+                    if self.network.detach(&id).await.is_err() {
+                        // As in the embedded runtime, the agent must stop this sandbox.
+                        self.machine.add_sandbox(&id, spec, Vec::new());
+                        self.machine.kill_sandbox(&id);
+                    }
+                    return Err(error.into());
+                }
+            },
         };
         self.machine.add_sandbox(&id, spec, ips);
         let late = self.work("waiting for the sandbox").await;
         if late.is_err() {
+            self.detach(&id).await?;
             self.machine.remove_sandbox(&id);
-            self.network.detach(&id).await;
         }
         late.map(|()| id)
+    }
+
+    /// After an error the sandbox is dead, and still needs to be stopped.
+    async fn detach(&self, id: &str) -> Result<(), RuntimeError> {
+        Ok(self.network.detach(id).await.inspect_err(|_| self.machine.kill_sandbox(id))?)
     }
 
     async fn halt(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
@@ -138,8 +153,8 @@ impl Runtime for SimulatedRuntime {
     fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("stopping a sandbox").await?;
+            self.detach(id).await?;
             self.machine.stop_sandbox(id);
-            self.network.detach(id).await;
             Ok(())
         })
     }
@@ -147,8 +162,8 @@ impl Runtime for SimulatedRuntime {
     fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             self.work("removing a sandbox").await?;
+            self.detach(id).await?;
             self.machine.remove_sandbox(id);
-            self.network.detach(id).await;
             Ok(())
         })
     }

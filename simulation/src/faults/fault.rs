@@ -54,6 +54,8 @@ pub(crate) trait FaultTarget {
     fn break_volumes(&self, agent: Node, fault: Option<VolumeFault>);
     /// Makes attaching pods to the pod network fail, or work again.
     fn break_network(&self, agent: Node, broken: bool);
+    /// Makes attaching and detaching pods fail halfway, or work again.
+    fn break_network_plugin(&self, agent: Node, broken: bool);
     /// Kills the process after `polls` more polls of its tasks.
     fn die_after(&self, node: Node, polls: u64);
     /// Makes updates of Service rules, routes and DNS records fail, or work again.

@@ -81,3 +81,12 @@ pub(super) const NO_POD_NETWORK: Fault = Fault {
     begin: |cluster, step| step.nodes().for_each(|node| cluster.break_network(node, true)),
     undo: |cluster, step| step.nodes().for_each(|node| cluster.break_network(node, false)),
 };
+
+pub(super) const FAILING_NETWORK_PLUGIN: Fault = Fault {
+    name: "failing-network-plugin",
+    description: "attaching a pod fails after it has taken an address, and detaching fails",
+    rate: 100,
+    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_network_plugin(node, true)),
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.break_network_plugin(node, false)),
+    ..NO_POD_NETWORK
+};

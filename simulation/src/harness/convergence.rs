@@ -61,6 +61,7 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     })?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
+    check_addresses(harness)?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
     services::check_services(&view, &harness.services())?;
     load_balancers::check_load_balancers(&view, &harness.services())?;
@@ -111,6 +112,19 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
             || host.names.awaits_retry()
         {
             return Err(format!("node {name} has not recovered from a failed network update"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that only running sandboxes hold an address of the pod network.
+pub(crate) fn check_addresses(harness: &Harness) -> Result<(), String> {
+    for (agent, host) in harness.hosts.iter() {
+        let views = host.machine.views(None);
+        let runs = |id: &String| views.iter().any(|view| view.ready && view.id == *id);
+        if let Some(id) = host.network.sandboxes().into_iter().find(|id| !runs(id)) {
+            let name = harness.node_name(*agent);
+            return Err(format!("node {name} has leaked the address of the sandbox {id}"));
         }
     }
     Ok(())

@@ -152,6 +152,12 @@ impl FaultTarget for Harness {
         }
     }
 
+    fn break_network_plugin(&self, agent: Node, broken: bool) {
+        if let Some(host) = self.hosts.get(&agent) {
+            host.network.set_plugin_fails(broken);
+        }
+    }
+
     fn die_after(&self, node: Node, polls: u64) {
         let harness = self.clone();
         self.world.run_after_polls(node, polls, move || harness.kill(node, false));

@@ -20,7 +20,7 @@ fn arguments(kind: &str) -> &'static str {
         | "misdirected-write" | "ignored-fsync" => "m1",
         "bit-rot" => "m1 8",
         "reboot" | "reinstall" | "failing-volumes" | "no-pod-network" | "address-change" => "n2",
-        "full-volumes" | "hung-volumes" => "n2",
+        "full-volumes" | "hung-volumes" | "failing-network-plugin" => "n2",
         "cut" => "m1 m2",
         "reboot-isolated" => "n2",
         "bad-state-file" => "n2 2",

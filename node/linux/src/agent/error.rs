@@ -49,6 +49,15 @@ pub enum AgentError {
          configuration"
     )]
     HandlerWithoutOci,
+    #[error(
+        "--network cni needs root and --runtime oci; a CRI runtime executes CNI plug-ins itself"
+    )]
+    CniWithoutOci,
+    #[error(
+        "{dir} was used with --network {network}; keep that, or remove the node's pods first with \
+         `rutter purge --dir {dir}`"
+    )]
+    OtherNetwork { dir: PathBuf, network: &'static str },
     #[error(transparent)]
     Handler(#[from] HandlerError),
     #[error(transparent)]

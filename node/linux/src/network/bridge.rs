@@ -68,6 +68,11 @@ impl Bridge {
         self.mtu
     }
 
+    /// Whether an agent has created the bridge, and no purge has removed it.
+    pub(crate) fn was_used(&self) -> bool {
+        self.dir.join("addresses").exists()
+    }
+
     /// Creates the bridge, for pods that CNI plug-ins attach.
     ///
     /// # Errors
@@ -359,8 +364,11 @@ impl PodNetwork for Bridge {
         Box::pin(self.attach_pod(id, spec))
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
-        Box::pin(self.detach_pod(id))
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            self.detach_pod(id).await;
+            Ok(())
+        })
     }
 
     fn set_source_checks(&self, enabled: bool) {

@@ -1,5 +1,11 @@
 //! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins
-//! themselves, such as containerd. It never changes another program's configuration.
+//! themselves, such as containerd. It never changes another program's configuration. For the
+//! embedded runtime, `plugins` executes the plug-ins.
+mod configuration;
+mod filters;
+pub mod plugins;
+mod process;
+
 use super::bridge::Bridge;
 use crate::context::Context as _;
 use node::network::NetworkError;
@@ -236,7 +242,7 @@ impl PodNetwork for Cni {
         self.bridge.attach(id, spec)
     }
 
-    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
         self.bridge.detach(id)
     }
 

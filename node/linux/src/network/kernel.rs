@@ -107,6 +107,10 @@ impl KernelRoutes {
         if let Some(conflict) = own_cidr_conflict(own, self.bridge.as_deref(), &networks) {
             return Err(RoutesError::PodCidrConflict(conflict));
         }
+        if self.mode == RoutingMode::None {
+            // Another program's routes to the pods of other nodes are no conflict.
+            networks.retain(|network| network.connected);
+        }
         let plan = plan(own, &desired.others, self.ip, &networks);
         // Add the address first: cleanup uses it to detect that this agent has changed anything.
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;

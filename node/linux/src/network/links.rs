@@ -133,13 +133,7 @@ async fn configure(
     PodInterface { ip, range, mtu }: PodInterface,
 ) -> Result<(), NetworkError> {
     let handle = open()?;
-    let lo = require_index(&handle, "lo").await?;
-    handle
-        .link()
-        .set(LinkUnspec::new_with_index(lo).up().build())
-        .execute()
-        .await
-        .cannot("bring up the pod's loopback interface")?;
+    bring_up_loopback(&handle).await?;
     let index = require_index(&handle, name).await?;
     ignore_router_advertisements(name)?;
     let link = with_mtu(LinkUnspec::new_with_index(index), mtu).address(mac_address(ip));
@@ -158,6 +152,11 @@ async fn configure(
     let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(range.gateway()).build();
     handle.route().add(route).execute().await.cannot("add the pod's default route")?;
     Ok(())
+}
+
+pub(super) async fn bring_up_loopback(handle: &Handle) -> Result<(), NetworkError> {
+    let lo = LinkUnspec::new_with_index(require_index(handle, "lo").await?).up().build();
+    Ok(handle.link().set(lo).execute().await.cannot("bring up the pod's loopback interface")?)
 }
 
 /// Prepares a running pod for the source checks, as `join` does for a new one, and returns its MAC
@@ -201,7 +200,12 @@ fn close_port(link: &str) -> Result<(), SystemError> {
     set_parameter("ipv6", link, "disable_ipv6", "1")
 }
 
-fn set_parameter(family: &str, link: &str, name: &str, value: &str) -> Result<(), SystemError> {
+pub(super) fn set_parameter(
+    family: &str,
+    link: &str,
+    name: &str,
+    value: &str,
+) -> Result<(), SystemError> {
     let path = PathBuf::from(format!("/proc/sys/net/{family}/conf/{link}/{name}"));
     match std::fs::write(&path, value) {
         // The link does not exist, or has no IPv6.

@@ -6,12 +6,13 @@ use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
 use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
+use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
     cgroup, container_view, gvisor, gvisor_root, image_volumes, oci, process, stats,
 };
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
-    STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
+    STATE_FILE, SandboxRecord, ShimRequest, StateRecord,
 };
 use model::backoff::doubling;
 use node::network::PodNetwork;
@@ -26,9 +27,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// The record of a sandbox while it is being attached to the network. If the agent exits meanwhile,
+/// or cannot undo the attachment, this becomes the record of a dead sandbox. The agent stops that
+/// like any other, with retries.
+const UNFINISHED_FILE: &str = "unfinished.json";
 
 pub struct Embedded {
     dir: PathBuf,
@@ -80,8 +86,10 @@ impl Embedded {
                 // The agent exited while it created this sandbox, and nothing else would clean it
                 // up.
                 Err(_) if !protocol::alive(&runtime.sandbox_dir(&id)) => {
-                    runtime.network.detach(&id).await;
-                    remove_tree(&runtime.sandbox_dir(&id))?;
+                    if runtime.keep_unfinished(&id).is_err() {
+                        runtime.network.detach(&id).await?;
+                        remove_tree(&runtime.sandbox_dir(&id))?;
+                    }
                 }
                 Err(_) => {}
             }
@@ -202,35 +210,7 @@ impl Embedded {
         sandbox: &str,
         request: &ShimRequest,
     ) -> Result<UnixStream, RuntimeError> {
-        let dir = self.sandbox_dir(sandbox);
-        let exchange = async {
-            let stream = protocol::connect(&dir)?;
-            stream.set_nonblocking(true)?;
-            let mut stream = UnixStream::from_std(stream)?;
-            let mut line = serde_json::to_vec(request)?;
-            line.push(b'\n');
-            stream.write_all(&line).await?;
-            let reply: ShimReply = serde_json::from_slice(&read_line(&mut stream).await?)?;
-            Ok::<_, std::io::Error>((stream, reply))
-        };
-        let wait = match request {
-            ShimRequest::Start { .. } | ShimRequest::Exec { .. } | ShimRequest::Update { .. } => {
-                SHIM_RUNTIME_WAIT
-            }
-            _ => SHIM_WAIT,
-        };
-        match rt::timeout(wait, exchange).await {
-            None => {
-                Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond")))
-            }
-            Some(Err(error)) => Err(RuntimeError::State(format!(
-                "cannot reach the shim of sandbox {sandbox}: {error}"
-            ))),
-            Some(Ok((stream, ShimReply::Done))) => Ok(stream),
-            Some(Ok((_, ShimReply::NotFound(error)))) => Err(RuntimeError::NotFound(error)),
-            Some(Ok((_, ShimReply::State(error)))) => Err(RuntimeError::State(error)),
-            Some(Ok((_, ShimReply::Failed(error)))) => Err(RuntimeError::Failed(error)),
-        }
+        shim_client::call(&self.sandbox_dir(sandbox), sandbox, request).await
     }
 
     /// Forwards the shim's events, and sends a last one when the shim exits.
@@ -272,22 +252,23 @@ impl Embedded {
         std::fs::create_dir_all(dir.join(CONTAINERS)).cannot("create the sandbox's directory")?;
         let followed = spec.clone();
         let made = async {
-            let address = match (self.engine, spec.host_network) {
-                (Engine::Oci, false) => Some(self.network.attach(&id, &spec).await?),
-                _ => None,
-            };
-            let (netns, ips) =
-                address.map_or((None, Vec::new()), |address| (Some(address.netns), address.ips));
-            let record = SandboxRecord {
+            let mut record = SandboxRecord {
                 id: id.clone(),
                 engine: self.engine,
                 handler,
                 spec,
                 created: rt::wall(),
-                ips,
-                netns,
+                ips: Vec::new(),
+                netns: None,
                 stopped: false,
             };
+            if self.engine == Engine::Oci && !record.spec.host_network {
+                protocol::write_file(&dir.join(UNFINISHED_FILE), &record)
+                    .cannot("save the sandbox's record")?;
+                let attachment = self.network.attach(&id, &record.spec).await?;
+                record.ips = attachment.ips;
+                record.netns = Some(attachment.netns);
+            }
             if self.engine == Engine::Oci {
                 oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
             }
@@ -303,12 +284,24 @@ impl Embedded {
         if let Err(error) = made.await {
             gvisor::reclaim(&dir);
             oci::reclaim_sandbox(&followed.cgroup, &id);
-            self.network.detach(&id).await;
-            let _ = remove_tree(&dir);
+            match self.network.detach(&id).await {
+                Ok(()) => _ = remove_tree(&dir),
+                Err(error) => {
+                    tracing::warn!(id, %error, "cannot detach a failed sandbox; will retry");
+                    self.keep_unfinished(&id).cannot("save the sandbox's record")?;
+                    // The receiver is closed when the agent stops.
+                    let _ = self.changed.send(followed.uid);
+                }
+            }
             return Err(error);
         }
         self.watch_shim(&id, &followed);
         Ok(id)
+    }
+
+    fn keep_unfinished(&self, id: &str) -> std::io::Result<()> {
+        let dir = self.sandbox_dir(id);
+        std::fs::rename(dir.join(UNFINISHED_FILE), dir.join(SANDBOX_FILE))
     }
 
     async fn terminate_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
@@ -335,7 +328,7 @@ impl Embedded {
             Engine::Oci => oci::reclaim(&record.spec.cgroup),
             Engine::Process => process::reclaim(&dir),
         }
-        self.network.detach(id).await;
+        self.network.detach(id).await?;
         if !record.stopped {
             record.stopped = true;
             record.ips.clear();
@@ -482,6 +475,7 @@ impl Embedded {
             namespace: record.spec.namespace,
             attempt: record.spec.attempt,
             ready: alive && !record.stopped,
+            needs_stop: !alive && !record.stopped,
             ips: record.ips,
             created: record.created,
             containers,
@@ -592,29 +586,6 @@ fn prefix(uid: &str) -> String {
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
     Ok(crate::tree::remove(dir).cannot_on("remove", dir)?)
-}
-
-/// Waits until the shim in `dir` has exited, but at most for `SHIM_WAIT`.
-async fn wait_for_exit(dir: &Path) {
-    const INTERVAL: Duration = Duration::from_millis(20);
-    for _ in 0..SHIM_WAIT.as_millis() / INTERVAL.as_millis() {
-        if !protocol::alive(dir) {
-            break;
-        }
-        rt::sleep(INTERVAL).await;
-    }
-}
-
-/// Reads one line without buffering, because the caller reads the bytes after it.
-async fn read_line(stream: &mut UnixStream) -> std::io::Result<Vec<u8>> {
-    let mut line = Vec::new();
-    loop {
-        match stream.read_u8().await? {
-            b'\n' => return Ok(line),
-            byte if line.len() < crate::limits::SHIM_REQUEST_MAX => line.push(byte),
-            _ => return Err(std::io::ErrorKind::InvalidData.into()),
-        }
-    }
 }
 
 impl Runtime for Embedded {

@@ -51,7 +51,7 @@ pub(super) fn tmpfs(
 
 /// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of
 /// running shims. With systemd all mounts are shared already.
-pub(super) fn share(dir: &Path) -> Result<(), SystemError> {
+pub(crate) fn share(dir: &Path) -> Result<(), SystemError> {
     // Pods are set up in parallel, and each would otherwise add a mount of its own.
     static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock();

@@ -2,6 +2,7 @@
 //! with the test. The machine's own network is not changed.
 pub(crate) mod netns;
 
+use crate::cni::Plugins;
 use netns::{NetworkNamespace, is_supported, must};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
@@ -38,7 +39,9 @@ pub(crate) struct TestNetwork {
     dir: tempfile::TempDir,
     /// The id in the names of the pod network's tables.
     agent: String,
-    network: Bridge,
+    /// They replace the bridge.
+    plugins: Option<Plugins>,
+    network: Box<dyn PodNetwork>,
     services: Nftables,
     node: NetworkNamespace,
     outside: NetworkNamespace,
@@ -48,6 +51,10 @@ pub(crate) struct TestNetwork {
 impl TestNetwork {
     /// Prints the reason and returns `None` if this machine cannot run the test network.
     pub(crate) fn open(pods: u8) -> Option<Self> {
+        Self::open_with(pods, None)
+    }
+
+    pub(crate) fn open_with(pods: u8, plugins: Option<Plugins>) -> Option<Self> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         if !is_supported() {
             return None;
@@ -70,8 +77,9 @@ impl TestNetwork {
         });
         node.run(|| must(&format!("ip route add default via {EXTERNAL}")));
         let agent = format!("test{number}");
-        let (network, services) = interfaces(dir.path(), &agent);
-        let mut net = Self { dir, agent, network, services, node, outside, pods: Vec::new() };
+        let (network, services) = interfaces(dir.path(), &agent, plugins.as_ref());
+        let mut net =
+            Self { dir, agent, plugins, network, services, node, outside, pods: Vec::new() };
         net.show_bridge("1");
         for _ in 0..pods {
             net.start(&SandboxSpec::default());
@@ -81,7 +89,8 @@ impl TestNetwork {
 
     /// Forgets all that is not on the machine, as a restart of the agent does.
     pub(crate) fn restart_agent(&mut self) {
-        (self.network, self.services) = interfaces(self.dir.path(), &self.agent);
+        (self.network, self.services) =
+            interfaces(self.dir.path(), &self.agent, self.plugins.as_ref());
     }
 
     pub(crate) fn set_source_checks(&self, enabled: bool) {
@@ -104,7 +113,7 @@ impl TestNetwork {
 
     /// Detaches the pod from the network.
     pub(crate) fn stop(&self, index: usize) {
-        self.node.run(|| wait(self.network.detach(&format!("pod-{index}"))));
+        self.node.run(|| wait(self.network.detach(&format!("pod-{index}")))).expect("detaches");
     }
 
     pub(crate) fn pod(&self, index: usize) -> String {
@@ -162,8 +171,15 @@ impl TestNetwork {
     }
 }
 
-fn interfaces(dir: &Path, agent: &str) -> (Bridge, Nftables) {
-    let network = Bridge::new(dir, agent, "test");
+fn interfaces(
+    dir: &Path,
+    agent: &str,
+    plugins: Option<&Plugins>,
+) -> (Box<dyn PodNetwork>, Nftables) {
+    let network: Box<dyn PodNetwork> = match plugins {
+        Some(plugins) => Box::new(plugins.network(RANGE)),
+        None => Box::new(Bridge::new(dir, agent, "test")),
+    };
     network.set_pod_cidr(RANGE).expect("a range");
     let services = Nftables::new("test");
     services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);

@@ -14,6 +14,7 @@ fn one() -> Pod {
 
 fn up() -> Observed {
     let sandbox = ObservedSandbox {
+        needs_stop: false,
         id: "s".into(),
         attempt: 0,
         ready: true,
@@ -273,6 +274,7 @@ fn a_dead_sandbox_is_replaced_and_its_containers_restart() {
     observed.sandbox.as_mut().expect("there").ready = false;
     assert_eq!(plan(&pod, &observed, Millis(1_000)).actions, [Action::RunSandbox { attempt: 1 }]);
     observed.sandbox = Some(ObservedSandbox {
+        needs_stop: false,
         id: "s2".into(),
         attempt: 1,
         ready: true,
@@ -355,6 +357,7 @@ fn the_replacement_of_dead_sandboxes_backs_off() {
     for (attempt, wait) in [(0, 1_000), (1, 2_000), (3, 8_000), (20, 60_000)] {
         let mut observed = up();
         observed.sandbox = Some(ObservedSandbox {
+            needs_stop: false,
             id: "s".into(),
             attempt,
             ready: false,

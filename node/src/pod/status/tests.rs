@@ -9,6 +9,7 @@ fn pod(spec: Value) -> Pod {
 
 fn up() -> Observed {
     let sandbox = ObservedSandbox {
+        needs_stop: false,
         id: "s".into(),
         attempt: 0,
         ready: true,

@@ -291,6 +291,7 @@ pub(super) fn sandbox_view(
     let ips =
         std::iter::once(network.ip).chain(network.additional_ips.into_iter().map(|more| more.ip));
     SandboxView {
+        needs_stop: false,
         id: status.id,
         uid: metadata.uid,
         name: metadata.name,

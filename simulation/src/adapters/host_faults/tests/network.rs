@@ -1,6 +1,7 @@
-//! The agent reports and repairs the faults of its Service proxy, routes and DNS server.
+//! The agent reports and repairs the faults of its pod network, Service proxy, routes and DNS.
 use super::{TestCluster, simulate, sleep};
 use crate::faults::{PlannedFault, TAKEN_PORT};
+use crate::harness::convergence::check_addresses;
 use serde_json::json;
 
 fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {
@@ -49,5 +50,29 @@ fn a_load_balancer_is_served_again_after_each_fault() {
         assert!(!serves_load_balancer(&cluster) && cluster.harness.routes()["n1"].is_none());
         sleep(31).await;
         assert!(serves_load_balancer(&cluster) && cluster.harness.routes()["n1"].is_some());
+    });
+}
+
+#[test]
+fn addresses_that_a_failing_plug_in_has_taken_are_released() {
+    simulate(|mut cluster| async move {
+        cluster.create_pod("deleted").await;
+        sleep(2).await;
+        let failing = begin(&cluster, "failing-network-plugin");
+        cluster.send("DELETE", "pods/deleted", json!({})).await;
+        cluster.create_pod("new").await;
+        let containers = json!([{"name": "a", "image": "late"}]);
+        let spec = json!({"nodeName": "n1", "containers": containers, "activeDeadlineSeconds": 3});
+        cluster.send("POST", "pods", json!({"metadata": {"name": "late"}, "spec": spec})).await;
+        sleep(15).await;
+        assert!(has_event(&cluster, "FailedKillPod") && !cluster.is_running("new"));
+        assert_eq!(cluster.machine.views(None).len(), 3, "a retry takes no further address");
+        assert!(check_addresses(&cluster.harness).is_err());
+
+        (failing.fault.undo)(&cluster.harness, &failing);
+        sleep(31).await;
+        assert_eq!(check_addresses(&cluster.harness), Ok(()));
+        assert!(cluster.is_running("new") && cluster.get("pods", "default", "deleted").is_null());
+        assert_eq!(cluster.get("pods", "default", "late")["status"]["phase"], "Failed");
     });
 }

@@ -1,0 +1,163 @@
+//! Nodes with `--network cni`, whose plug-ins a DaemonSet installs.
+use super::{Hosts, PODS};
+use crate::cluster::eventually;
+use hyper::Method;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+const BUSYBOX: &str = "/bin/busybox";
+
+/// Calls the plug-in that has the name of its node's file `delegate`. If the file `kill` names this
+/// moment, it kills the agent.
+const PLUGIN: &str = r#"#!/bin/sh
+cd "${0%/*}"
+moment() { if [ "$(cat kill)" = "$1 $CNI_COMMAND" ]; then : >kill; kill -9 $PPID; fi; }
+[ -e broken ] && echo '{"code": 11, "msg": "my daemon is down"}' && exit 1
+moment before
+result=$("/usr/lib/cni/$(cat delegate)") || { echo "$result"; exit 1; }
+moment after
+echo "$result"
+"#;
+
+fn cni_dir(machines: &Hosts, host: &str) -> PathBuf {
+    machines.dir.path().join("cni").join(host)
+}
+
+/// Copies the plug-in and its configuration to each node, as flannel's DaemonSet does.
+fn installer(machines: &Hosts) -> Value {
+    let ipam = json!({"type": "host-local", "dataDir": "ipam", "routes": [{"dst": "0.0.0.0/0"}]});
+    let plugins = json!([
+        {
+            "type": "installed", "isGateway": true, "hairpinMode": true, "mtu": 1450,
+            "ipam": ipam, "capabilities": {"ipRanges": true},
+        },
+        {"type": "portmap", "capabilities": {"portMappings": true}},
+    ]);
+    let configuration = json!({"cniVersion": "1.0.0", "name": "test", "plugins": plugins});
+    let script = r#"cd /cni/$NODE_NAME; echo "$PLUGIN" >installed; /busybox chmod +x installed
+        echo "$CONFIGURATION" >new; /busybox mv new 10-test.conflist; exec /busybox sleep 1000"#;
+    let container = json!({
+        "name": "c", "image": "rutter.dev/hello",
+        "command": ["/busybox", "sh", "-c", script],
+        "securityContext": {"runAsUser": 0},
+        "env": [
+            {"name": "PLUGIN", "value": PLUGIN.replace('$', "$$")},
+            {"name": "CONFIGURATION", "value": configuration.to_string()},
+        ],
+        "volumeMounts": [
+            {"name": "cni", "mountPath": "/cni"}, {"name": "busybox", "mountPath": "/busybox"},
+        ],
+    });
+    let volumes = json!([
+        {"name": "cni", "hostPath": {"path": cni_dir(machines, "")}},
+        {"name": "busybox", "hostPath": {"path": BUSYBOX}},
+    ]);
+    let labels = json!({"app": "installer"});
+    let pod = json!({"hostNetwork": true, "containers": [container], "volumes": volumes});
+    json!({
+        "metadata": {"name": "installer"},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod},
+        },
+    })
+}
+
+/// The addresses that the plug-in `host-local` has reserved on `n1`.
+fn reserved(machines: &Hosts) -> usize {
+    let files = std::fs::read_dir(cni_dir(machines, "n1").join("ipam/test")).expect("a directory");
+    files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("10.")).count()
+}
+
+fn flags(dir: &str) -> [String; 3] {
+    [
+        "--network=cni".into(),
+        format!("--cni-conf-dir={dir}"),
+        format!("--cni-bin-dir={dir},/usr/lib/cni"),
+    ]
+}
+
+/// Runs `change`, during which the plug-in kills the agent of `n1`, and starts the agent again.
+fn kill_agent(machines: &mut Hosts, moment: &str, change: impl FnOnce(&Hosts)) {
+    let dir = cni_dir(machines, "n1");
+    std::fs::write(dir.join("kill"), moment).expect("writes");
+    change(machines);
+    let mut agent = machines.running.remove("n1").expect("the agent runs");
+    eventually(moment, || agent.try_wait().expect("the child can be polled"));
+
+    let flags = flags(&dir.display().to_string());
+    machines.start("n1", &["node", "--name=n1", &flags[0], &flags[1], &flags[2]]);
+}
+
+fn create_pod(machines: &Hosts) {
+    let containers = json!([{"name": "c", "image": "rutter.dev/hello"}]);
+    let spec =
+        json!({"nodeName": "n1", "terminationGracePeriodSeconds": 1, "containers": containers});
+    let pod = json!({"metadata": {"name": "extra"}, "spec": spec});
+    machines.ask(Method::POST, PODS, Some(&pod)).expect("a pod");
+}
+
+fn delete_pod(machines: &Hosts) {
+    machines.ask(Method::DELETE, &format!("{PODS}/extra"), None).expect("deletes");
+}
+
+/// `None` waits until the pod is gone.
+fn await_phase(machines: &Hosts, phase: Option<&str>) {
+    eventually(&format!("the pod has the phase {phase:?}"), || {
+        let pod = machines.ask(Method::GET, &format!("{PODS}/extra"), None).unwrap_or_default();
+        (pod["status"]["phase"].as_str() == phase).then_some(())
+    });
+}
+
+#[test]
+fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
+    if !Path::new("/usr/lib/cni").exists() || !Path::new(BUSYBOX).exists() {
+        return eprintln!("SKIPPED: needs containernetworking-plugins and busybox-static");
+    }
+    let Some(mut machines) = Hosts::new() else { return };
+    for (host, delegate) in [("n1", "bridge"), ("n2", "ptp")] {
+        let dir = cni_dir(&machines, host);
+        std::fs::create_dir_all(&dir).expect("a directory");
+        std::fs::write(dir.join("delegate"), delegate).expect("writes");
+        std::fs::write(dir.join("kill"), "").expect("writes");
+        let flags = flags(&dir.display().to_string());
+        machines.node_with(host, host, &flags.each_ref().map(String::as_str));
+    }
+    machines.reports("NetworkUnavailable", "NetworkImpaired", "has no CNI configuration");
+
+    let path = "/apis/apps/v1/namespaces/kube-system/daemonsets";
+    machines.ask(Method::POST, path, Some(&installer(&machines))).expect("a DaemonSet");
+    machines.create_service();
+    let taints = "get nodes n1 n2 -o jsonpath={.items[*].spec.taints}";
+    eventually("both nodes take pods", || {
+        machines.kubectl(taints).filter(|taints| !taints.contains("key"))
+    });
+    machines.pod("one", "n1", "n1");
+    machines.pod("two", "n2", "n2");
+    machines.await_both_endpoints();
+    machines.assert_connectivity("with plug-ins", [("one", "n1"), ("two", "n2")]);
+
+    for when in ["before", "after"] {
+        kill_agent(&mut machines, &format!("{when} ADD"), create_pod);
+        await_phase(&machines, Some("Running"));
+        assert_eq!(reserved(&machines), 2, "{when} ADD");
+        kill_agent(&mut machines, &format!("{when} DEL"), delete_pod);
+        await_phase(&machines, None);
+        assert_eq!(reserved(&machines), 1, "{when} DEL");
+    }
+
+    let broken = cni_dir(&machines, "n1").join("broken");
+    std::fs::write(&broken, "").expect("writes");
+    create_pod(&machines);
+    eventually("an Event has the plug-in's message", || {
+        let events = machines.kubectl("get events --field-selector reason=FailedCreatePodSandBox");
+        events.filter(|events| events.contains("\"installed\" failed (ADD): my daemon is down"))
+    });
+    std::fs::remove_file(broken).expect("removes");
+    await_phase(&machines, Some("Running"));
+
+    let namespace = machines.namespace_of_pod("n1");
+    machines.kill("n1");
+    machines.purge("n1");
+    assert_eq!((reserved(&machines), namespace.exists()), (0, false));
+}

@@ -1,0 +1,375 @@
+//! The pod network of the embedded runtime that executes the machine's CNI configuration.
+//!
+//! A record of each attachment is on disk before the first plug-in starts, and until the last one
+//! has confirmed `DEL`. So a later agent can release every address, also after a reboot.
+use super::CniPaths;
+use super::configuration::{Capabilities, Configuration, pod_address};
+use super::filters::{self, PodLink};
+use super::process::{self, Invocation};
+use crate::context::Context as _;
+use crate::limits::CNI_PLUGIN_WAIT;
+use crate::network::netns;
+use crate::nft;
+use crate::shim::protocol;
+use node::network::address::Cidr;
+use node::network::cni::CniError;
+use node::network::routes::{DesiredRoutes, Routes, RoutesError};
+use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
+use node::runtime::SandboxSpec;
+use node::system_error::SystemError;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+/// Holds a directory for each attached sandbox. It is relative to the agent's directory.
+pub(crate) const DIR: &str = "network/cni";
+const RECORD_FILE: &str = "attachment.json";
+/// The daemons of plug-ins mount this directory to find the namespaces of pods.
+const NAMESPACES: &str = "/var/run/netns";
+
+pub struct CniNetwork {
+    paths: CniPaths,
+    dir: PathBuf,
+    namespaces: PathBuf,
+    table: String,
+    timeout: Duration,
+    range: Mutex<Option<Cidr>>,
+    checks_sources: AtomicBool,
+    /// The links of running pods by sandbox; `None` until the records are read. The lock serializes
+    /// changes of the filters, and is never held while a plug-in runs.
+    links: tokio::sync::Mutex<Option<BTreeMap<String, PodLink>>>,
+    /// The lock of each sandbox that is being attached or detached.
+    sandbox_locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+/// All that `DEL` needs.
+#[derive(Serialize, Deserialize)]
+struct AttachmentRecord {
+    configuration: Configuration,
+    plugin_dirs: Vec<PathBuf>,
+    netns: PathBuf,
+    /// The value of `CNI_ARGS`.
+    arguments: String,
+    capabilities: Capabilities,
+    /// The result of the last plug-in; `None` until `ADD` has succeeded.
+    result: Option<Value>,
+    link: Option<PodLink>,
+}
+
+impl CniNetwork {
+    /// Stores its records under `dir`, the agent's directory.
+    #[must_use]
+    pub fn new(paths: CniPaths, dir: &Path, agent: &str) -> Self {
+        Self {
+            paths,
+            dir: dir.join(DIR),
+            namespaces: NAMESPACES.into(),
+            table: nft::table("rutter_cni", agent),
+            timeout: CNI_PLUGIN_WAIT,
+            range: Mutex::new(None),
+            checks_sources: AtomicBool::new(true),
+            links: tokio::sync::Mutex::default(),
+            sandbox_locks: Mutex::default(),
+        }
+    }
+
+    /// Mounts the network namespaces in another directory.
+    #[must_use]
+    pub fn with_namespaces(self, namespaces: PathBuf) -> Self {
+        Self { namespaces, ..self }
+    }
+
+    /// Sets how long one plug-in may run.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Reads the first configuration of the directory, and checks that its plug-ins are installed.
+    fn configuration(&self) -> Result<Configuration, CniError> {
+        let none = || CniError::NoConfiguration { dir: self.paths.configurations.clone() };
+        let file = self.paths.foreign_configuration().ok_or_else(none)?;
+        let text = std::fs::read(&file).cannot_on("read", &file)?;
+        let configuration = Configuration::parse(&text)
+            .map_err(|source| CniError::InvalidConfiguration { file, source })?;
+        for plugin in &configuration.plugins {
+            process::find(&plugin.program, &self.paths.plugins)?;
+        }
+        Ok(configuration)
+    }
+
+    /// Plug-ins must not run in parallel for one sandbox.
+    async fn lock_sandbox(&self, id: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.sandbox_locks.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(id).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(id.to_owned(), Arc::downgrade(&lock));
+            lock
+        };
+        lock.lock_owned().await
+    }
+
+    async fn attach_pod(&self, id: &str, pod: &SandboxSpec) -> Result<Attachment, NetworkError> {
+        let range = *self.range.lock().unwrap_or_else(PoisonError::into_inner);
+        let range = range.ok_or(NetworkError::NoPodCidr)?;
+        let configuration = self.configuration()?;
+        let mut record = AttachmentRecord {
+            capabilities: configuration.capabilities(pod, range)?,
+            configuration,
+            plugin_dirs: self.paths.plugins.clone(),
+            netns: self.namespaces.join(format!("cni-{id}")),
+            arguments: format!(
+                "IgnoreUnknown=1;K8S_POD_NAMESPACE={};K8S_POD_NAME={};\
+                 K8S_POD_INFRA_CONTAINER_ID={id};K8S_POD_UID={}",
+                pod.namespace, pod.name, pod.uid
+            ),
+            result: None,
+            link: None,
+        };
+
+        if let Some(address) = pod.address.filter(|_| record.configuration.declares("ips")) {
+            record.capabilities.insert("ips".into(), json!([address]));
+            match self.add(id, &mut record).await {
+                Ok(attachment) => return Ok(attachment),
+                Err(error) => tracing::info!(
+                    pod = pod.name, %error, "a pod cannot have its last address; asking for any"
+                ),
+            }
+            record.capabilities.remove("ips");
+        }
+        self.add(id, &mut record).await
+    }
+
+    async fn add(
+        &self,
+        id: &str,
+        record: &mut AttachmentRecord,
+    ) -> Result<Attachment, NetworkError> {
+        // Plug-ins refuse a second `ADD`, and a failed one may have left a link in the namespace.
+        self.detach_pod(id).await?;
+        let dir = self.dir.join(id);
+        save(&dir, record).await?;
+        std::fs::create_dir_all(&self.namespaces).cannot_on("create", &self.namespaces)?;
+        crate::volume::mount::share(&self.namespaces)?;
+        netns::make(&record.netns).await?;
+        filters::prepare_namespace(&record.netns).await?;
+
+        let invocation = self.invocation("ADD", id, &dir, record);
+        let mut result = None;
+        for plugin in &record.configuration.plugins {
+            let request =
+                record.configuration.request(plugin, &record.capabilities, result.as_ref());
+            result = Some(invocation.run(&plugin.program, &request).await?);
+        }
+        let network = record.configuration.name.clone();
+        let ip = result.as_ref().and_then(pod_address).ok_or(CniError::NoAddress { network })?;
+        record.link = filters::find_link(&record.netns, ip).await?;
+        record.result = result;
+        save(&dir, record).await?;
+
+        if let Some(link) = &record.link {
+            self.write_filters(Some((id, link))).await?;
+            filters::route_loopback(link).await?;
+        }
+        Ok(Attachment { netns: record.netns.clone(), ips: vec![ip.to_string()] })
+    }
+
+    async fn detach_pod(&self, id: &str) -> Result<(), NetworkError> {
+        let dir = self.dir.join(id);
+        if let Some(mut record) = load(&dir)? {
+            if let Err(error) = self.delete(id, &record).await {
+                // A mistake in the saved configuration would block the pod for ever. The plug-ins
+                // of another network know nothing of an attachment that has succeeded.
+                let replaces = |current: &Configuration| {
+                    *current != record.configuration
+                        && (record.result.is_none() || current.name == record.configuration.name)
+                };
+                record.configuration = self.configuration().ok().filter(replaces).ok_or(error)?;
+                record.plugin_dirs.clone_from(&self.paths.plugins);
+                self.delete(id, &record).await?;
+            }
+            netns::remove(&record.netns);
+        }
+        if let Some(links) = &mut *self.links.lock().await {
+            // Its rules stay until the next change: the kernel does not reuse the link's index.
+            links.remove(id);
+        }
+        Ok(crate::tree::remove(&dir).cannot_on("remove", &dir)?)
+    }
+
+    async fn delete(&self, id: &str, record: &AttachmentRecord) -> Result<(), CniError> {
+        let AttachmentRecord { configuration, capabilities, result, .. } = record;
+        let dir = self.dir.join(id);
+        let invocation = self.invocation("DEL", id, &dir, record);
+        for plugin in configuration.plugins.iter().rev() {
+            let request = configuration.request(plugin, capabilities, result.as_ref());
+            invocation.run(&plugin.program, &request).await?;
+        }
+        Ok(())
+    }
+
+    fn invocation<'a>(
+        &self,
+        command: &'static str,
+        sandbox: &'a str,
+        dir: &'a Path,
+        record: &'a AttachmentRecord,
+    ) -> Invocation<'a> {
+        Invocation {
+            command,
+            sandbox,
+            netns: Some(record.netns.as_path()).filter(|path| netns::is_namespace(path)),
+            arguments: &record.arguments,
+            plugin_dirs: &record.plugin_dirs,
+            dir,
+            timeout: self.timeout,
+        }
+    }
+
+    fn sandboxes(&self) -> Vec<String> {
+        let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    fn saved_links(&self) -> Result<BTreeMap<String, PodLink>, SystemError> {
+        let mut links = BTreeMap::new();
+        for id in self.sandboxes() {
+            // After a reboot, a saved index may belong to another link.
+            let record = load(&self.dir.join(&id))?;
+            let running = record.filter(|record| netns::is_namespace(&record.netns));
+            links.extend(running.and_then(|record| Some((id, record.link?))));
+        }
+        Ok(links)
+    }
+
+    /// Writes the filters of all pods, including a new one.
+    async fn write_filters(&self, new: Option<(&str, &PodLink)>) -> Result<(), NetworkError> {
+        let mut known = self.links.lock().await;
+        let links = match &mut *known {
+            Some(links) => links,
+            None => known.insert(self.saved_links()?),
+        };
+        links.extend(new.map(|(id, link)| (id.to_owned(), link.clone())));
+
+        if self.checks_sources.load(Ordering::Relaxed) {
+            let checked: Vec<PodLink> = links.values().cloned().collect();
+            let rules = filters::host_rules(&self.table, &checked)
+                + &filters::bridge_rules(&self.table, &checked);
+            return nft::apply(&rules).await.map_err(NetworkError::SourceChecks);
+        }
+        // A kernel that cannot filter on bridges has no table to remove.
+        let _ = nft::apply(&filters::delete_table("bridge", &self.table)).await;
+        Ok(nft::apply(&filters::host_rules(&self.table, &[])).await?)
+    }
+
+    /// Forgets the attachments whose `DEL` fails, because a purge often follows the end of the
+    /// cluster on which a plug-in depends.
+    async fn clear(&self) {
+        for sandbox in self.sandboxes() {
+            if let Err(error) = self.detach_pod(&sandbox).await {
+                tracing::warn!(sandbox, %error, "a CNI plug-in may keep the address of a pod");
+                if let Ok(Some(record)) = load(&self.dir.join(&sandbox)) {
+                    netns::remove(&record.netns);
+                }
+            }
+        }
+        // Nothing would retry these steps.
+        for family in ["inet", "bridge"] {
+            let _ = nft::apply(&filters::delete_table(family, &self.table)).await;
+        }
+        let _ = crate::tree::remove(&self.dir);
+    }
+}
+
+/// Writes a record that survives a power loss, as the plug-ins' own files may.
+async fn save(dir: &Path, record: &AttachmentRecord) -> Result<(), SystemError> {
+    let (path, new) = (dir.join(RECORD_FILE), dir.join("attachment.new"));
+    let text = serde_json::to_vec(record).cannot_on("write", &path)?;
+    let target = path.clone();
+    let written = rt::blocking("CNI record", move || {
+        let mut dirs = target.ancestors().skip(1).take(2).peekable();
+        std::fs::create_dir_all(dirs.peek().expect("the file is in a directory"))?;
+        let mut file = File::create(&new)?;
+        file.write_all(&text)?;
+        file.sync_all()?;
+        std::fs::rename(&new, &target)?;
+        dirs.try_for_each(|dir| File::open(dir)?.sync_all())
+    });
+    written.await.unwrap_or_else(|_| Err(ErrorKind::Interrupted.into())).cannot_on("write", &path)
+}
+
+fn load(dir: &Path) -> Result<Option<AttachmentRecord>, SystemError> {
+    let path = dir.join(RECORD_FILE);
+    match protocol::read_file(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).cannot_on("read", &path),
+    }
+}
+
+impl PodNetwork for CniNetwork {
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
+        *self.range.lock().unwrap_or_else(PoisonError::into_inner) = Some(Cidr::parse(cidr)?);
+        Ok(())
+    }
+
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>> {
+        Box::pin(async move {
+            let _lock = self.lock_sandbox(id).await;
+            self.attach_pod(id, spec).await
+        })
+    }
+
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let _lock = self.lock_sandbox(id).await;
+            self.detach_pod(id).await
+        })
+    }
+
+    fn set_source_checks(&self, enabled: bool) {
+        self.checks_sources.store(enabled, Ordering::Relaxed);
+    }
+
+    fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
+        Box::pin(self.write_filters(None))
+    }
+
+    fn purge(&self) -> NetworkFuture<'_, ()> {
+        Box::pin(self.clear())
+    }
+}
+
+/// Applies the routes, and then fails if the network has no usable configuration, so that the Node
+/// reports `NetworkUnavailable`.
+pub(crate) struct CniRoutes {
+    pub(crate) network: Arc<CniNetwork>,
+    pub(crate) routes: Arc<dyn Routes>,
+}
+
+impl Routes for CniRoutes {
+    fn apply<'a>(
+        &'a self,
+        desired: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
+        Box::pin(async move {
+            let warning = self.routes.apply(desired).await?;
+            self.network.configuration().map_err(NetworkError::from)?;
+            Ok(warning)
+        })
+    }
+
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
+        self.routes.remove()
+    }
+}
