@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 mod cni;
+mod proxies;
 
 use crate::client;
 use crate::cluster::{any_kubectl, eventually, rutter, text};

@@ -1,12 +1,14 @@
-//! The contract of a Service proxy. `services.rs` runs it on nftables and on the userspace proxy,
-//! and the simulation crate on the simulated proxy. It uses load balancer addresses, which every
-//! implementation serves.
+//! The contract of a Service proxy. `services.rs` runs it on each real proxy and on kube-proxy, and
+//! the simulation crate on the simulated proxy.
 use node::service_proxy::UnservedPort;
 use node::service_proxy::table::{Host, ServicePort, service_ports};
 use serde_json::{Value, json};
+use std::slice::from_ref;
 
 pub(crate) const NODE: &str = "192.0.2.1";
 pub(crate) const OUTSIDE: &str = "192.0.2.2";
+const CLUSTER_IP: &str = "10.96.0.7";
+const NODE_PORT: u16 = 30_080;
 const HEALTH_CHECK: u16 = 31_000;
 const NO_POD: [usize; 0] = [];
 
@@ -18,14 +20,28 @@ pub(crate) enum Client {
     Outside,
 }
 
+/// A Service and its EndpointSlice.
+pub(crate) struct Objects {
+    pub(crate) service: Value,
+    pub(crate) slice: Value,
+}
+
+impl Objects {
+    /// The table of the node `here`.
+    pub(crate) fn table(&self) -> Vec<ServicePort> {
+        let host = Host { address: NODE.parse().ok(), ..Host::from("here") };
+        service_ports(from_ref(&self.service), from_ref(&self.slice), host)
+    }
+}
+
 /// A proxy on a node with the address `NODE`.
 pub(crate) trait ProxyFixture {
     /// The addresses of two pods that answer on TCP port 8080.
     fn pods(&self) -> [String; 2];
-    fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort>;
+    fn apply(&self, objects: &Objects) -> Vec<UnservedPort>;
     fn remove(&self);
-    /// The indexes of the pods that answer connections to this port of the node.
-    fn reached(&self, client: Client, port: u16) -> Vec<usize>;
+    /// The indexes of the pods that answer connections to this address.
+    fn reached(&self, client: Client, address: &str, port: u16) -> Vec<usize>;
     /// The result of a health check; `None` if the port is closed.
     fn healthy(&self, port: u16) -> Option<bool>;
     /// Makes a process of the machine listen on the port, or stops that process.
@@ -34,10 +50,15 @@ pub(crate) trait ProxyFixture {
 
 /// A Service that has claimed the ports 80 and 81, was refused 82, and has just asked for 83. Only
 /// its first pod is on the node.
-fn table(fixture: &dyn ProxyFixture, mut spec: Value, conditions: [&Value; 2]) -> Vec<ServicePort> {
+fn objects(fixture: &dyn ProxyFixture, mut spec: Value, conditions: [&Value; 2]) -> Objects {
+    let port =
+        |name: u16, port| json!({"name": format!("p{name}"), "port": port, "protocol": "TCP"});
     spec["type"] = "LoadBalancer".into();
-    spec["clusterIP"] = "10.96.0.7".into();
-    spec["ports"] = (80..84).map(|port| json!({"port": port})).collect();
+    spec["clusterIP"] = CLUSTER_IP.into();
+    spec["clusterIPs"] = json!([CLUSTER_IP]);
+    spec["ipFamilies"] = json!(["IPv4"]);
+    spec["ports"] = (80..84).map(|number| port(number, number)).collect();
+    spec["ports"][0]["nodePort"] = NODE_PORT.into();
     let claimed =
         json!([{"port": 80}, {"port": 81}, {"port": 82, "error": "rutter.dev/PortUnavailable"}]);
     let service = json!({
@@ -55,16 +76,41 @@ fn table(fixture: &dyn ProxyFixture, mut spec: Value, conditions: [&Value; 2]) -
         })
     };
     let slice = json!({
-        "metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}},
-        "ports": [{"port": 8080}],
+        "metadata": {
+            "namespace": "test", "name": "web", "labels": {"kubernetes.io/service-name": "web"},
+        },
+        "addressType": "IPv4",
+        "ports": (80..84).map(|name| port(name, 8080)).collect::<Value>(),
         "endpoints": [endpoint(0, "here"), endpoint(1, "there")],
     });
-    service_ports(&[service], &[slice], Host { address: NODE.parse().ok(), ..Host::from("here") })
+    Objects { service, slice }
 }
 
+/// Checks the addresses of the built-in load balancer, which every proxy serves.
 pub(crate) fn check(fixture: &mut dyn ProxyFixture) {
     connections_follow_the_table(fixture);
     a_process_keeps_its_port(fixture);
+}
+
+/// The userspace proxy is exempt from this part.
+pub(crate) fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
+    let (ready, unready) = (&json!({"ready": true}), &json!({"ready": false}));
+    let draining = &json!({"ready": false, "serving": true, "terminating": true});
+    // The spec and the pods' conditions; then the pods behind the cluster IP and the node port.
+    let cases: [(Value, _, &[usize], &[usize]); 6] = [
+        (json!({}), [ready, ready], &[0, 1], &[0, 1]),
+        (json!({}), [draining, ready], &[1], &[1]),
+        (json!({}), [draining, unready], &[0], &[0]),
+        (json!({}), [unready, unready], &[], &[]),
+        (json!({"internalTrafficPolicy": "Local"}), [ready, ready], &[0], &[0, 1]),
+        (json!({"externalTrafficPolicy": "Local"}), [ready, ready], &[0, 1], &[0]),
+    ];
+    for (spec, conditions, cluster_ip, node_port) in cases {
+        assert_eq!(fixture.apply(&objects(fixture, spec.clone(), conditions)), []);
+        let reached = [(Client::Node, CLUSTER_IP, 80), (Client::Outside, NODE, NODE_PORT)]
+            .map(|(client, address, port)| fixture.reached(client, address, port));
+        assert_eq!(reached, [cluster_ip, node_port], "{spec} {conditions:?}");
+    }
 }
 
 fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
@@ -87,38 +133,46 @@ fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
         (local, [ready, ready], &[0], &[0, 1], Some(true)),
     ];
     for (spec, conditions, outside, node, healthy) in cases {
-        assert_eq!(fixture.apply(&table(fixture, spec.clone(), conditions)), []);
+        assert_eq!(fixture.apply(&objects(fixture, spec.clone(), conditions)), []);
         assert_eq!(
-            fixture.reached(Client::Outside, 80),
+            fixture.reached(Client::Outside, NODE, 80),
             outside,
             "from outside: {spec} {conditions:?}"
         );
-        assert_eq!(fixture.reached(Client::Node, 80), node, "from the node: {spec} {conditions:?}");
+        assert_eq!(
+            fixture.reached(Client::Node, NODE, 80),
+            node,
+            "from the node: {spec} {conditions:?}"
+        );
         assert_eq!(fixture.healthy(HEALTH_CHECK), healthy, "{spec} {conditions:?}");
     }
     for port in [82, 83] {
-        assert_eq!(fixture.reached(Client::Outside, port), NO_POD, "port {port} is not claimed");
+        assert_eq!(
+            fixture.reached(Client::Outside, NODE, port),
+            NO_POD,
+            "port {port} is not claimed"
+        );
     }
     for _ in 0..2 {
         fixture.remove();
         assert_eq!(
-            (fixture.reached(Client::Outside, 80), fixture.healthy(HEALTH_CHECK)),
+            (fixture.reached(Client::Outside, NODE, 80), fixture.healthy(HEALTH_CHECK)),
             (vec![], None)
         );
     }
 }
 
 fn a_process_keeps_its_port(fixture: &mut dyn ProxyFixture) {
-    let table = table(fixture, json!({}), [&json!({"ready": true}); 2]);
+    let objects = objects(fixture, json!({}), [&json!({"ready": true}); 2]);
     fixture.hold_port(Some(80));
     let message = format!(
         "cannot open port 80/TCP on {NODE}: another process uses it; stop that process, or choose \
          another port"
     );
-    assert_eq!(fixture.apply(&table), [UnservedPort { service: "test/web".into(), message }]);
-    assert_eq!(fixture.reached(Client::Outside, 80), NO_POD);
-    assert_eq!(fixture.reached(Client::Outside, 81), [0, 1], "the other port is served");
+    assert_eq!(fixture.apply(&objects), [UnservedPort { service: "test/web".into(), message }]);
+    assert_eq!(fixture.reached(Client::Outside, NODE, 80), NO_POD);
+    assert_eq!(fixture.reached(Client::Outside, NODE, 81), [0, 1], "the other port is served");
     fixture.hold_port(None);
-    assert_eq!(fixture.apply(&table), []);
-    assert_eq!(fixture.reached(Client::Outside, 80), [0, 1]);
+    assert_eq!(fixture.apply(&objects), []);
+    assert_eq!(fixture.reached(Client::Outside, NODE, 80), [0, 1]);
 }

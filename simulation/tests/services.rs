@@ -1,7 +1,6 @@
 //! The simulated Service proxy passes the contract test of the real ones.
-use crate::service_contract::{self, Client, NODE, OUTSIDE, ProxyFixture};
+use crate::service_contract::{self, Client, NODE, OUTSIDE, Objects, ProxyFixture};
 use futures::FutureExt as _;
-use node::service_proxy::table::ServicePort;
 use node::service_proxy::{ServiceProxy as _, UnservedPort};
 use simulation::adapters::services::{SimulatedServices, Source};
 
@@ -12,19 +11,24 @@ impl ProxyFixture for Simulated {
         ["10.244.0.2".into(), "10.244.1.2".into()]
     }
 
-    fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        self.0.apply(table).now_or_never().expect("the call does not block").expect("applies")
+    fn apply(&self, objects: &Objects) -> Vec<UnservedPort> {
+        self.0
+            .apply(&objects.table())
+            .now_or_never()
+            .expect("the call does not block")
+            .expect("applies")
     }
 
     fn remove(&self) {
         self.0.remove().now_or_never().expect("the call does not block").expect("removes");
     }
 
-    fn reached(&self, client: Client, port: u16) -> Vec<usize> {
-        let [node, outside] = [NODE, OUTSIDE].map(|address| address.parse().expect("an address"));
+    fn reached(&self, client: Client, address: &str, port: u16) -> Vec<usize> {
+        let [node, outside, address] =
+            [NODE, OUTSIDE, address].map(|address| address.parse().expect("an address"));
         let source =
             if client == Client::Outside { Source::Outside(outside) } else { Source::Node(node) };
-        let endpoints = self.0.connect(source, node, port).unwrap_or_default();
+        let endpoints = self.0.connect(source, address, port).unwrap_or_default();
         (0..2)
             .filter(|index| {
                 endpoints.iter().any(|endpoint| endpoint.ip.to_string() == self.pods()[*index])
@@ -43,5 +47,7 @@ impl ProxyFixture for Simulated {
 
 #[test]
 fn the_simulated_proxy_passes_the_contract_test() {
-    service_contract::check(&mut Simulated(SimulatedServices::default()));
+    let mut proxy = Simulated(SimulatedServices::default());
+    service_contract::check(&mut proxy);
+    service_contract::check_cluster_ips_and_node_ports(&proxy);
 }

@@ -7,6 +7,7 @@ use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
+use node_linux::service_proxy::choice::ProxyChoice;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -38,6 +39,10 @@ pub(crate) struct Node {
     /// carries pod addresses), or none (a cloud provider or a CNI plug-in sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
+    /// Service proxy: nftables, iptables, userspace (no cluster IPs), or external (you run
+    /// kube-proxy or the like). Default: nftables with root and containers, otherwise userspace.
+    #[arg(long, value_name = "PROXY")]
+    services: Option<ProxyChoice>,
     #[command(flatten)]
     images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
@@ -66,6 +71,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         runtime_handlers: flags.runtime_handlers.clone(),
         cni: flags.network.cni()?,
         pod_routes: flags.pod_routes,
+        services: flags.services,
         images: flags.images.settings(),
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         binary,

@@ -16,9 +16,8 @@ use crate::runtime::cri::Cri;
 use crate::runtime::embedded::Embedded;
 use crate::runtime::handler::{self, Handler, HandlerFlag};
 use crate::runtime::{oci, process};
-use crate::service_proxy::nftables::Nftables;
+use crate::service_proxy::choice::ProxyChoice;
 use crate::service_proxy::presence;
-use crate::service_proxy::userspace::Userspace;
 use crate::shim::protocol::Engine;
 use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
@@ -96,6 +95,8 @@ pub struct Config {
     pub cni: Option<CniPaths>,
     /// How packets reach the pods of other nodes.
     pub pod_routes: RoutingMode,
+    /// `None` chooses the Service proxy by the agent's rights and its runtime.
+    pub services: Option<ProxyChoice>,
     pub images: ImageSettings,
     /// The sysctls beyond the safe ones that pods may set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
@@ -179,8 +180,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
     }
     let (network, routes) =
         open_network(network, cni, &identity, dir, &machine.ip, config.pod_routes);
-    let root = nix::unistd::geteuid().is_root();
-    let services = open_service_proxy(&identity.node, dir, network.is_some(), root);
+    let services = open_service_proxy(config, dir, network.as_deref()).await?;
     let names = open_dns(config, dir, &runtime.info());
     for limitation in runtime.info().limitations {
         tracing::warn!("{limitation}");
@@ -442,13 +442,22 @@ fn open_network(
     }
 }
 
-/// Chooses the Service proxy. nftables needs root and a pod network: on the host network a
-/// Service's rule would apply to every program.
-fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn ServiceProxy> {
-    if network && root {
-        Arc::new(Nftables::new(&agent_id(node, dir)))
-    } else {
-        Arc::new(Userspace::new())
+/// Chooses the Service proxy. Rules in the kernel need a pod network, which implies root: on the
+/// host network a Service's rule would apply to every program.
+async fn open_service_proxy(
+    config: &Config,
+    dir: &Path,
+    network: Option<&dyn PodNetwork>,
+) -> Result<Arc<dyn ServiceProxy>, AgentError> {
+    let id = agent_id(&config.name, dir);
+    match (network, config.services) {
+        (None, None | Some(ProxyChoice::Userspace)) => Ok(ProxyChoice::Userspace.open(&id)),
+        (None, Some(_)) => Err(AgentError::ProxyWithoutPodNetwork),
+        (Some(_), choice) => {
+            let choice = choice.unwrap_or(ProxyChoice::Nftables);
+            choice.replace_last(&id, dir).await?;
+            Ok(choice.open(&id))
+        }
     }
 }
 
@@ -503,12 +512,9 @@ pub fn purge<'a>(
         )
         .await?;
         let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
-        let services = open_service_proxy(
-            &identity.node,
-            &dir,
-            network.is_some(),
-            nix::unistd::geteuid().is_root(),
-        );
+        let proxy =
+            if network.is_some() { ProxyChoice::last(&dir) } else { ProxyChoice::Userspace };
+        let services = proxy.open(&agent_id(&identity.node, &dir));
         let volumes = Directory::new(&dir.join("volumes"));
         let interfaces = PodInterfaces {
             node: identity.node.clone(),
@@ -538,13 +544,6 @@ pub fn purge<'a>(
 mod tests {
     use super::*;
     use crate::shim::protocol::write_file;
-
-    #[test]
-    fn the_nftables_proxy_needs_root_and_a_pod_network() {
-        let name = |network, root| open_service_proxy("n", Path::new("/"), network, root).name();
-        assert_eq!([name(true, true), name(true, false)], ["nftables", "userspace"]);
-        assert_eq!([name(false, true), name(false, false)], ["userspace", "userspace"]);
-    }
 
     #[test]
     fn only_the_owner_can_read_the_agent_directory() {

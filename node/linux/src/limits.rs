@@ -87,6 +87,8 @@ pub const ROUTES_SILENT: Duration = Duration::from_secs(5);
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
 /// Characters of a Service's name in the names of its chains.
 pub const SERVICE_NAME_SHOWN: usize = 100;
+/// How long one call of iptables may take, including the wait for its lock.
+pub const IPTABLES_WAIT: Duration = Duration::from_secs(120);
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
 pub const SERVICE_CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// The pause after `accept` failed, for example for lack of file descriptors.

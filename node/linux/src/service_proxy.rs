@@ -1,4 +1,10 @@
-//! The Service proxies: nftables, and a userspace proxy for nodes without root.
+//! The Service proxies: nftables, iptables, a userspace proxy for nodes without root, and the part
+//! that remains beside another program.
+pub mod choice;
+pub mod external;
+mod flows;
+pub mod iptables;
+pub mod kernel;
 mod listeners;
 pub mod nftables;
 pub(crate) mod presence;

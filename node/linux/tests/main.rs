@@ -14,6 +14,7 @@ mod forged_traffic;
 mod gvisor;
 mod images;
 mod isolation;
+mod kube_proxy;
 mod nested_volumes;
 mod network;
 mod registry;

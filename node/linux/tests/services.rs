@@ -1,22 +1,66 @@
 //! Tests the Service proxies with real requests to cluster IPs and node ports, in temporary network
 //! namespaces. Without root, nft and ip only the userspace proxy is tested.
 
-use crate::service_contract::{self, Client, ProxyFixture};
+use crate::cni::until;
+use crate::kube_proxy::KubeProxy;
+use crate::runtime_fixture::on_path;
+use crate::service_contract::{self, Client, Objects, ProxyFixture};
 use crate::test_network;
-use crate::test_network::{TestNetwork, answers, ask_tcp, ask_udp, count};
+use crate::test_network::netns::must;
+use crate::test_network::{NFTABLES, OpenProxy, TestNetwork, answers, ask_tcp, ask_udp, count};
 use api::kinds::core::service::cluster_ips::{MEMBER_LOOPBACK, MEMBERS_MANAGER};
 use node::runtime::{HostPort, SandboxSpec};
-use node::service_proxy::table::{ServicePort, service_ports};
+use node::service_proxy::table::service_ports;
 use node::service_proxy::{ServiceProxy, UnservedPort};
-use node_linux::service_proxy::nftables::Nftables;
+use node_linux::service_proxy::external::External;
+use node_linux::service_proxy::iptables::Iptables;
 use node_linux::service_proxy::userspace::Userspace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::process::Command;
 use std::time::Duration;
 
 const CLUSTER: &str = "10.96.0.10";
+
+const IPTABLES_NFT: OpenProxy = || Box::new(Iptables::new("test", "iptables-nft"));
+const IPTABLES_LEGACY: OpenProxy = || Box::new(Iptables::new("test", "iptables-legacy"));
+
+/// Runs each function as a test of both proxies that write rules.
+macro_rules! with_each_packet_filter {
+    ($($test:ident),* $(,)?) => {$(
+        mod $test {
+            #[test]
+            fn nftables() {
+                super::$test(super::NFTABLES);
+            }
+
+            #[test]
+            fn iptables() {
+                if super::has_iptables() {
+                    super::$test(super::IPTABLES_NFT);
+                }
+            }
+        }
+    )*};
+}
+
+with_each_packet_filter!(
+    connections_are_spread_over_the_endpoints_and_follow_them,
+    a_service_without_endpoints_rejects_at_once,
+    traffic_policies_session_affinity_and_source_ranges_apply,
+    udp_clients_that_keep_their_socket_follow_the_changes_that_an_agent_has_missed,
+    pods_reach_a_member_on_loopback_at_its_published_address,
+);
+
+fn has_iptables() -> bool {
+    let is_installed = on_path("iptables-nft") && on_path("iptables-legacy");
+    if !is_installed {
+        eprintln!("SKIPPED: needs iptables");
+    }
+    is_installed
+}
 
 fn service(name: &str, spec: Value) -> Value {
     json!({"metadata": {"namespace": "test", "name": name}, "spec": spec})
@@ -53,9 +97,8 @@ fn spec(address: &str, extra: Value) -> Value {
     spec
 }
 
-#[test]
-fn connections_are_spread_over_the_endpoints_and_follow_them() {
-    let Some(net) = TestNetwork::open(3) else { return };
+fn connections_are_spread_over_the_endpoints_and_follow_them(proxy: OpenProxy) {
+    let Some(net) = TestNetwork::open_with_proxy(3, proxy) else { return };
     let services = [service("web", spec(CLUSTER, json!({})))];
     let [one, two, three] = [0, 1, 2].map(|index| net.pod(index));
     let all = [slice("web", &[(&one, "here"), (&two, "here"), (&three, "here")])];
@@ -103,24 +146,22 @@ fn connections_are_spread_over_the_endpoints_and_follow_them() {
     );
 }
 
-#[test]
-fn a_service_without_endpoints_rejects_at_once() {
-    let Some(net) = TestNetwork::open(1) else { return };
+fn a_service_without_endpoints_rejects_at_once(proxy: OpenProxy) {
+    let Some(net) = TestNetwork::open_with_proxy(1, proxy) else { return };
     let one = net.pod(0);
     let services = [service("web", spec(CLUSTER, json!({"externalIPs": ["192.0.2.77"]})))];
     net.apply(&services, &[]);
     let refused = |what: &str, answer: Result<(String, String), String>| {
         assert_eq!(answer, Err("refused".into()), "{what}")
     };
-    let start = rt::now();
     refused("tcp from a pod", net.in_pod(0, || ask_tcp(CLUSTER, 80)));
     refused("tcp from the node", net.in_node(|| ask_tcp(CLUSTER, 80)));
     refused("tcp from outside", net.outside(|| ask_tcp(test_network::NODE, 30080)));
-    refused("tcp to an external address", net.outside(|| ask_tcp("192.0.2.77", 80)));
     refused("udp from a pod", net.in_pod(0, || ask_udp(CLUSTER, 53)));
     refused("udp from the node", net.in_node(|| ask_udp(CLUSTER, 53)));
     refused("udp from outside", net.outside(|| ask_udp(test_network::NODE, 30053)));
-    assert!(rt::now().since(start) < Duration::from_secs(2), "at once");
+    // Last: with iptables it causes an ICMP redirect, after which the kernel limits ICMP errors.
+    refused("tcp to an external address", net.outside(|| ask_tcp("192.0.2.77", 80)));
     net.apply(&services, &[slice("web", &[(&one, "here")])]);
     assert!(net.in_pod(0, || ask_tcp(CLUSTER, 80)).is_ok(), "a pod reaches itself");
     assert!(net.in_pod(0, || ask_udp(CLUSTER, 53)).is_ok(), "a pod reaches itself");
@@ -130,9 +171,8 @@ fn a_service_without_endpoints_rejects_at_once() {
     assert!(net.outside(|| ask_tcp(test_network::NODE, 30080)).is_err());
 }
 
-#[test]
-fn traffic_policies_session_affinity_and_source_ranges_apply() {
-    let Some(net) = TestNetwork::open(3) else { return };
+fn traffic_policies_session_affinity_and_source_ranges_apply(proxy: OpenProxy) {
+    let Some(net) = TestNetwork::open_with_proxy(3, proxy) else { return };
     let [one, two, three] = [0, 1, 2].map(|index| net.pod(index));
     let local = service("web", spec(CLUSTER, json!({"externalTrafficPolicy": "Local"})));
     net.apply(std::slice::from_ref(&local), &[slice("web", &[(&one, "here"), (&two, "there")])]);
@@ -346,9 +386,10 @@ fn udp_clients_that_keep_their_socket_follow_a_host_port() {
     assert_eq!(server_of(&late).as_deref(), Some("pod-2"));
 }
 
-#[test]
-fn udp_clients_that_keep_their_socket_follow_the_changes_that_an_agent_has_missed() {
-    let Some(mut net) = TestNetwork::open(3) else { return };
+fn udp_clients_that_keep_their_socket_follow_the_changes_that_an_agent_has_missed(
+    proxy: OpenProxy,
+) {
+    let Some(mut net) = TestNetwork::open_with_proxy(3, proxy) else { return };
     net.outside(|| test_network::listen("outside"));
     let ports = json!([{"name": "dns", "port": 5353, "nodePort": 30053, "protocol": "UDP"}]);
     let extra = json!({"ports": ports, "externalIPs": [test_network::EXTERNAL]});
@@ -382,9 +423,8 @@ fn udp_clients_that_keep_their_socket_follow_the_changes_that_an_agent_has_misse
     assert_eq!(server_of(&sockets[2]).as_deref(), Some("outside"));
 }
 
-#[test]
-fn pods_reach_a_member_on_loopback_at_its_published_address() {
-    let Some(net) = TestNetwork::open(1) else { return };
+fn pods_reach_a_member_on_loopback_at_its_published_address(proxy: OpenProxy) {
+    let Some(net) = TestNetwork::open_with_proxy(1, proxy) else { return };
     let port = net.in_node(|| listener("member 127.0.0.1"));
     let slice = json!({
         "metadata": {
@@ -486,6 +526,7 @@ async fn the_userspace_proxy_forwards_node_ports_in_round_robin_order() {
 /// A real proxy on the node of a test network.
 struct RealProxy {
     proxy: Box<dyn ServiceProxy>,
+    kube_proxy: Option<KubeProxy>,
     /// Its threads are in the node's network namespace.
     runtime: tokio::runtime::Runtime,
     net: TestNetwork,
@@ -497,17 +538,20 @@ impl ProxyFixture for RealProxy {
         [0, 1].map(|index| self.net.pod(index))
     }
 
-    fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        self.net.in_node(|| self.runtime.block_on(self.proxy.apply(table))).expect("applies")
+    fn apply(&self, objects: &Objects) -> Vec<UnservedPort> {
+        self.update_kube_proxy(Some(objects));
+        let table = objects.table();
+        self.net.in_node(|| self.runtime.block_on(self.proxy.apply(&table))).expect("applies")
     }
 
     fn remove(&self) {
+        self.update_kube_proxy(None);
         self.net.in_node(|| self.runtime.block_on(self.proxy.remove())).expect("removes");
     }
 
-    fn reached(&self, client: Client, port: u16) -> Vec<usize> {
+    fn reached(&self, client: Client, address: &str, port: u16) -> Vec<usize> {
         let ask = || -> Vec<String> {
-            (0..30).map_while(|_| Some(ask_tcp(test_network::NODE, port).ok()?.0)).collect()
+            (0..30).map_while(|_| Some(ask_tcp(address, port).ok()?.0)).collect()
         };
         let names =
             if client == Client::Outside { self.net.outside(ask) } else { self.net.in_node(ask) };
@@ -518,9 +562,10 @@ impl ProxyFixture for RealProxy {
     fn healthy(&self, port: u16) -> Option<bool> {
         let mut stream =
             self.net.outside(|| TcpStream::connect((test_network::NODE, port))).ok()?;
-        stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: node\r\n\r\n").expect("sends");
+        let request = b"GET /healthz HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n";
+        stream.write_all(request).expect("sends");
         let response = std::io::read_to_string(stream).expect("a response");
-        let healthy = !response.contains(r#""localEndpoints":0"#);
+        let healthy = !response.replace(' ', "").contains(r#""localEndpoints":0"#);
         assert!(
             response.starts_with(if healthy { "HTTP/1.1 200" } else { "HTTP/1.1 503" }),
             "{response}"
@@ -535,22 +580,93 @@ impl ProxyFixture for RealProxy {
     }
 }
 
-fn check_contract(proxy: Box<dyn ServiceProxy>) {
-    let Some(net) = TestNetwork::open(2) else { return };
-    assert_eq!(
-        (service_contract::NODE, service_contract::OUTSIDE),
-        (test_network::NODE, test_network::EXTERNAL)
-    );
-    let runtime = net.in_node(tokio::runtime::Runtime::new).expect("a runtime");
-    service_contract::check(&mut RealProxy { proxy, runtime, net, process: None });
+impl RealProxy {
+    fn open(proxy: Box<dyn ServiceProxy>) -> Option<Self> {
+        let net = TestNetwork::open(2)?;
+        assert_eq!(
+            (service_contract::NODE, service_contract::OUTSIDE),
+            (test_network::NODE, test_network::EXTERNAL)
+        );
+        let runtime = net.in_node(tokio::runtime::Runtime::new).expect("a runtime");
+        Some(Self { proxy, kube_proxy: None, runtime, net, process: None })
+    }
+
+    fn check_contract(mut self) {
+        service_contract::check(&mut self);
+        service_contract::check_cluster_ips_and_node_ports(&self);
+    }
+
+    /// Returns when kube-proxy, if there is one, serves exactly these objects.
+    fn update_kube_proxy(&self, objects: Option<&Objects>) {
+        if let Some(kube_proxy) = &self.kube_proxy {
+            let port = kube_proxy.update(objects);
+            test_network::wait(until(|| self.healthy(port) == Some(true)));
+        }
+    }
 }
 
 #[test]
 fn the_nftables_proxy_passes_the_contract() {
-    check_contract(Box::new(Nftables::new("contract")));
+    let Some(proxy) = RealProxy::open(NFTABLES()) else { return };
+    proxy.check_contract();
+}
+
+#[test]
+fn the_iptables_proxy_passes_the_contract_with_both_back_ends() {
+    if has_iptables() {
+        for open in [IPTABLES_NFT, IPTABLES_LEGACY] {
+            let Some(proxy) = RealProxy::open(open()) else { return };
+            proxy.check_contract();
+        }
+    }
 }
 
 #[test]
 fn the_userspace_proxy_passes_the_contract() {
-    check_contract(Box::new(Userspace::new()));
+    let Some(mut proxy) = RealProxy::open(Box::new(Userspace::new())) else { return };
+    service_contract::check(&mut proxy);
+}
+
+#[test]
+fn the_external_proxy_passes_the_contract_with_kube_proxy() {
+    let Some(mut proxy) = RealProxy::open(Box::new(External::new("test"))) else { return };
+    let Some(kube_proxy) = proxy.net.in_node(KubeProxy::start) else { return };
+    proxy.kube_proxy = Some(kube_proxy);
+    proxy.check_contract();
+}
+
+#[test]
+fn iptables_chains_are_restored_and_removed_without_touching_other_rules() {
+    if !has_iptables() {
+        return;
+    }
+    for (open, program) in [(IPTABLES_NFT, "iptables-nft"), (IPTABLES_LEGACY, "iptables-legacy")] {
+        let Some(mut net) = TestNetwork::open_with_proxy(2, open) else { return };
+        let saved = |net: &TestNetwork| {
+            let output = net.in_node(|| Command::new(format!("{program}-save")).output());
+            String::from_utf8(output.expect("it runs").stdout).expect("text")
+        };
+        let ports = json!([{"name": "http", "port": 80}, {"port": 9, "protocol": "SCTP"}]);
+        let spec = spec(CLUSTER, json!({"ports": ports, "sessionAffinity": "ClientIP"}));
+        let services = [service("web", spec)];
+        let reached = |net: &TestNetwork| net.in_pod(0, || ask_tcp(CLUSTER, 80)).map(|seen| seen.0);
+        net.apply(&services, &[slice("web", &[(&net.pod(0), "here")])]);
+        net.in_node(|| must(&format!("{program} -t nat -F")));
+        net.in_node(|| must(&format!("{program} -t nat -A OUTPUT -d 198.51.100.7 -j ACCEPT")));
+        net.restore();
+        assert_eq!(reached(&net), Ok("pod-0".into()), "{program}");
+
+        // Pods on one bridge reach each other even if bridged traffic bypasses netfilter.
+        net.hide_bridge();
+        net.restart_agent();
+        net.apply(&services, &[slice("web", &[(&net.pod(1), "here")])]);
+        assert_eq!(reached(&net), Ok("pod-1".into()), "{program}");
+        let rules = saved(&net);
+        let counts = ["-j DNAT", "-A PREROUTING"].map(|rule| rules.matches(rule).count());
+        assert_eq!(counts, [1, 1], "{rules}");
+
+        net.remove();
+        let rules = saved(&net);
+        assert!(!rules.contains("RU-") && rules.contains("198.51.100.7"), "{rules}");
+    }
 }

@@ -18,6 +18,10 @@ pub type ProxyFuture<'a, T = ()> =
 pub enum ServiceProxyError {
     #[error(transparent)]
     Nft(#[from] NftError),
+    #[error("cannot run {program} ({source}); check that iptables is installed")]
+    IptablesNotRun { program: String, source: std::io::Error },
+    #[error("{program}: {output}")]
+    IptablesFailed { program: String, output: String },
     #[error(transparent)]
     System(#[from] SystemError),
 }

@@ -53,6 +53,8 @@ pub enum AgentError {
         "--network cni needs root and --runtime oci; a CRI runtime executes CNI plug-ins itself"
     )]
     CniWithoutOci,
+    #[error("without root and containers, --services can only be userspace")]
+    ProxyWithoutPodNetwork,
     #[error(
         "{dir} was used with --network {network}; keep that, or remove the node's pods first with \
          `rutter purge --dir {dir}`"

@@ -51,7 +51,8 @@ impl Userspace {
                 wanted.extend(addresses.chain(node_port).map(|address| (address, port)));
             } else {
                 let error = std::io::Error::other(
-                    "the userspace proxy forwards only TCP; run the agent as root, with containers",
+                    "the userspace proxy forwards only TCP; run the agent as root, with \
+                     containers and another proxy",
                 );
                 unserved.extend(addresses.map(|address| {
                     UnservedPort::new(&port.service, port.protocol, address, &error)
@@ -73,7 +74,7 @@ impl ServiceProxy for Userspace {
         Box::pin(async move { self.apply(&[]).await.map(drop) })
     }
 
-    /// Pods use the host's network with this proxy.
+    /// This proxy treats pods like any other client.
     fn set_pod_ranges(&self, _: &[Cidr]) {}
 
     fn shares_machine_with(&self, node: &str) -> bool {

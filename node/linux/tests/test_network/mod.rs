@@ -7,7 +7,7 @@ use netns::{NetworkNamespace, is_supported, must};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
 use node::runtime::SandboxSpec;
-use node::service_proxy::ServiceProxy as _;
+use node::service_proxy::ServiceProxy;
 use node::service_proxy::table::service_ports;
 use node_linux::network::bridge::Bridge;
 use node_linux::service_proxy::nftables::Nftables;
@@ -35,6 +35,11 @@ pub(crate) fn thread(body: impl FnOnce() + Send + 'static) {
     std::thread::spawn(body);
 }
 
+/// Opens the Service proxy of a new agent.
+pub(crate) type OpenProxy = fn() -> Box<dyn ServiceProxy>;
+
+pub(crate) const NFTABLES: OpenProxy = || Box::new(Nftables::new("test"));
+
 pub(crate) struct TestNetwork {
     dir: tempfile::TempDir,
     /// The id in the names of the pod network's tables.
@@ -42,7 +47,8 @@ pub(crate) struct TestNetwork {
     /// They replace the bridge.
     plugins: Option<Plugins>,
     network: Box<dyn PodNetwork>,
-    services: Nftables,
+    open_proxy: OpenProxy,
+    services: Box<dyn ServiceProxy>,
     node: NetworkNamespace,
     outside: NetworkNamespace,
     pods: Vec<(NetworkNamespace, String)>,
@@ -77,9 +83,18 @@ impl TestNetwork {
         });
         node.run(|| must(&format!("ip route add default via {EXTERNAL}")));
         let agent = format!("test{number}");
-        let (network, services) = interfaces(dir.path(), &agent, plugins.as_ref());
-        let mut net =
-            Self { dir, agent, plugins, network, services, node, outside, pods: Vec::new() };
+        let (network, services) = interfaces(dir.path(), &agent, plugins.as_ref(), NFTABLES);
+        let mut net = Self {
+            dir,
+            agent,
+            plugins,
+            open_proxy: NFTABLES,
+            network,
+            services,
+            node,
+            outside,
+            pods: Vec::new(),
+        };
         net.show_bridge("1");
         for _ in 0..pods {
             net.start(&SandboxSpec::default());
@@ -87,10 +102,17 @@ impl TestNetwork {
         Some(net)
     }
 
+    pub(crate) fn open_with_proxy(pods: u8, open_proxy: OpenProxy) -> Option<Self> {
+        let mut net = Self::open(pods)?;
+        net.open_proxy = open_proxy;
+        net.restart_agent();
+        Some(net)
+    }
+
     /// Forgets all that is not on the machine, as a restart of the agent does.
     pub(crate) fn restart_agent(&mut self) {
         (self.network, self.services) =
-            interfaces(self.dir.path(), &self.agent, self.plugins.as_ref());
+            interfaces(self.dir.path(), &self.agent, self.plugins.as_ref(), self.open_proxy);
     }
 
     pub(crate) fn set_source_checks(&self, enabled: bool) {
@@ -175,13 +197,14 @@ fn interfaces(
     dir: &Path,
     agent: &str,
     plugins: Option<&Plugins>,
-) -> (Box<dyn PodNetwork>, Nftables) {
+    open_proxy: OpenProxy,
+) -> (Box<dyn PodNetwork>, Box<dyn ServiceProxy>) {
     let network: Box<dyn PodNetwork> = match plugins {
         Some(plugins) => Box::new(plugins.network(RANGE)),
         None => Box::new(Bridge::new(dir, agent, "test")),
     };
     network.set_pod_cidr(RANGE).expect("a range");
-    let services = Nftables::new("test");
+    let services = open_proxy();
     services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
     (network, services)
 }

@@ -3,18 +3,9 @@
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
 use crate::nft::{MARK, interval_set};
+use crate::service_proxy::kernel::NodeNetwork;
 use node::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
 use std::collections::BTreeMap;
-
-/// The properties of the host's network that affect the rules.
-#[derive(Clone, Debug, Default)]
-pub struct NodeNetwork {
-    /// The pod CIDR of each agent on this host, once it is known.
-    pub pod_ranges: Vec<String>,
-    /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the
-    /// reverse NAT.
-    pub bridge_netfilter: bool,
-}
 
 pub(super) const SERVERS: &str = "servers";
 pub(super) const NODE_PORTS: &str = "node_ports";

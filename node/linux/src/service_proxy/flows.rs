@@ -2,18 +2,17 @@
 use crate::conntrack::Flow;
 use node::network::address::Cidr;
 use node::service_proxy::table::{Endpoint, Protocol, ServicePort};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// An address and a port of a Service. A node port has no address.
-pub(super) type Frontend = (Option<Ipv4Addr>, u16);
+pub type Frontend = (Option<Ipv4Addr>, u16);
 
 /// The Service port behind each UDP frontend.
 pub(super) type Frontends = BTreeMap<Frontend, Arc<ServicePort>>;
 
-/// If two Services claim a frontend, the same one wins as in `render`.
+/// If two Services claim a frontend, the same one wins as in the rules.
 pub(super) fn frontends(ports: &[ServicePort]) -> Frontends {
     let udp = ports.iter().filter(|port| port.protocol == Protocol::Udp);
     let udp: Vec<Arc<ServicePort>> = udp.cloned().map(Arc::new).collect();
@@ -44,20 +43,6 @@ pub(super) fn frontends(ports: &[ServicePort]) -> Frontends {
 pub(super) fn changed(before: &Frontends, after: &Frontends) -> BTreeSet<Frontend> {
     let all = before.keys().chain(after.keys());
     all.filter(|frontend| before.get(frontend) != after.get(frontend)).copied().collect()
-}
-
-/// The UDP frontends in the output of `nft --json list map`, for either map of `render`.
-pub(super) fn listed(output: &Value) -> impl Iterator<Item = Frontend> {
-    let objects = output["nftables"].as_array().into_iter().flatten();
-    let elements = objects.filter_map(|object| object["map"]["elem"].as_array()).flatten();
-    elements.filter_map(|element| {
-        let [address @ .., protocol, port] = &element[0]["concat"].as_array()?[..] else {
-            return None;
-        };
-        let ip = address.first().and_then(|ip| ip.as_str()?.parse().ok());
-        let port = port.as_u64()?.try_into().ok()?;
-        (protocol == "udp" || protocol == nix::libc::IPPROTO_UDP).then_some((ip, port))
-    })
 }
 
 /// Compares flows with the current rules.
@@ -106,7 +91,7 @@ impl FlowCheck {
 mod tests {
     use super::*;
     use node::service_proxy::table::service_ports;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     const LOCAL: &str = "10.1.0.1:5353";
     const REMOTE: &str = "10.2.0.1:5353";

@@ -1,0 +1,80 @@
+//! Nodes with `--services iptables`, and with `--services external` beside stock kube-proxy.
+use super::{Hosts, SERVICE, tcp};
+use crate::cluster::{eventually, rutter, text};
+use hyper::Method;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::{Child, Command};
+
+/// Where `tools/scripts/install` puts it, below the build output.
+const KUBE_PROXY: &str = "tools/conda/kubernetes-node-1.34/bin/kube-proxy";
+
+/// Kills the process when it is dropped.
+struct KubeProxy(Child);
+
+impl Drop for KubeProxy {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).expect("the process exits");
+    }
+}
+
+/// Starts it on `n1`, with the rights of the user `system:kube-proxy`.
+fn start_kube_proxy(machines: &Hosts, program: &Path) -> KubeProxy {
+    let kubeconfig = machines.kubectl("config view --raw --flatten -o json").expect("a kubeconfig");
+    let mut kubeconfig: Value = serde_json::from_str(&kubeconfig).expect("JSON");
+    kubeconfig["users"][0]["user"]["as"] = "system:kube-proxy".into();
+    let file = machines.dir.path().join("kube-proxy.kubeconfig");
+    std::fs::write(&file, kubeconfig.to_string()).expect("writes");
+
+    let mut command = Command::new(program);
+    command.args(["--hostname-override=n1", "--detect-local-mode=NodeCIDR", "--oom-score-adj=0"]);
+    // The limit of conntrack belongs to the whole machine.
+    command.args(["--conntrack-max-per-core=0", "--kubeconfig"]).arg(file);
+    KubeProxy(machines.topology.run("n1", move || command.spawn()).expect("kube-proxy starts"))
+}
+
+fn rules(machines: &Hosts, host: &str, line: &str) -> String {
+    let output = machines.topology.run(host, || Command::new("sh").args(["-c", line]).output());
+    text(&output.expect("sh runs").stdout)
+}
+
+#[test]
+fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy() {
+    let program = rutter().ancestors().nth(2).expect("a target directory").join(KUBE_PROXY);
+    if !program.exists() {
+        return eprintln!("SKIPPED: needs kube-proxy: run tools/scripts/install test");
+    }
+    let Some(mut machines) = Hosts::new() else { return };
+    machines.node_with("n1", "n1", &["--services=external"]);
+    machines.node_with("n2", "n2", &["--services=iptables"]);
+    let _kube_proxy = start_kube_proxy(&machines, &program);
+    machines.create_service();
+    let ports = json!([{"port": 8000, "targetPort": 9000}]);
+    let spec = json!({"type": "LoadBalancer", "selector": {"app": "web"}, "ports": ports});
+    let balanced = json!({"metadata": {"name": "balanced"}, "spec": spec});
+    let path = "/api/v1/namespaces/default/services";
+    machines.ask(Method::POST, path, Some(&balanced)).expect("a Service");
+    machines.pod("one", "n1", "n1");
+    machines.pod("two", "n2", "n2");
+
+    machines.await_both_endpoints();
+    machines.assert_connectivity("with other proxies", [("one", "n1"), ("two", "n2")]);
+    for host in ["n1", "n2"] {
+        let address = machines.topology.address(host);
+        eventually("the load balancer answers", || {
+            machines.topology.run("m1", || tcp(address, 8000)).ok()
+        });
+    }
+    assert!(
+        !rules(&machines, "n1", "nft list ruleset ip | sed -n '/rutter_services/,/^}/p'")
+            .contains(SERVICE)
+    );
+
+    assert!(rules(&machines, "n2", "iptables-save").contains(SERVICE));
+    machines.kill("n2");
+    machines.start("n2", &["node", "--name", "n2"]);
+    eventually("the chains of iptables are gone", || {
+        (!rules(&machines, "n2", "iptables-save").contains("RU-")).then_some(())
+    });
+    machines.await_both_endpoints();
+}
