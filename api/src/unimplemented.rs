@@ -2,8 +2,9 @@
 //!
 //! `data/unimplemented.tsv` has a line for each: storage resource, field and warning. The field is
 //! `spec.list[].field`, empty for the whole kind, or `spec.field=A,B` for certain values or, in an
-//! object, certain fields. Lines for `pods` also apply to pod templates, and lines for `containers`
-//! to `initContainers`. Remove a line when you implement its feature.
+//! object, certain fields. After `spec.other&`, it counts only if that field is set too. Lines for
+//! `pods` also apply to pod templates, and lines for `containers` to `initContainers`. Remove a
+//! line when you implement its feature.
 use crate::kind::Kind;
 use crate::kinds;
 use model::field_path;
@@ -16,6 +17,8 @@ static ROWS: LazyLock<Vec<UnimplementedField>> =
 
 struct UnimplementedField {
     resource: &'static str,
+    /// Another field that must be set.
+    only_with: Option<&'static str>,
     field: &'static str,
     /// Comma-separated. If empty, every set value matches.
     values: &'static str,
@@ -26,8 +29,10 @@ impl UnimplementedField {
     fn read(line: &'static str) -> Option<Self> {
         let mut cells = line.split('\t');
         let (resource, field) = (cells.next()?, cells.next()?);
+        let (only_with, field) =
+            field.split_once('&').map_or((None, field), |(other, field)| (Some(other), field));
         let (field, values) = field.split_once('=').unwrap_or((field, ""));
-        Some(Self { resource, field, values, warning: cells.next()? })
+        Some(Self { resource, only_with, field, values, warning: cells.next()? })
     }
 }
 
@@ -58,6 +63,9 @@ pub fn fields(resource: &str) -> impl Iterator<Item = &'static str> {
 fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<String> {
     if row.field.is_empty() {
         return Some(row.warning.to_owned());
+    }
+    if let Some(other) = row.only_with {
+        find_use(object, other, "", path)?;
     }
     let init = row.field.replace("spec.containers[]", "spec.initContainers[]");
     let field_path =
@@ -160,12 +168,16 @@ mod tests {
         );
         assert!(services[0].starts_with("spec.service: "), "{services:?}");
         let volumes = json!({
-            "spec": {"volumes": [{"name": "nfs", "emptyDir": {}}, {"name": "b", "nfs": {}}]}
+            "spec": {"volumes": [{"name": "rbd", "emptyDir": {}}, {"name": "b", "rbd": {}}]}
         });
         assert!(
             warnings(kind("pods"), &volumes)[0]
-                .starts_with("spec.volumes[1].nfs: nodes cannot mount")
+                .starts_with("spec.volumes[1].rbd: nodes cannot mount")
         );
+        for (source, count) in [("local", 1), ("nfs", 0)] {
+            let volume = json!({"spec": {source: {"path": "/a"}, "mountOptions": ["ro"]}});
+            assert_eq!(warnings(kind("persistentvolumes"), &volume).len(), count);
+        }
         assert!(warnings(kind("configmaps"), &json!({"data": {"a": "b"}})).is_empty());
     }
 }

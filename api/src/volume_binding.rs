@@ -4,6 +4,7 @@
 //! The scheduler puts these writes into the command that binds the pod, so nothing is ever half
 //! bound. The volume controller uses the submodules for the claims that no scheduling decision
 //! binds.
+pub mod expansion;
 pub mod local_path;
 pub mod objects;
 

@@ -32,4 +32,5 @@ mod readme_tour;
 mod real_faults;
 mod runtime_classes;
 mod tokens;
+mod volumes;
 mod why;

@@ -13,6 +13,7 @@ mod tokens;
 mod updates;
 mod usage;
 mod validation;
+mod volumes;
 mod writes;
 
 use crate::limits::{
@@ -42,7 +43,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use store::watch::{RevisionTooOld, WatchFilter};
 use tokio::sync::mpsc;
-use updates::{Feed, NODES, NodeUpdate, PODS, REFERENCED, SHARED};
+use updates::{ATTACHMENTS, Feed, NODES, NodeUpdate, PODS, REFERENCED, SHARED};
 use usage::UsageTable;
 use writes::ReportWriter;
 
@@ -275,9 +276,12 @@ impl Nodes {
             resource: Some(resource.into()),
             ..WatchFilter::default()
         };
-        let mine = WatchFilter { field: Some(("spec.nodeName".into(), node.into())), ..of(PODS) };
+        let mine = |resource: &str| WatchFilter {
+            field: Some(("spec.nodeName".into(), node.into())),
+            ..of(resource)
+        };
         let rest = SHARED.iter().chain(&REFERENCED).map(|resource| of(resource));
-        let interests = [mine, of(NODES)].into_iter().chain(rest);
+        let interests = [mine(PODS), mine(ATTACHMENTS), of(NODES)].into_iter().chain(rest);
         Ok(Watches {
             list: interests
                 .map(|interest| self.member.watch(interest, from))

@@ -2,6 +2,7 @@
 //!
 //! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
 //! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
+mod attach_detach;
 mod bootstrap;
 mod certificate_cleaner;
 pub mod cluster_dns;
@@ -68,6 +69,7 @@ pub fn all() -> &'static [Controller] {
         ephemeral_volume::CONTROLLER,
         persistent_volume::CONTROLLER,
         storage_protection::CONTROLLER,
+        attach_detach::CONTROLLER,
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_slice_mirroring::CONTROLLER,

@@ -95,3 +95,5 @@ pub const ENCODING_RETRY_MILLIS: u64 = 60_000;
 /// `csrcleaner`).
 pub const REQUEST_ANSWERED_MILLIS: u64 = 3_600_000;
 pub const REQUEST_OPEN_MILLIS: u64 = 24 * 3_600_000;
+/// The pause before a volume is tried again whose storage another PersistentVolume has attached.
+pub const ATTACH_RETRY_MILLIS: u64 = 10_000;

@@ -48,7 +48,7 @@ fn stranded(view: &View, pod: &Object) -> bool {
 }
 
 /// Whether the node is not ready and has the taint `out-of-service`.
-fn out_of_service(node: &Object) -> bool {
+pub(crate) fn out_of_service(node: &Object) -> bool {
     if !node.mentions(&Node::FIELD.spec().taints(), OUT_OF_SERVICE) {
         return false;
     }

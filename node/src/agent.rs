@@ -32,6 +32,9 @@ mod sync_loop;
 mod tokens;
 mod usage;
 mod volume_manager;
+mod volume_requests;
+mod volume_upkeep;
+mod volumes_in_use;
 
 pub use actions::{PodInterfaces, RemoveError};
 pub use pull_records::{ImageSharing, PullRecords};
@@ -50,6 +53,7 @@ use crate::service_proxy::ServiceProxy;
 use crate::state_file::StateFile;
 use crate::volume::Volumes;
 use crate::volume::driver::VolumeDriver;
+use crate::volume::plugin_volumes::PluginVolumes;
 use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::message::{Features, FromNode, ToNode};
@@ -88,6 +92,7 @@ pub struct AgentParts {
     pub volumes: Arc<dyn Volumes>,
     /// A PersistentVolume goes to the first driver that supports it.
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
+    pub plugins: PluginVolumes,
     pub pull_records: PullRecords,
     /// The directory of container logs.
     pub logs: PathBuf,
@@ -127,11 +132,12 @@ impl Agent {
             names,
             volumes,
             drivers,
+            plugins,
             pull_records,
             logs,
         } = parts;
         let interfaces =
-            PodInterfaces { node, runtime, network, volumes, drivers, pull_records, logs };
+            PodInterfaces { node, runtime, network, volumes, drivers, plugins, pull_records, logs };
         let runtime = interfaces.runtime.info().name;
         let network =
             NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
@@ -174,6 +180,9 @@ impl Agent {
                         }
                     }
                 });
+            }
+            if let Some(drivers) = self.interfaces.plugins.csi_drivers() {
+                rt::spawn("CSI drivers", forward_csi_drivers(drivers, events.clone()));
             }
             let revision = Arc::new(AtomicU64::new(0));
             let sync_loop = SyncLoop::new(
@@ -285,6 +294,17 @@ impl Agent {
             if next % addresses.len().max(1) == 0 {
                 rounds = rounds.saturating_add(1);
             }
+        }
+    }
+}
+
+async fn forward_csi_drivers(
+    mut drivers: tokio::sync::watch::Receiver<Vec<link::message::CsiNodeDriver>>,
+    events: UnboundedSender<LoopEvent>,
+) {
+    while drivers.changed().await.is_ok() {
+        if events.send(LoopEvent::CsiDrivers(drivers.borrow_and_update().clone())).is_err() {
+            break;
         }
     }
 }

@@ -144,3 +144,9 @@ pub const LOG_JOIN_MAX: usize = 1024 * 1024;
 pub const PULL_RECORD_KEYS_MAX: usize = 200;
 /// Beyond this many records of private images, those of removed images are dropped.
 pub const PULL_RECORDS_UNCHECKED_MAX: usize = 1_000;
+/// A pod waits this long for an attachment or a driver's token before it gets an Event.
+pub const ATTACH_WAIT_SILENT: Duration = Duration::from_secs(30);
+/// The longest pause after a failed expansion or republishing of a volume.
+pub const VOLUME_UPKEEP_WAIT_MAX: Duration = Duration::from_secs(300);
+/// Characters of a plug-in's message that an error repeats.
+pub const PLUGIN_MESSAGE_MAX: usize = 1_000;

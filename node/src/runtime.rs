@@ -289,6 +289,9 @@ pub struct Mount {
     pub recursive_read_only: bool,
     #[serde(default)]
     pub propagation: Propagation,
+    /// The source is a block device that the container may open (`volumeDevices`).
+    #[serde(default)]
+    pub device: bool,
 }
 
 /// `mountPropagation`: whether later submounts propagate between host and container.

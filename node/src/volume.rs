@@ -1,6 +1,8 @@
 //! The interfaces to the volumes of pods.
 pub mod driver;
 mod error;
+pub mod plugin;
+pub mod plugin_volumes;
 
 pub use error::{DriverError, HostPathError, ReclaimRefusal, SubPathError, VolumeError};
 
@@ -23,7 +25,8 @@ pub trait Volumes: Send + Sync {
         pod: &'a Pod,
         sources: &'a Sources,
     ) -> BoxFuture<'a, Result<(), VolumeError>>;
-    /// The container's mounts, parent paths first. `environment` is used for `subPathExpr`.
+    /// The container's mounts, parent paths first, and its block devices. `environment` is used for
+    /// `subPathExpr`.
     ///
     /// # Errors
     /// If a volume is missing or a subPath is outside its volume.
@@ -33,7 +36,7 @@ pub trait Volumes: Send + Sync {
         container: &Container,
         environment: &[(String, String)],
     ) -> Result<Vec<Mount>, VolumeError>;
-    /// Removes the pod's volumes. Idempotent.
+    /// Removes the pod's volumes, except those that a plug-in has published. Idempotent.
     ///
     /// # Errors
     /// If a volume is still in use. Files behind a remaining mount are never deleted.
@@ -42,7 +45,13 @@ pub trait Volumes: Send + Sync {
     fn uids(&self) -> Vec<String>;
     /// The disk usage of the pod's emptyDir volumes and of its container logs under `logs`.
     fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage;
-    /// Removes a pod's container logs. Idempotent.
+    /// Makes `log`, the file of the container `id`, known to log collectors.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    fn link_log(&self, pod: &Pod, container: &str, id: &str, log: &Path)
+    -> Result<(), VolumeError>;
+    /// Removes a pod's container logs and their links. Idempotent.
     ///
     /// # Errors
     /// On an I/O error.

@@ -11,6 +11,7 @@ pub mod runtime;
 pub mod services;
 pub mod sessions;
 pub mod state_file;
+pub mod volume_plugin;
 pub mod volumes;
 
 /// The error of a simulated system call.

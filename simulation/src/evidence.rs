@@ -10,6 +10,7 @@ pub mod member_logs;
 pub(crate) mod scheduling;
 
 use crate::adapters::machine::ContainerRun;
+use crate::adapters::volume_plugin::MountEvent;
 use crate::adapters::volumes::VolumeUse;
 use crate::evidence::api_calls::ApiCall;
 use crate::evidence::commands::AppliedCommand;
@@ -110,6 +111,7 @@ pub struct Evidence {
     pub lives: Vec<ContainerRun>,
     /// For each node, what its pods found in their PersistentVolumes.
     pub volume_uses: Vec<(String, Vec<VolumeUse>)>,
+    pub mounts: Vec<MountEvent>,
     /// Includes the start (`Up`) and the end (`Down`) of the fault phase.
     pub process_events: Vec<ProcessEvent>,
     /// The reason why the cluster did not converge in time, if any.

@@ -19,7 +19,7 @@ pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 35] = [
+pub const ALL: [&Fault; 36] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -55,6 +55,7 @@ pub const ALL: [&Fault; 35] = [
     &offline::REBOOT_ISOLATED,
     &offline::BAD_STATE_FILE,
     &node::FAILING_NETWORK_PLUGIN,
+    &node::LOST_VOLUME_REPLIES,
 ];
 
 /// Enough draws for a kind to produce every combination of members and agents that it supports.

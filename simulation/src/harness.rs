@@ -32,6 +32,7 @@ use crate::adapters::runtime::SimulatedRuntime;
 use crate::adapters::services::{Applied, SimulatedServices};
 use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::adapters::state_file::SimulatedStateFile;
+use crate::adapters::volume_plugin::{MountEvent, MountLog, SimulatedPlugin};
 use crate::adapters::volumes::SimulatedVolumes;
 use crate::evidence::log::{FinalState, MemberLog, Record};
 use crate::evidence::log_calls::{ObservedState, Recorder};
@@ -97,6 +98,7 @@ pub(crate) struct NodeHost {
     routes: Applied<DesiredRoutes>,
     names: Applied<DnsInputs>,
     volumes: SimulatedVolumes,
+    pub(crate) plugin: SimulatedPlugin,
 }
 
 #[derive(Default)]
@@ -156,7 +158,7 @@ impl Harness {
                 devices.insert(node, Device::new(world, node, scenario.disk_micros * 1_000));
             }
         }
-        let load = Load::default();
+        let (load, mounts) = (Load::default(), MountLog::default());
         for number in 1..=scenario.size.nodes {
             let (agent, machine) = (Node(AGENTS + number), Node(MACHINES + number));
             set_clock(&[agent, machine]);
@@ -168,6 +170,7 @@ impl Harness {
                 routes: Applied::default(),
                 names: Applied::default(),
                 volumes: SimulatedVolumes::default(),
+                plugin: SimulatedPlugin::new(scenario.node(number), &mounts),
             };
             hosts.insert(agent, host);
         }
@@ -268,6 +271,11 @@ impl Harness {
             .iter()
             .map(|(node, host)| (self.node_name(*node), host.services.clone()))
             .collect()
+    }
+
+    /// When the machines have mounted and unmounted the volumes of plug-ins.
+    pub(crate) fn mount_events(&self) -> Vec<MountEvent> {
+        self.hosts.values().next().map(|host| host.plugin.events()).unwrap_or_default()
     }
 
     /// The volumes of each machine, by node name.
@@ -487,6 +495,7 @@ impl Harness {
             names: Arc::new(host.names.clone()),
             volumes: Arc::new(host.volumes.with_faults(host.machine.faults())),
             drivers: vec![Arc::new(host.volumes.clone())],
+            plugins: host.plugin.open().await,
             meter: Arc::new(host.machine.clone()),
             pull_records: node::agent::PullRecords::default(),
             logs: "logs".into(),
@@ -631,6 +640,7 @@ impl Harness {
         self.set_failure_rates(self.scenario.failure_rates.without_failures());
         for host in self.hosts.values() {
             host.volumes.set_fault(None);
+            host.plugin.set_fault(None);
             host.network.set_broken(false);
             host.network.set_plugin_fails(false);
             host.state_file.heal();

@@ -41,6 +41,7 @@ mod stateful_set_order;
 mod unique_identity;
 mod volume_binding;
 mod volume_data;
+mod volume_one_writer;
 
 #[cfg(test)]
 pub(crate) mod api_example;
@@ -173,6 +174,10 @@ pub const ALL: &[Invariant] = &[
         volume_data,
         "a pod finds all data of its claim and none of another, and a local volume is used on one \
          machine"
+    ),
+    invariant!(
+        volume_one_writer,
+        "a volume for one writer is never mounted on two machines, unless a running Node is deleted"
     ),
     invariant!(resource_quota, "usage never exceeds a ResourceQuota, unless the quota was lowered"),
     invariant!(

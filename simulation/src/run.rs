@@ -177,6 +177,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
             .into_iter()
             .map(|(node, volumes)| (node, volumes.uses()))
             .collect(),
+        mounts: harness.mount_events(),
         process_events: harness.process_events(),
         convergence_error,
         idle_writes,

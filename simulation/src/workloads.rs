@@ -1,5 +1,6 @@
 //! The list of workloads. The clients of a workload repeat one kind of operation on a few shared
 //! objects. They record the responses, and the invariants check them.
+mod attachments;
 mod autoscaling;
 mod counters;
 mod custom_resources;
@@ -32,7 +33,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 21] = [
+pub const ALL: [&Workload; 22] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -54,6 +55,7 @@ pub const ALL: [&Workload; 21] = [
     &priorities::WORKLOAD,
     &ingress::WORKLOAD,
     &volumes::WORKLOAD,
+    &attachments::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

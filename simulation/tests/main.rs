@@ -10,6 +10,8 @@ mod file_names;
 mod ingress;
 #[path = "../../node/ingress/tests/ingress_contract.rs"]
 mod ingress_contract;
+#[path = "../../node/tests/plugin_contract.rs"]
+mod plugin_contract;
 mod pod_network;
 mod routes;
 #[path = "../../node/tests/routes_contract.rs"]

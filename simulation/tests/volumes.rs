@@ -1,6 +1,9 @@
-//! The simulated volumes pass the contract test of volume drivers.
+//! The simulated volumes pass the contract tests of volume drivers and plug-ins.
+use crate::plugin_contract::{self, Host};
 use crate::volume_contract::{self, Storage};
 use node::volume::driver::VolumeDriver;
+use node::volume::plugin_volumes::PluginVolumes;
+use simulation::adapters::volume_plugin::SimulatedPlugin;
 use simulation::adapters::volumes::{SimulatedVolumes, VolumeFault};
 use std::path::Path;
 
@@ -24,7 +27,7 @@ impl Storage for SimulatedVolumes {
 }
 
 #[test]
-fn the_simulated_volume_plugin_passes_the_contract_test() {
+fn the_simulated_volume_driver_passes_the_contract_test() {
     for volumes in volume_contract::directory_volumes(Path::new("/mnt")) {
         futures::FutureExt::now_or_never(volume_contract::check(
             &SimulatedVolumes::default(),
@@ -32,4 +35,32 @@ fn the_simulated_volume_plugin_passes_the_contract_test() {
         ))
         .expect("the call does not block");
     }
+}
+
+impl Host for SimulatedPlugin {
+    async fn open(&self) -> PluginVolumes {
+        self.open().await
+    }
+
+    fn is_published(&self, target: &Path) -> bool {
+        self.is_published(target)
+    }
+
+    fn staged(&self) -> Option<usize> {
+        Some(self.staged().len())
+    }
+
+    fn lose_replies(&self, lose: bool) {
+        self.set_fault(lose.then_some(VolumeFault::LostReplies));
+    }
+
+    fn reboot(&self) {
+        self.reboot();
+    }
+}
+
+#[tokio::test]
+async fn the_simulated_volume_plugin_passes_the_contract_test() {
+    let spec = |_: &str| serde_json::json!({"flexVolume": {"driver": "example.com/simulated"}});
+    plugin_contract::check(&SimulatedPlugin::default(), spec).await;
 }

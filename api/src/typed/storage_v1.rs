@@ -3,6 +3,31 @@
 use super::prelude::*;
 
 view! {
+    CSIDriver;
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
+    spec "spec": CSIDriverSpec<'a>,
+}
+kind! {
+    CSIDriver, "storage.k8s.io/v1",
+    "csidrivers.storage.k8s.io"
+}
+
+view! {
+    CSIDriverSpec;
+    attach_required "attachRequired": Option<bool>,
+    pod_info_on_mount "podInfoOnMount": Option<bool>,
+    volume_lifecycle_modes "volumeLifecycleModes": List<'a, &'a str>,
+    storage_capacity "storageCapacity": Option<bool>,
+    fs_group_policy "fsGroupPolicy": &'a str,
+    token_requests "tokenRequests": List<'a, TokenRequest<'a>>,
+    requires_republish "requiresRepublish": Option<bool>,
+    se_linux_mount "seLinuxMount": Option<bool>,
+    node_allocatable_update_period_seconds "nodeAllocatableUpdatePeriodSeconds": Option<i64>,
+    service_account_token_in_secrets "serviceAccountTokenInSecrets": Option<bool>,
+    prevent_pod_scheduling_if_missing "preventPodSchedulingIfMissing": Option<bool>,
+}
+
+view! {
     CSINode;
     metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": CSINodeSpec<'a>,
@@ -39,6 +64,51 @@ view! {
 kind! {
     StorageClass, "storage.k8s.io/v1",
     "storageclasses.storage.k8s.io"
+}
+
+view! {
+    TokenRequest;
+    audience "audience": &'a str,
+    expiration_seconds "expirationSeconds": Option<i64>,
+}
+
+view! {
+    VolumeAttachment;
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
+    spec "spec": VolumeAttachmentSpec<'a>,
+    status "status": VolumeAttachmentStatus<'a>,
+}
+kind! {
+    VolumeAttachment, "storage.k8s.io/v1",
+    "volumeattachments.storage.k8s.io"
+}
+
+view! {
+    VolumeAttachmentSource;
+    persistent_volume_name "persistentVolumeName": &'a str,
+    inline_volume_spec "inlineVolumeSpec": super::core_v1::PersistentVolumeSpec<'a>,
+}
+
+view! {
+    VolumeAttachmentSpec;
+    attacher "attacher": &'a str,
+    source "source": VolumeAttachmentSource<'a>,
+    node_name "nodeName": &'a str,
+}
+
+view! {
+    VolumeAttachmentStatus;
+    attached "attached": Option<bool>,
+    attachment_metadata "attachmentMetadata": Map<'a, &'a str>,
+    attach_error "attachError": VolumeError<'a>,
+    detach_error "detachError": VolumeError<'a>,
+}
+
+view! {
+    VolumeError;
+    time "time": Time<'a>,
+    message "message": &'a str,
+    error_code "errorCode": Option<i64>,
 }
 
 view! {

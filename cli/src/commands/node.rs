@@ -4,7 +4,7 @@ use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
 use crate::flags::network::NetworkFlags;
 use node::pod::sysctl::SysctlPattern;
-use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
+use node_linux::agent::{Config, LinuxAgent, RuntimeChoice, VolumeSettings};
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
 use node_linux::service_proxy::choice::ProxyChoice;
@@ -49,6 +49,14 @@ pub(crate) struct Node {
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Directory of the pods' volumes and of CSI drivers' sockets; a relative path starts at --dir.
+    /// Pods see it as /var/lib/kubelet. Default: /var/lib/kubelet, unless a kubelet or another node
+    /// has that.
+    #[arg(long, value_name = "DIR", env = "RUTTER_KUBELET_DIR")]
+    kubelet_dir: Option<PathBuf>,
+    /// Directory of flex drivers. Default: /usr/libexec/kubernetes/kubelet-plugins/volume/exec.
+    #[arg(long, value_name = "DIR")]
+    volume_plugin_dir: Option<PathBuf>,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -73,6 +81,10 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         pod_routes: flags.pod_routes,
         services: flags.services,
         images: flags.images.settings(),
+        volumes: VolumeSettings {
+            kubelet_dir: flags.kubelet_dir.clone(),
+            plugin_dir: flags.volume_plugin_dir.clone(),
+        },
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         binary,
     };

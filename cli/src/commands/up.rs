@@ -25,6 +25,7 @@ use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::HandlerFlag;
+use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -57,6 +58,9 @@ pub(crate) struct Up {
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Directory of flex drivers, as for `rutter node`.
+    #[arg(long, value_name = "DIR")]
+    volume_plugin_dir: Option<PathBuf>,
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
@@ -213,10 +217,14 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     arguments.extend(["--join".into(), join.join(","), "--with-parent".into()]);
     // All nodes are on this machine.
     arguments.extend(["--pod-routes".into(), "none".into()]);
+    arguments.extend(["--kubelet-dir".into(), PRIVATE_KUBELET_DIR.into()]);
     arguments.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
     arguments.extend(up.images.arguments());
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
+    }
+    if let Some(dir) = &up.volume_plugin_dir {
+        arguments.extend(["--volume-plugin-dir".into(), dir.display().to_string()]);
     }
     for handler in &up.runtime_handlers {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);

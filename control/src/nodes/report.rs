@@ -304,12 +304,12 @@ fn add_missing(amounts: Field<Map<'_, Amount<'_>>>, from: &Value, status: &mut V
     }
 }
 
-fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Rejection> {
+pub(super) fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Rejection> {
     let body = api::kinds::body(&key.resource, value).map_err(|error| format!("{key}: {error}"))?;
     Ok(Write { key, condition, change: Change::Put(body) })
 }
 
-fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
+pub(super) fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
     let write = put(old.key.clone(), Condition::Revision(old.revision), new)?;
     let same = matches!(&write.change, Change::Put(body) if body.text == old.body().text);
     Ok((!same).then_some(write))

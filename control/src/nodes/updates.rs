@@ -1,7 +1,7 @@
 //! Computes the updates for one node from a view and the changed keys. Pure. A node receives the
 //! current state of its objects, not each intermediate version.
 use crate::nodes::routes::{ROUTES, RouteCache};
-use api::kinds::core::persistent_volume::bound_claim;
+use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
 use api::kinds::core::pod::references::needed_by_node;
 use api::typed::core_v1::{
     ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service,
@@ -9,6 +9,7 @@ use api::typed::core_v1::{
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
 use api::typed::node_v1::RuntimeClass;
+use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use bytes::Bytes;
 use controllers::cluster_dns::is_slice_of_other_node;
 use model::object::Object;
@@ -21,11 +22,12 @@ use store::view::View;
 pub(crate) const PODS: &str = Pod::RESOURCE;
 pub(crate) const NODES: &str = Node::RESOURCE;
 pub(crate) const VOLUMES: &str = PersistentVolume::RESOURCE;
+pub(crate) const ATTACHMENTS: &str = VolumeAttachment::RESOURCE;
 const CLAIMS: &str = PersistentVolumeClaim::RESOURCE;
 /// Resources that every node receives in full. Of other Nodes it receives only routes, because
 /// sending all Nodes to all nodes is quadratic work.
-pub(crate) const SHARED: [&str; 3] =
-    [Service::RESOURCE, EndpointSlice::RESOURCE, ServiceCIDR::RESOURCE];
+pub(crate) const SHARED: [&str; 4] =
+    [Service::RESOURCE, EndpointSlice::RESOURCE, ServiceCIDR::RESOURCE, CSIDriver::RESOURCE];
 /// Resources that a node receives only if one of its pods refers to them.
 pub(crate) const REFERENCED: [&str; 5] =
     [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES, RuntimeClass::RESOURCE];
@@ -62,7 +64,7 @@ pub(crate) struct Feed {
     sent_routes: BTreeMap<Arc<str>, Bytes>,
     /// The objects that the node has, with their revisions.
     sent: BTreeMap<Key, Revision>,
-    /// The objects to which each of its pods and claims refers.
+    /// The objects to which each of its pods, claims and volumes refers.
     named: BTreeMap<Key, BTreeSet<Key>>,
     /// The number of references to each object.
     counts: BTreeMap<Key, usize>,
@@ -84,7 +86,7 @@ impl Feed {
     /// The updates for a full resync.
     pub(crate) fn full(&mut self, view: &View) -> Vec<NodeUpdate> {
         *self = Self::new(&self.node, &self.routes);
-        let mine = [PODS, VOLUMES]
+        let mine = [PODS, VOLUMES, ATTACHMENTS]
             .map(|resource| view.list_by_field(resource, "spec.nodeName", &self.node));
         let mine = mine.into_iter().flatten().map(|object| object.key.clone());
         let shared = SHARED
@@ -122,14 +124,13 @@ impl Feed {
                 }
                 continue;
             }
-            // A new pod may refer to objects that the node has never received, and its claims to
-            // volumes.
-            let direct = self.named.get(&key).into_iter().flatten();
-            for named in
-                direct.flat_map(|named| self.named.get(named).into_iter().flatten().chain([named]))
-            {
+            // A new pod may refer to objects that the node has never received, its claims to
+            // volumes, and those to Secrets.
+            let mut pending: Vec<&Key> = self.named.get(&key).into_iter().flatten().collect();
+            while let Some(named) = pending.pop() {
                 self.sent.remove(named);
                 again.insert(named.clone());
+                pending.extend(self.named.get(named).into_iter().flatten());
             }
             again.insert(key);
         }
@@ -201,7 +202,7 @@ impl Feed {
 
     fn concerns(&self, object: &Object) -> bool {
         match &*object.key.resource {
-            PODS => object.facet.field("spec.nodeName") == Some(&*self.node),
+            PODS | ATTACHMENTS => object.facet.field("spec.nodeName") == Some(&*self.node),
             // The node must delete or recycle this volume.
             VOLUMES if object.facet.field("spec.nodeName") == Some(&*self.node) => true,
             // Any claim can name any volume. As in the node authorizer, the volume must also name
@@ -239,9 +240,9 @@ impl Feed {
     }
 }
 
-/// Pods refer to other objects, and a claim refers to its volume.
+/// Pods refer to other objects, a claim to its volume, and a volume to Secrets.
 fn has_references(key: &Key) -> bool {
-    [PODS, CLAIMS].contains(&&*key.resource)
+    [PODS, CLAIMS, VOLUMES].contains(&&*key.resource)
 }
 
 fn named_by(object: &Object) -> BTreeSet<Key> {
@@ -251,6 +252,9 @@ fn named_by(object: &Object) -> BTreeSet<Key> {
         let mut named = needed_by_node(&value);
         named.extend((!class.is_empty()).then(|| Key::new(RuntimeClass::RESOURCE, "", class)));
         return named;
+    }
+    if &*object.key.resource == VOLUMES {
+        return node_secrets(&value).collect();
     }
     let volume = PersistentVolumeClaim::new(&value).spec().volume_name();
     (!volume.is_empty()).then(|| Key::new(VOLUMES, "", volume)).into_iter().collect()
@@ -479,13 +483,24 @@ mod tests {
     }
 
     #[test]
-    fn a_node_receives_the_volume_that_is_bound_to_its_pods_claim() {
+    fn a_node_receives_the_volume_of_its_pods_claim_and_its_secrets() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let bound_to = |claim: &str| {
-            let spec = json!({"claimRef": {"namespace": "ns", "name": claim}});
+            let secret = |name: &str| json!({"namespace": "driver", "name": name});
+            let spec = json!({
+                "claimRef": {"namespace": "ns", "name": claim},
+                "csi": {
+                    "nodeStageSecretRef": secret("node"),
+                    "controllerPublishSecretRef": secret("controller"),
+                },
+            });
             Some(json!({"apiVersion": "v1", "kind": "PersistentVolume", "spec": spec}))
         };
+        for name in ["node", "controller"] {
+            let secret = json!({"apiVersion": "v1", "kind": "Secret"});
+            world.write("secrets", "driver", name, Some(secret));
+        }
         world.write(VOLUMES, "", "pv", bound_to("c"));
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
         let pod = json!({
@@ -502,18 +517,27 @@ mod tests {
         let updates = feed.changed(&world.state.view(), one(&claim));
         assert_eq!(
             describe(&updates),
-            ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]
+            [
+                "set persistentvolumeclaims/ns/c",
+                "set persistentvolumes/pv",
+                "set secrets/driver/node"
+            ]
         );
         let resumed = describe(&feed.resume(&world.state.view(), one(&pod)));
         assert_eq!(
             resumed,
-            ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv", "set pods/ns/p"]
+            [
+                "set persistentvolumeclaims/ns/c",
+                "set persistentvolumes/pv",
+                "set secrets/driver/node",
+                "set pods/ns/p"
+            ]
         );
         // The node must not see a volume that is bound to another claim.
         let volume = world.write(VOLUMES, "", "pv", bound_to("other"));
         assert_eq!(
             describe(&feed.changed(&world.state.view(), one(&volume))),
-            ["gone persistentvolumes/pv"]
+            ["gone persistentvolumes/pv", "gone secrets/driver/node"]
         );
         assert_eq!(
             describe(&feed.resume(&world.state.view(), one(&volume))),

@@ -3,14 +3,15 @@
 use crate::limits::REPORT_RETRIES;
 use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
+use crate::nodes::volumes;
 use crate::submit::{Actor, submit};
-use api::typed::core_v1::{Node, Pod};
+use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
 use apiserver::admission::node_restriction::addresses;
 use apiserver::authentication::signer::Signer;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
-use link::message::{FromNode, IssuedToken, ToNode};
+use link::message::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use link::session::Session;
 use model::command::{Outcome, Write};
 use model::object::key::Key;
@@ -72,6 +73,14 @@ impl ReportWriter {
             FromNode::Event { object } => self.record_event(&object).await,
             FromNode::Reclaimed { name, revision, result } => {
                 self.record_reclaim(&name, Revision(revision), &result).await;
+            }
+            FromNode::CsiDrivers { drivers } => self.record_csi_drivers(&drivers).await,
+            FromNode::Expanded { namespace, name, uid, capacity } => {
+                let key = Key::new(PersistentVolumeClaim::RESOURCE, &namespace, &name);
+                let record = |view: &View| volumes::expanded(view, node, &key, &uid, &capacity);
+                if let Err(error) = self.write(record).await {
+                    tracing::debug!(node, error, "cannot record an expansion; the node will retry");
+                }
             }
             FromNode::Status { id, resource, namespace, name, uid, status } => {
                 let key = Key::new(&resource, &namespace, &name);
@@ -141,6 +150,16 @@ impl ReportWriter {
                 error,
                 "cannot record that a node has reclaimed a volume; the node will retry"
             );
+        }
+    }
+
+    /// Writes the Node first, because provisioners expect a label for each key of the CSINode.
+    async fn record_csi_drivers(&self, drivers: &[CsiNodeDriver]) {
+        let node = self.node.as_str();
+        let labelled = self.write(|view| volumes::label_node(view, node, drivers)).await;
+        let listed = self.write(|view| volumes::csi_node(view, node, drivers)).await;
+        if let Err(error) = labelled.and(listed) {
+            tracing::warn!(node, error, "cannot record a node's CSI drivers; the node will retry");
         }
     }
 

@@ -7,6 +7,7 @@ pub use error_field::IssuedToken;
 pub use features::{Feature, Features};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// Node to member, on the session's first stream.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +49,11 @@ pub enum FromNode {
         #[serde(rename = "error", with = "error_field")]
         result: Result<(), String>,
     },
+    /// All CSI drivers that have registered with the node, for its CSINode. It is not answered.
+    CsiDrivers { drivers: Vec<CsiNodeDriver> },
+    /// The node has grown the volume of the claim `uid` to `capacity`. There is no answer: the node
+    /// repeats the work while the claim is smaller than its volume.
+    Expanded { namespace: String, name: String, uid: String, capacity: String },
     /// A Kubernetes Event to be recorded.
     Event { object: Box<RawValue> },
     /// Requests a service account token bound to a pod on this node, for a volume. An empty
@@ -73,8 +79,21 @@ impl FromNode {
             | Self::Token { .. }
             | Self::Usage(_)
             | Self::Ping { .. } => None,
+            Self::CsiDrivers { .. } | Self::Expanded { .. } => Some(Feature::VolumePlugins),
         }
     }
+}
+
+/// What a CSI driver says about its node (CSI: `NodeGetInfo`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CsiNodeDriver {
+    pub name: String,
+    pub node_id: String,
+    /// The number of volumes that can be attached, if there is a limit.
+    pub volumes_max: Option<u32>,
+    /// Labels for the Node.
+    pub topology: BTreeMap<String, String>,
 }
 
 /// A node's request to check or renew its certificate, on a separate stream.

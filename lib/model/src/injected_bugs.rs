@@ -112,6 +112,8 @@ bugs! {
         "a StatefulSet recreates a pod while the old pod of that name may still run",
     QuotaChargedLate "quota-charged-late"
         "a create charges its quota in a separate, later command",
+    VolumeDetachedInUse "volume-detached-in-use"
+        "a volume is detached from a node that has no pod for it, but still reports it as in use",
 }
 
 thread_local! {

@@ -1,7 +1,9 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
 mod error;
+mod volumes;
 
 pub use error::AgentError;
+pub use volumes::VolumeSettings;
 
 use crate::context::Context as _;
 use crate::dns::supervisor::{self, DnsSupervisor};
@@ -21,6 +23,7 @@ use crate::service_proxy::presence;
 use crate::shim::protocol::Engine;
 use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
+use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
 use futures::future::BoxFuture;
 use link::authority::pin;
@@ -98,6 +101,7 @@ pub struct Config {
     /// `None` chooses the Service proxy by the agent's rights and its runtime.
     pub services: Option<ProxyChoice>,
     pub images: ImageSettings,
+    pub volumes: VolumeSettings,
     /// The sysctls beyond the safe ones that pods may set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// The binary that runs as `pod-shim` and that the built-in image contains.
@@ -186,6 +190,9 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         tracing::warn!("{limitation}");
     }
 
+    let may_mount = nix::unistd::geteuid().is_root() && !runtime.info().plain_processes;
+    let layout = config.volumes.apply(dir, may_mount)?;
+    let (plugins, _) = volumes::open_plugins(&identity.node, dir, &machine.boot_id).await?;
     create_private_dir(&dir.join("pulls"))?;
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let agent = Agent::new(AgentParts {
@@ -200,10 +207,11 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         services,
         routes,
         names,
-        volumes: Arc::new(Directory::new(&dir.join("volumes"))),
+        volumes: Arc::new(Directory::new(dir)),
         drivers: volume_drivers(dir),
+        plugins,
         pull_records: PullRecords::new(pull_file, config.images.sharing),
-        logs: dir.join("logs"),
+        logs: layout.pod_logs(),
     });
     Ok(agent.with_renewal(Renewal::new(dir, endpoint, identity, config.token.clone())))
 }
@@ -515,15 +523,18 @@ pub fn purge<'a>(
         let proxy =
             if network.is_some() { ProxyChoice::last(&dir) } else { ProxyChoice::Userspace };
         let services = proxy.open(&agent_id(&identity.node, &dir));
-        let volumes = Directory::new(&dir.join("volumes"));
+        let volumes = Directory::new(&dir);
+        let (plugins, csi) = volumes::open_plugins(&identity.node, &dir, "").await?;
+        csi.settle().await;
         let interfaces = PodInterfaces {
             node: identity.node.clone(),
             runtime,
             network: network.clone(),
             volumes: Arc::new(volumes.clone()),
             drivers: volume_drivers(&dir),
+            plugins,
             pull_records: PullRecords::default(),
-            logs: dir.join("logs"),
+            logs: Layout::of(&dir).pod_logs(),
         };
         let pods = interfaces.remove_all_pods().await.map_err(AgentError::RemovePods)?;
         volumes.release()?;

@@ -117,3 +117,12 @@ pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(100);
 /// The first and the longest back-off between starts of the DNS server.
 pub const DNS_START_WAIT_FIRST: Duration = Duration::from_millis(500);
 pub const DNS_START_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long one call of a CSI driver, a flex driver or `mount` may take (kubelet: `csiTimeout`).
+pub const VOLUME_PLUGIN_WAIT: Duration = Duration::from_secs(120);
+/// Bytes that are read of such a call's answer.
+pub const VOLUME_PLUGIN_ANSWER_MAX: usize = 1 << 20;
+/// The interval between searches for the sockets of CSI drivers, the time for each call of a
+/// registration, and the longest pause after a failed one.
+pub const CSI_SEARCH_EVERY: Duration = Duration::from_secs(1);
+pub const CSI_REGISTRATION_WAIT: Duration = Duration::from_secs(10);
+pub const CSI_REGISTRATION_PAUSE_MAX: Duration = Duration::from_secs(120);

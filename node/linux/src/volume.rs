@@ -1,45 +1,53 @@
-//! Pod volumes: setup, refresh, container mounts and teardown. It works only in its own directory
-//! and in requested host paths, and never follows a container's symlink out of a volume.
+//! Pod volumes: setup, refresh, container mounts and teardown. It works only in the kubelet
+//! directory and in requested host paths, and never follows a container's symlink out of a volume.
 mod atomic_writer;
+pub mod csi;
 mod empty_dir;
+pub mod flex;
+mod fs_group;
 mod host_path;
 mod image;
+pub mod layout;
 pub mod local;
+mod log_links;
 pub(crate) mod mount;
 mod nested;
+pub mod nfs;
+mod pod_home;
+mod program;
 pub(crate) mod subpath;
 
 use crate::context::Context as _;
 use crate::{disk_usage, tree};
+use api::typed::core_v1::NFSVolumeSource;
 use futures::future::BoxFuture;
+use layout::{Layout, path_component};
 use nested::MountedVolume;
 use node::pod::env::{self, Sources};
-use node::pod::spec::{Container, Pod, Volume, VolumeMount};
+use node::pod::spec::{Container, HostPath, Pod, Volume, VolumeDevice, VolumeMount};
 use node::pod::storage::DiskUsage;
 use node::pod::volume_files;
 use node::runtime::{Mount, Propagation};
 use node::volume::SubPathError;
 use node::volume::VolumeError;
 use node::volume::Volumes;
-
+use pod_home::PodHome;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-/// The directory of a pod's subPath bind mounts. No volume name starts with a dot.
-const SUB_PATHS: &str = ".subpaths";
-
-/// Stores volumes in one directory as `<pod uid>/<volume>`.
+/// Stores volumes and logs where a kubelet does.
 #[derive(Clone, Debug)]
 pub struct Directory {
-    dir: PathBuf,
+    layout: Layout,
 }
 
 impl Directory {
-    /// The directory is created with the first volume.
+    /// Uses the layout of the agent in `agent_dir`.
     #[must_use]
-    pub fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned() }
+    pub fn new(agent_dir: &Path) -> Self {
+        Self { layout: Layout::of(agent_dir) }
     }
 
     /// Unmounts the directory. Call it after all pods are removed.
@@ -47,11 +55,7 @@ impl Directory {
     /// # Errors
     /// If a mount remains.
     pub fn release(&self) -> Result<(), VolumeError> {
-        mount::unmount_below(&self.dir)
-    }
-
-    fn home(&self, uid: &str) -> Result<PathBuf, VolumeError> {
-        path_component(uid).map(|uid| self.dir.join(uid))
+        self.layout.release()
     }
 
     /// The blocking form of [`Volumes::set_up`].
@@ -59,21 +63,28 @@ impl Directory {
     /// # Errors
     /// As [`Volumes::set_up`].
     pub fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), VolumeError> {
-        let home = self.home(&pod.metadata.uid)?;
+        let home = PodHome::of(&self.layout, &pod.metadata.uid)?;
         if pod.spec.volumes.is_empty() {
             return Ok(());
         }
-        mount::directory(&home, 0o755).map_err(|error| VolumeError::disk(&home, error))?;
-        mount::share(&self.dir)?;
+        mount::directory(&home.dir, 0o755).map_err(|error| VolumeError::disk(&home.dir, error))?;
+        if home.is_earlier {
+            mount::share(&self.layout.earlier_volumes())?;
+        } else {
+            self.layout.share()?;
+        }
         for volume in &pod.spec.volumes {
-            let made = path_component(&volume.name)
-                .and_then(|name| make_one(pod, volume, sources, &home.join(name)));
-            made.map_err(|error| VolumeError::SetUp {
+            make_one(pod, volume, sources, &home).map_err(|error| VolumeError::SetUp {
                 volume: volume.name.clone(),
                 source: error.into(),
             })?;
         }
         Ok(())
+    }
+
+    /// Where an earlier version has written the logs that are now in `logs`.
+    fn earlier_logs(&self, logs: &Path) -> Option<PathBuf> {
+        Some(self.layout.earlier_logs().join(logs.file_name()?))
     }
 }
 
@@ -92,20 +103,15 @@ impl Volumes for Directory {
         container: &Container,
         environment: &[(String, String)],
     ) -> Result<Vec<Mount>, VolumeError> {
-        let home = self.home(&pod.metadata.uid)?;
+        let home = PodHome::of(&self.layout, &pod.metadata.uid)?;
         let mut mounts = Vec::new();
         for (at, volume_mount) in container.volume_mounts.iter().enumerate() {
-            let volume = pod.spec.volumes.iter().find(|volume| volume.name == volume_mount.name);
-            let volume = volume
-                .ok_or_else(|| VolumeError::NotInPod { volume: volume_mount.name.clone() })?;
+            let volume = find(pod, &volume_mount.name)?;
             let read_only = is_projected(volume) || volume.image.is_some();
             let base = match &volume.host_path {
-                Some(host) => PathBuf::from(&host.path),
-                None if volume.has_claim() => {
-                    std::fs::read_link(home.join(path_component(&volume.name)?))
-                        .map_err(|_| VolumeError::NotSetUp { volume: volume.name.clone() })?
-                }
-                None => home.join(path_component(&volume.name)?),
+                Some(host) => home.host_path(host),
+                None if volume.is_published() => published_path(volume, &home)?,
+                None => home.volume(volume)?,
             };
             let mut sub_path = sub_path(volume_mount, environment)?;
             if is_projected(volume) {
@@ -115,7 +121,7 @@ impl Volumes for Directory {
                 "" => base,
                 sub_path => {
                     let location = home
-                        .join(SUB_PATHS)
+                        .sub_paths()
                         .join(path_component(&container.name)?)
                         .join(at.to_string());
                     self::sub_source(&base, sub_path, volume.image.is_none(), &location).map_err(
@@ -139,38 +145,54 @@ impl Volumes for Directory {
                 });
             }
             let (read_only, recursive) = (
-                volume_mount.read_only || read_only || volume.has_read_only_claim(),
+                volume_mount.read_only || read_only || is_read_only(volume),
                 volume_mount.recursive_read_only.as_str(),
             );
             let recursive_read_only = matches!(recursive, "Enabled" | "IfPossible");
-            let mount = Mount { source, target, read_only, recursive_read_only, propagation };
+            let mount = Mount {
+                source,
+                target,
+                read_only,
+                recursive_read_only,
+                propagation,
+                device: false,
+            };
             let (projected, has_sub_path) = (is_projected(volume), !sub_path.is_empty());
             mounts.push(MountedVolume { mount, volume, projected, has_sub_path });
         }
         nested::make_mount_points(&mounts)?;
         mounts.sort_by_cached_key(|one| nested::clean(&one.mount.target).iter().count());
-        Ok(mounts.into_iter().map(|one| one.mount).collect())
+        let devices =
+            container.volume_devices.iter().map(|device| device_mount(pod, device, &home));
+        mounts.into_iter().map(|one| Ok(one.mount)).chain(devices).collect()
     }
 
     fn remove(&self, uid: &str) -> Result<(), VolumeError> {
-        let home = self.home(uid)?;
-        let meta = match std::fs::symlink_metadata(&home) {
+        let home = PodHome::of(&self.layout, uid)?;
+        let meta = match std::fs::symlink_metadata(&home.dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             result => result.cannot(format_args!("read the volumes of pod {uid}"))?,
         };
         if !meta.is_dir() {
-            return Err(VolumeError::NotADirectory(home));
+            return Err(VolumeError::NotADirectory(home.dir));
         }
 
-        mount::unmount_below(&home)?;
         // subPath mounts may show host directories, so never delete them recursively. Removing a
         // mount point that is still mounted fails.
-        let removed = remove_leaves(&home.join(SUB_PATHS)).and_then(|()| tree::remove(&home));
-        Ok(removed.cannot(format_args!("remove the volumes of pod {uid}"))?)
+        mount::unmount_below(&home.sub_paths())?;
+        remove_leaves(&home.sub_paths())
+            .cannot(format_args!("remove the subPaths of pod {uid}"))?;
+        for own in home.own_trees() {
+            mount::unmount_below(&own)?;
+            tree::remove(&own).cannot(format_args!("remove the volumes of pod {uid}"))?;
+        }
+        self.layout.remove_empty(&home.dir.join("volumes"));
+        Ok(())
     }
 
     fn uids(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let dirs = [self.layout.pods(), self.layout.earlier_volumes()];
+        let entries = dirs.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
         let mut uids: Vec<String> = entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
             .filter_map(|entry| entry.file_name().into_string().ok())
@@ -181,30 +203,75 @@ impl Volumes for Directory {
     }
 
     fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage {
-        let own = |volume: &&Volume| {
-            volume.empty_dir.as_ref().is_some_and(|empty| empty.medium.is_empty())
+        let home = PodHome::of(&self.layout, &pod.metadata.uid).ok();
+        let volumes = pod.spec.volumes.iter().filter_map(|volume| {
+            volume.empty_dir.as_ref().filter(|empty| empty.medium.is_empty())?;
+            Some((volume.name.clone(), disk_usage::bytes(&home.as_ref()?.volume(volume).ok()?)))
+        });
+        let dirs: Vec<PathBuf> = self.earlier_logs(logs).into_iter().chain([logs.into()]).collect();
+        let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers).map(|one| {
+            (one.name.clone(), dirs.iter().map(|dir| disk_usage::bytes(&dir.join(&one.name))).sum())
+        });
+        DiskUsage { volumes: volumes.collect(), containers: containers.collect() }
+    }
+
+    fn link_log(
+        &self,
+        pod: &Pod,
+        container: &str,
+        id: &str,
+        log: &Path,
+    ) -> Result<(), VolumeError> {
+        // The sandbox of an earlier version writes elsewhere.
+        let in_layout = log.strip_prefix(self.layout.pod_logs()).ok();
+        let Some(log) = in_layout.filter(|_| log.parent().is_some_and(Path::exists)) else {
+            return Ok(());
         };
-        let volumes = pod.spec.volumes.iter().filter(own).map(|volume| volume.name.clone());
-        let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
-        let of = |dir: &Path, name: String| (name.clone(), disk_usage::bytes(&dir.join(name)));
-        DiskUsage {
-            volumes: self.home(&pod.metadata.uid).map_or_else(
-                |_| BTreeMap::new(),
-                |home| volumes.map(|name| of(&home, name)).collect(),
-            ),
-            containers: containers.map(|container| of(logs, container.name.clone())).collect(),
-        }
+        let links = self.layout.log_links();
+        Ok(log_links::add(&links, pod, container, id, log).at(&links)?)
     }
 
     fn remove_logs(&self, logs: &Path) -> Result<(), VolumeError> {
-        Ok(tree::remove(logs).cannot_on("remove", logs)?)
+        if let Ok(name) = logs.strip_prefix(self.layout.pod_logs()) {
+            let links = self.layout.log_links();
+            log_links::remove(&links, name, |_| true).at(&links)?;
+        }
+        for dir in self.earlier_logs(logs).into_iter().chain([logs.into()]) {
+            tree::remove(&dir).cannot_on("remove", &dir)?;
+        }
+        Ok(())
     }
 }
 
-/// Checks that `name` is a single path component.
-fn path_component(name: &str) -> Result<&str, VolumeError> {
-    let valid = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0']);
-    if valid { Ok(name) } else { Err(VolumeError::InvalidName(name.to_owned())) }
+fn find<'a>(pod: &'a Pod, name: &str) -> Result<&'a Volume, VolumeError> {
+    let volume = pod.spec.volumes.iter().find(|volume| volume.name == name);
+    volume.ok_or_else(|| VolumeError::NotInPod { volume: name.to_owned() })
+}
+
+/// A driver may ignore the `readOnly` of an inline source, so the container's mount has it too.
+fn is_read_only(volume: &Volume) -> bool {
+    let inline = volume.plugin_source().map(|(_, source)| NFSVolumeSource::new(source));
+    // All these sources have the same field.
+    volume.has_read_only_claim() || inline.is_some_and(|source| source.read_only())
+}
+
+fn published_path(volume: &Volume, home: &PodHome<'_>) -> Result<PathBuf, VolumeError> {
+    std::fs::read_link(home.volume(volume)?)
+        .map_err(|_| VolumeError::NotSetUp { volume: volume.name.clone() })
+}
+
+fn device_mount(
+    pod: &Pod,
+    device: &VolumeDevice,
+    home: &PodHome<'_>,
+) -> Result<Mount, VolumeError> {
+    let volume = find(pod, &device.name)?;
+    let source = published_path(volume, home)?;
+    if !std::fs::metadata(&source).at(&source)?.file_type().is_block_device() {
+        return Err(VolumeError::NotABlockDevice(source));
+    }
+    let target = format!("/{}", device.device_path.trim_start_matches('/'));
+    Ok(Mount { source, target, read_only: is_read_only(volume), device: true, ..Mount::default() })
 }
 
 /// The pod's `fsGroup`, if the agent is root and can apply it.
@@ -223,8 +290,14 @@ fn make_one(
     pod: &Pod,
     volume: &Volume,
     sources: &Sources,
-    location: &Path,
+    home: &PodHome<'_>,
 ) -> Result<(), VolumeError> {
+    let location = &home.volume(volume)?;
+    if let Some(host) = &volume.host_path {
+        let path = home.host_path(host).to_string_lossy().into_owned();
+        return Ok(host_path::check(&HostPath { path, kind: host.kind.clone() })?);
+    }
+    layout::create(location.parent().unwrap_or(location))?;
     if let Some(files) = volume_files::render(pod, volume, sources).map_err(VolumeError::Content)? {
         if volume.secret.is_some() || volume.projected.is_some() {
             atomic_writer::keep_off_disk(location)?;
@@ -234,13 +307,10 @@ fn make_one(
     if let Some(empty) = &volume.empty_dir {
         return empty_dir::make(location, empty, group(pod));
     }
-    if let Some(host) = &volume.host_path {
-        return Ok(host_path::check(host)?);
-    }
     if let Some(image) = &volume.image {
         return image::make(location, sources.images.get(&image.reference).map(Vec::as_slice));
     }
-    if volume.has_claim() {
+    if volume.is_published() {
         return sources.published.get(&volume.name).map_or(Ok(()), |path| link(path, location));
     }
     let kind = volume.other.keys().next().map_or("a volume without a source", String::as_str);

@@ -59,8 +59,9 @@ fn agent(
         services: Arc::new(Userspace::new()),
         routes: Arc::new(NoRoutes),
         names: Arc::new(NoDns),
-        volumes: Arc::new(Directory::new(&fixture.dir().join("volumes"))),
+        volumes: Arc::new(Directory::new(fixture.dir())),
         drivers: Vec::new(),
+        plugins: Default::default(),
         pull_records: node::agent::PullRecords::default(),
         logs: fixture.dir().join("logs"),
     });
@@ -112,7 +113,7 @@ async fn with_pod<T>(
     for view in runtime.list(Some(uid)).await.expect("lists") {
         runtime.remove_sandbox(&view.id).await.expect("removes");
     }
-    let volumes = Directory::new(&fixture.dir().join("volumes"));
+    let volumes = Directory::new(fixture.dir());
     volumes.remove(uid).and_then(|()| volumes.release()).expect("unmounts");
     result
 }
@@ -139,7 +140,9 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
     });
     let first_version = pod.clone();
     let shown = with_pod(&fixture, &first_version, async |sender, _| {
-        let labels = fixture.dir().join("volumes/labels-1/info/labels");
+        let labels = fixture
+            .dir()
+            .join("kubelet/pods/labels-1/volumes/kubernetes.io~downward-api/info/labels");
         let first = wait_for_text(&labels, "a=\"1\"").await;
         pod["metadata"]["labels"]["a"] = "2".into();
         sender.json(&set("pods", &pod)).await.expect("sends");

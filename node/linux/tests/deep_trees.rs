@@ -32,9 +32,10 @@ fn scratch() -> tempfile::TempDir {
 #[test]
 fn a_volume_of_50000_levels_is_removed() {
     let dir = scratch();
-    nest(&dir.path().join("uid/cache"));
+    let home = dir.path().join("kubelet/pods/uid");
+    nest(&home.join("volumes/kubernetes.io~empty-dir/cache"));
     Directory::new(dir.path()).remove("uid").expect("removes");
-    assert!(!dir.path().join("uid").exists());
+    assert!(!home.exists());
 }
 
 #[test]

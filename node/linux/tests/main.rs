@@ -17,6 +17,8 @@ mod isolation;
 mod kube_proxy;
 mod nested_volumes;
 mod network;
+#[path = "../../tests/plugin_contract.rs"]
+mod plugin_contract;
 mod registry;
 mod routes;
 #[path = "../../tests/routes_contract.rs"]
@@ -38,4 +40,5 @@ mod test_network;
 mod usage_contract;
 #[path = "../../tests/volume_contract.rs"]
 mod volume_contract;
+mod volume_plugins;
 mod volumes;

@@ -26,7 +26,7 @@ fn types(host: &Path) -> [(Value, bool); 8] {
 }
 
 pub(super) async fn check(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let (home, host) = (fixture.dir().join("volumes"), fixture.dir().join("nested"));
+    let host = fixture.dir().join("nested");
     std::fs::create_dir(&host).expect("made");
     let uid = format!("nested-{}", std::process::id());
     let types = types(&host);
@@ -65,9 +65,10 @@ pub(super) async fn check(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
         published: [("v7".into(), host.clone())].into(),
         ..Sources::default()
     };
-    let volumes = Directory::new(&home);
+    let volumes = Directory::new(fixture.dir());
+    let empty = fixture.dir().join(format!("kubelet/pods/{uid}/volumes/kubernetes.io~empty-dir"));
     volumes.make(&pod, &sources).expect("made");
-    for dir in [home.join(&uid).join("v4"), home.join(&uid).join("v5"), host] {
+    for dir in [empty.join("v4"), empty.join("v5"), host] {
         std::fs::write(dir.join("key"), "p").expect("writes");
     }
 

@@ -162,7 +162,7 @@ async fn a_container_mounts_a_sub_path_read_only_and_the_data_outlives_the_pod()
         .await
         .expect("a path");
     disk.write(&path, "data");
-    let volumes = Directory::new(&disk.dir.path().join("agent/volumes"));
+    let volumes = Directory::new(&disk.dir.path().join("agent"));
     let sources =
         Sources { published: [("v".to_owned(), path.clone())].into(), ..Sources::default() };
     volumes

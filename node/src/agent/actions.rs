@@ -13,6 +13,7 @@ use super::events::Event;
 use super::health;
 use super::pull_records::PullRecords;
 use super::resolver::{self, PodDefaults};
+use super::volume_requests::VolumeRequests;
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
 use crate::network::PodNetwork;
@@ -26,10 +27,11 @@ use crate::pod::unsupported::{NodeFeatures, find_unsupported};
 use crate::runtime::{Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
+use crate::volume::plugin_volumes::PluginVolumes;
 use error::{SetUpError, SourceError};
 use model::reserved_names::API_SERVERS_VARIABLE;
 use prober::{ProbeError, ProbeTarget};
-use runtime_spec::{StartOptions, log_dir};
+use runtime_spec::{StartOptions, log_dir, log_dir_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -45,6 +47,7 @@ pub struct PodInterfaces {
     pub network: Option<Arc<dyn PodNetwork>>,
     pub volumes: Arc<dyn Volumes>,
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
+    pub plugins: PluginVolumes,
     pub pull_records: PullRecords,
     pub logs: PathBuf,
 }
@@ -62,6 +65,13 @@ impl PodInterfaces {
             .map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)))
             .collect();
 
+        // CSI drivers run in pods, so those that they serve go first.
+        for uid in self.plugins.pods() {
+            if let Err(error) = remove(self, &uid, None).await {
+                tracing::warn!(uid, %error, "a driver cannot release a volume; unmounting it");
+                self.plugins.forget(&uid).await?;
+            }
+        }
         for uid in pods.keys() {
             remove(self, uid, None).await?;
         }
@@ -83,7 +93,8 @@ impl PodInterfaces {
 
     /// The uids of the pods that have volumes on this node, perhaps with repetitions. May block.
     fn pods_with_volumes(&self) -> Vec<String> {
-        self.drivers.iter().flat_map(|driver| driver.pods()).chain(self.volumes.uids()).collect()
+        let published = self.drivers.iter().flat_map(|driver| driver.pods());
+        published.chain(self.plugins.pods()).chain(self.volumes.uids()).collect()
     }
 
     /// Gives the node's podCIDR to the pod network. May block.
@@ -99,6 +110,8 @@ pub(crate) struct ActionRequest {
     pub(crate) pod: Arc<Pod>,
     pub(crate) action: Action,
     pub(crate) sources: Sources,
+    /// The volumes that `Action::Volumes` publishes.
+    pub(crate) volumes: VolumeRequests,
     pub(crate) defaults: PodDefaults,
     pub(crate) pod_cidr: Option<String>,
     /// The address that a new sandbox asks for.
@@ -116,6 +129,7 @@ pub(crate) struct ActionRequest {
 #[derive(Debug)]
 pub(crate) enum ActionResult {
     Volumes(Result<(), SetUpError>),
+    VolumesReleased(Result<(), RemoveError>),
     Sandbox(Result<(), RuntimeError>),
     Image(String, Result<PresentImage, RuntimeError>),
     Started(String, Result<(), RuntimeError>),
@@ -141,6 +155,7 @@ impl ActionResult {
         let killing = |error: &dyn std::fmt::Display| format!("error killing pod: {error}");
         let (reason, message) = match self {
             Self::Volumes(Err(error)) => ("FailedMount", error.to_string()),
+            Self::VolumesReleased(Err(error)) => ("FailedUnmount", error.to_string()),
             Self::Sandbox(Err(error)) => {
                 ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"))
             }
@@ -170,6 +185,9 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
     let runtime = &*interfaces.runtime;
     match &request.action {
         Action::Volumes => ActionResult::Volumes(set_up_volumes(interfaces, request).await),
+        Action::ReleaseVolumes => ActionResult::VolumesReleased(
+            release_volumes(interfaces, &request.pod.metadata.uid).await,
+        ),
         Action::RunSandbox { attempt } => {
             ActionResult::Sandbox(run_sandbox(interfaces, request, *attempt).await)
         }
@@ -278,8 +296,8 @@ pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsa
     used
 }
 
-/// Removes the pod's containers, sandboxes and volumes, and its logs if `pod` is given. Running
-/// containers get the minimum grace period.
+/// Removes the pod's containers, sandboxes, volumes and logs. Running containers get the minimum
+/// grace period.
 ///
 /// # Errors
 /// If something could not be removed.
@@ -296,18 +314,25 @@ pub(crate) async fn remove(
     // A container that does not stop is killed with its sandbox.
     futures::future::join_all(running.map(|container| runtime.stop(&container.id, STOP_GRACE_MIN)))
         .await;
+    let mut logs: BTreeSet<_> = pod.map(|pod| log_dir(&interfaces.logs, pod)).into_iter().collect();
     for view in views {
+        logs.insert(interfaces.logs.join(log_dir_name(&view.namespace, &view.name, uid)));
         runtime.stop_sandbox(&view.id).await?;
         runtime.remove_sandbox(&view.id).await?;
     }
+    for dir in logs {
+        interfaces.volumes.remove_logs(&dir)?;
+    }
+    release_volumes(interfaces, uid).await
+}
+
+/// The pod's own volumes go first, because its subPaths are mounts of the published ones.
+async fn release_volumes(interfaces: &PodInterfaces, uid: &str) -> Result<(), RemoveError> {
     interfaces.volumes.remove(uid)?;
     for driver in &interfaces.drivers {
         driver.unpublish(uid).await?;
     }
-    if let Some(pod) = pod {
-        interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod))?;
-    }
-    Ok(())
+    Ok(interfaces.plugins.unpublish(uid).await?)
 }
 
 impl ActionRequest {
@@ -345,13 +370,13 @@ async fn set_up_volumes(
                 source.reference.clone(),
                 layers.map_err(SourceError::Image).map_err(failed)?,
             );
-        } else if let Some(persistent) = request.sources.persistent_volumes.get(&volume.name) {
-            let persistent = persistent.clone().map_err(SourceError::Claim).map_err(failed)?;
-            let driver = driver::find(&interfaces.drivers, &persistent)
-                .map_err(SourceError::Driver)
-                .map_err(failed)?;
-            let path =
-                driver.publish(&persistent, &request.pod, volume.has_read_only_claim()).await;
+        } else if let Some(wanted) = request.volumes.get(&volume.name) {
+            let wanted =
+                wanted.as_ref().map_err(|why| failed(SourceError::Claim(why.to_string())))?;
+            let path = match driver::find(&interfaces.drivers, &wanted.volume) {
+                Ok(driver) => driver.publish(&wanted.volume, &wanted.pod, wanted.read_only).await,
+                Err(_) => interfaces.plugins.publish(wanted).await,
+            };
             published
                 .insert(volume.name.clone(), path.map_err(SourceError::Driver).map_err(failed)?);
         }
@@ -407,6 +432,7 @@ async fn create_and_start(
     let features = NodeFeatures {
         se_linux: runtime.se_linux,
         recursive_read_only: runtime.recursive_read_only,
+        devices: !runtime.plain_processes,
     };
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));
@@ -432,10 +458,14 @@ async fn create_and_start(
         .map_err(|error| RuntimeError::Config(error.to_string()))?;
     let start = StartOptions { counts, env, mounts, defaults: &request.defaults };
     let spec = runtime_spec::container(&request.pod, container, start);
+    let log = log_dir(&interfaces.logs, &request.pod).join(&spec.log_path);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
     // A container that cannot start counts as exited with the reason `StartError`, and its restart
     // policy applies.
     interfaces.runtime.start(&id).await?;
+    if let Err(error) = interfaces.volumes.link_log(&request.pod, name, &id, &log) {
+        tracing::warn!(%error, "cannot link a container's log; log collectors will miss it");
+    }
     // The embedded runtime mounts the container's root only when it starts.
     request.record_event(Event::normal("Created", name, format!("Created container: {name}")));
     request.record_event(Event::normal("Started", name, format!("Started container {name}")));

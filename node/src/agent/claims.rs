@@ -67,8 +67,6 @@ pub(crate) fn resolve(
             "has a volume whose nodeAffinity excludes this node; let the scheduler choose the \
              pod's node",
         )
-    } else if volume.spec().volume_mode() == "Block" {
-        refuse("has volumeMode Block, which this node does not support")
     } else if claim.spec().access_modes().first() == Some("ReadWriteOncePod") && in_use() {
         refuse("has the access mode ReadWriteOncePod and is already in use by another pod")
     } else {
@@ -128,4 +126,8 @@ pub(crate) struct VolumeHealth {
     pub(crate) checking: bool,
     /// The problem that was reported last.
     pub(crate) problem: Option<String>,
+    /// Consecutive checks in which an expansion or a republishing failed, and the time of the next
+    /// attempt.
+    pub(crate) failures: u32,
+    pub(crate) retry_at: Millis,
 }

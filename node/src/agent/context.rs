@@ -7,6 +7,7 @@ use super::object_cache::{ObjectCache, ObjectKey};
 use super::outbox::Outbox;
 use super::pod_state::PodState;
 use super::resolver::{self, PodDefaults};
+use super::volumes_in_use::VolumesInUse;
 use crate::network::address::Cidr;
 use crate::pod::env::Sources;
 use crate::runtime::RuntimeInfo;
@@ -23,6 +24,7 @@ pub(super) struct NodeContext {
     /// A leader has sent all objects at least once. Only then may the agent remove pods that are
     /// not in the cache.
     pub(super) cache_synced: bool,
+    pub(super) volumes_in_use: VolumesInUse,
     pub(super) tasks: Tasks,
     pub(super) outbox: Outbox,
     /// Sends a Kubernetes Event to the loop, with the uid of its pod.

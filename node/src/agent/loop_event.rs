@@ -4,11 +4,12 @@ use super::events::Event;
 use super::health::HealthUpdate;
 use super::network_sync::{Applied, NetworkPart};
 use super::offline::OfflineEvent;
+use super::volume_upkeep::Upkeep;
 use crate::pod::storage::DiskUsage;
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::volume::{DriverError, VolumeError};
 use futures::FutureExt as _;
-use link::message::ToNode;
+use link::message::{CsiNodeDriver, ToNode};
 use serde_json::Value;
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -29,8 +30,9 @@ pub(crate) enum LoopEvent {
     PodListed(String, Result<Vec<SandboxView>, RuntimeError>),
     ActionFinished(String, ActionResult),
     VolumesRefreshed(String, Result<(), VolumeError>),
-    /// The first problem of a pod's PersistentVolumes.
-    VolumesChecked(String, Option<String>),
+    VolumesChecked(String, Upkeep),
+    /// All CSI drivers that have registered.
+    CsiDrivers(Vec<CsiNodeDriver>),
     VolumeReclaimed(Value, Result<(), DriverError>),
     DiskMeasured(String, DiskUsage),
     /// An action recorded a Kubernetes Event.

@@ -4,14 +4,15 @@ use super::context::NodeContext;
 use super::events::Event;
 use super::object_cache::ObjectKey;
 use super::pod_state::PodState;
+use super::volume_requests::{self, Unavailable, VolumeRequests};
 use super::{claims, pod_worker};
+use crate::limits::ATTACH_WAIT_SILENT;
 use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{self, Rejection, Requests};
 use crate::pod::plan::{Action, plan};
 use crate::pod::spec::Pod;
 use api::typed::core_v1;
 use model::revision::Millis;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -118,13 +119,16 @@ impl PodManager {
     pub(super) fn start_actions(&mut self, pod: &Arc<Pod>, context: &mut NodeContext, now: Millis) {
         let uid = &pod.metadata.uid;
         let Some(state) = self.pods.get_mut(uid) else { return };
+        state.observed.has_plugin_volumes = context.interfaces.plugins.has_pod(uid);
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {
             state.sync_at = state.sync_at.min(wake_at);
         }
 
-        // Volumes wait for their tokens. The arrival of a token triggers another sync.
-        if !state.tokens.complete(pod) {
+        let sets_up = plan.actions.contains(&Action::Volumes);
+        let mut volumes = if sets_up { self.prepare_setup(pod, context, now) } else { None };
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        if volumes.is_none() {
             plan.actions.retain(|action| *action != Action::Volumes);
         }
         pod_worker::request_tokens(state, context);
@@ -132,25 +136,50 @@ impl PodManager {
         for action in &plan.actions {
             state.begin(action, now);
         }
-        let state = &self.pods[uid];
         for action in plan.actions {
-            let mut sources = context.sources(state);
-            if action == Action::Volumes {
-                sources.persistent_volumes = self.resolve_claims(state, context);
-            }
-            pod_worker::spawn_action(state, pod, action, sources, context);
+            let volumes = if action == Action::Volumes { volumes.take() } else { None };
+            pod_worker::spawn_action(state, pod, action, volumes.unwrap_or_default(), context);
         }
     }
 
-    /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot
-    /// use it.
-    pub(super) fn resolve_claims(
+    /// Returns the requests for the setup of the pod's volumes, or `None` if it must wait for a
+    /// token or an attachment. Their arrival triggers another sync.
+    fn prepare_setup(
+        &mut self,
+        pod: &Arc<Pod>,
+        context: &NodeContext,
+        now: Millis,
+    ) -> Option<VolumeRequests> {
+        let mut requests = self.volume_requests(self.pods.get(&pod.metadata.uid)?, context);
+        let state = self.pods.get_mut(&pod.metadata.uid)?;
+        let ready = || requests.values().flatten();
+        state.tokens.of_drivers = ready().flat_map(volume_requests::token_keys).collect();
+        let attachments = ready().filter_map(|request| request.attachment.as_ref());
+        state.attached = attachments.map(|attached| attached.unique_name.clone()).collect();
+
+        for request in requests.values_mut() {
+            let attached = request.as_ref().ok().and_then(|request| request.attachment.as_ref());
+            if attached.is_some_and(|one| !context.volumes_in_use.is_confirmed(&one.unique_name)) {
+                let message = "the node has not yet reported the volume as in use";
+                *request = Err(Unavailable::Waiting(message.into()));
+            }
+        }
+        let waits = requests.values().any(|one| matches!(one, Err(Unavailable::Waiting(_))));
+        state.waiting_since = waits.then(|| state.waiting_since.unwrap_or(now));
+        let silent = state.waiting_since.is_some_and(|since| now < since + ATTACH_WAIT_SILENT);
+        (!silent && state.tokens.complete(pod)).then_some(requests)
+    }
+
+    /// For each of the pod's volumes that a driver or a plug-in publishes: the request, or why the
+    /// pod cannot use the volume.
+    pub(super) fn volume_requests(
         &self,
         state: &PodState,
         context: &NodeContext,
-    ) -> BTreeMap<String, Result<Value, String>> {
+    ) -> VolumeRequests {
         let Ok(pod) = &state.pod else { return BTreeMap::new() };
-        let resolved = claims::of_pod(pod).map(|(volume, key)| {
+        let (cache, node) = (&context.cache, &context.interfaces.node);
+        let claimed = claims::of_pod(pod).map(|(volume, key)| {
             let mounts_claim = |other: &PodState| {
                 let mounted = other.has_volumes() || other.observed.is_busy(&ActionKey::Volumes);
                 mounted && (other.deleted || other.holds_resources()) && other.uses_claim(&key)
@@ -160,9 +189,21 @@ impl PodManager {
                     && self.iter().any(|other| other.uid != state.uid && mounts_claim(other))
             };
             let owner = volume.ephemeral.is_some().then_some(state.uid.as_str());
-            let node = &context.interfaces.node;
-            (volume.name.clone(), claims::resolve(&context.cache, node, &key, owner, in_use))
+            (volume, claims::resolve(cache, node, &key, owner, in_use))
         });
-        resolved.collect()
+        let inline = pod.spec.volumes.iter();
+        let inline =
+            inline.filter_map(|volume| Some((volume, Ok(volume_requests::inline(pod, volume)?))));
+
+        let requests = claimed.chain(inline).map(|(volume, source)| {
+            let mut request = source
+                .map_err(Unavailable::Refused)
+                .and_then(|source| volume_requests::complete(cache, node, (pod, volume), source));
+            if let Ok(request) = &mut request {
+                volume_requests::add_tokens(request, &state.tokens);
+            }
+            (volume.name.clone(), request)
+        });
+        requests.collect()
     }
 }

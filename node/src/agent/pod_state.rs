@@ -18,6 +18,7 @@ use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
 use model::revision::Millis;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -51,6 +52,10 @@ pub(crate) struct PodState {
     /// A source of the volumes' files has changed since they were last written.
     pub(crate) volumes_stale: bool,
     pub(crate) volume_health: VolumeHealth,
+    /// The unique names of the attached volumes that the pod is about to mount.
+    pub(crate) attached: BTreeSet<String>,
+    /// Since when the pod has waited for an attachment.
+    pub(crate) waiting_since: Option<Millis>,
     /// A measurement of the pod's disk usage is running.
     pub(crate) measuring: bool,
 }
@@ -81,6 +86,8 @@ impl PodState {
             listing: Listing::default(),
             volumes_stale: false,
             volume_health: VolumeHealth::default(),
+            attached: BTreeSet::new(),
+            waiting_since: None,
             measuring: false,
         }
     }
@@ -220,6 +227,14 @@ impl PodState {
             || self.pod.as_ref().is_ok_and(|pod| pod.status().phase() == PodPhase::Running)
     }
 
+    /// The attached volumes that a setup, now or later, may mount without a record of them.
+    pub(crate) fn volumes_to_mount(&self, now: Millis) -> impl Iterator<Item = &String> {
+        self.attached.iter().filter(move |_| {
+            !self.observed.volumes_ready
+                && (self.observed.is_busy(&ActionKey::Volumes) || self.should_run(now))
+        })
+    }
+
     pub(crate) fn uses_claim(&self, claim: &ObjectKey) -> bool {
         !self.removed
             && self.pod.as_ref().is_ok_and(|pod| claims::of_pod(pod).any(|(_, key)| key == *claim))
@@ -289,6 +304,10 @@ impl PodState {
             ActionResult::Volumes(result) => {
                 self.observed.volumes_ready = result.is_ok();
                 self.end_action(ActionKey::Volumes, result, "FailedMount", now);
+            }
+            ActionResult::VolumesReleased(result) => {
+                self.observed.volumes_ready = false;
+                self.end_action(ActionKey::Volumes, result, "FailedUnmount", now);
             }
             ActionResult::Sandbox(result) => {
                 self.end_action(ActionKey::Sandbox, result, "FailedCreatePodSandBox", now);

@@ -6,9 +6,9 @@ use super::events::Event;
 use super::loop_event::LoopEvent;
 use super::pod_state::PodState;
 use super::resolver::PodDefaults;
+use super::volume_requests::VolumeRequests;
 use super::{health, observe};
 use crate::limits::{RELIST_EVERY, RELIST_WITHOUT_EVENTS};
-use crate::pod::env::Sources;
 use crate::pod::plan::Action;
 use crate::pod::spec::Pod;
 use crate::runtime::{RuntimeError, SandboxView};
@@ -71,7 +71,7 @@ pub(super) fn spawn_action(
     state: &PodState,
     pod: &Arc<Pod>,
     action: Action,
-    sources: Sources,
+    volumes: VolumeRequests,
     context: &NodeContext,
 ) {
     let span = tracing::debug_span!(
@@ -85,7 +85,8 @@ pub(super) fn spawn_action(
     let request = ActionRequest {
         pod: pod.clone(),
         action,
-        sources,
+        sources: context.sources(state),
+        volumes,
         defaults: PodDefaults { dns: context.dns_server(), ..context.defaults.clone() },
         pod_cidr: context.pod_cidr().map(str::to_owned),
         previous_address: state.address,

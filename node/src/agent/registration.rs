@@ -4,8 +4,9 @@ use super::context::NodeContext;
 use super::health::{HealthUpdate, NodeHealth};
 use super::network_sync::{NetworkPart, NetworkSync};
 use super::node_object::{self, NodeFacts};
-use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN};
-use link::message::FromNode;
+use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
+use api::kinds::storage::csi_node::NODE_IDS;
+use link::message::{CsiNodeDriver, FromNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 
@@ -14,6 +15,8 @@ pub(super) struct Registration {
     health: NodeHealth,
     /// The time of the next update.
     at: Option<Millis>,
+    /// `None` until the agent has looked for drivers.
+    csi_drivers: Option<Vec<CsiNodeDriver>>,
 }
 
 impl Registration {
@@ -33,6 +36,24 @@ impl Registration {
 
     pub(super) fn update_now(&mut self) {
         self.at = Some(Millis::EPOCH);
+    }
+
+    pub(super) fn set_csi_drivers(&mut self, drivers: Vec<CsiNodeDriver>, context: &NodeContext) {
+        self.csi_drivers = Some(drivers);
+        if context.outbox.connected {
+            self.send_csi_drivers(context);
+        }
+    }
+
+    /// A node that has never had a driver has no CSINode. Each update of the Node repeats the
+    /// message, so a lost one does no harm.
+    fn send_csi_drivers(&self, context: &NodeContext) {
+        let listed = context.node().and_then(|node| node.metadata().annotations().get(NODE_IDS));
+        if let Some(drivers) = &self.csi_drivers
+            && (listed.is_some() || !drivers.is_empty())
+        {
+            context.outbox.send(FromNode::CsiDrivers { drivers: drivers.clone() });
+        }
     }
 
     pub(super) fn handle_health(&mut self, update: HealthUpdate) {
@@ -79,11 +100,18 @@ impl Registration {
             pressures: &self.health.pressures,
             network: &NetworkPart::ALL.map(|part| (part, network.problem(part))),
         };
-        let node = node_object::build(&facts, context.node(), now);
+        let mut node = node_object::build(&facts, context.node(), now);
+        context.volumes_in_use.add_to(&mut node);
 
         let sent = serde_json::value::to_raw_value(&node)
             .is_ok_and(|object| context.outbox.send(FromNode::Register { object }));
-        self.at = Some(now + if sent { NODE_STATUS_EVERY } else { REGISTER_AGAIN });
+        self.send_csi_drivers(context);
+        let pause = match (sent, context.volumes_in_use.is_pending()) {
+            (false, _) => REGISTER_AGAIN,
+            (true, true) => REPORT_AGAIN_AFTER,
+            (true, false) => NODE_STATUS_EVERY,
+        };
+        self.at = Some(now + pause);
     }
 
     /// Why the node cannot run pods.

@@ -13,9 +13,10 @@ use super::save_schedule::{SaveResult, SaveSchedule};
 use super::saved_state::{SavedPod, SavedState};
 use crate::limits::{ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW};
 use crate::state_file::StateFile;
+use api::kinds::core::persistent_volume::node_secrets;
 use api::kinds::core::pod::references;
 use api::parts::{Choice, Part};
-use api::typed::core_v1::{Pod, Secret};
+use api::typed::core_v1::{PersistentVolume, Pod, Secret};
 use model::revision::Millis;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -165,7 +166,8 @@ fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
     });
 }
 
-/// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod needs.
+/// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod and no
+/// volume needs.
 fn state_to_save(pods: &PodManager, context: &NodeContext, now: Millis) -> SavedState {
     let mut saved = SavedState { domain: context.defaults.domain.clone(), ..SavedState::default() };
     let mut needed = BTreeSet::new();
@@ -177,6 +179,9 @@ fn state_to_save(pods: &PodManager, context: &NodeContext, now: Millis) -> Saved
         let pod = SavedPod { address: state.address, tokens: state.tokens.saved() };
         saved.pods.insert(state.uid.clone(), pod);
     }
+
+    let secrets = context.cache.list(PersistentVolume::RESOURCE).flat_map(node_secrets);
+    needed.extend(secrets.map(|key| ObjectKey::new(&key.resource, &key.namespace, &key.name)));
 
     let is_needed = |key: &ObjectKey| {
         !matches!(&*key.resource, Pod::RESOURCE | Secret::RESOURCE) || needed.contains(key)

@@ -24,6 +24,7 @@ use super::state_file_sync::{FollowUp, StateFileSync};
 use super::status_manager::StatusManager;
 use super::usage::UsageReporter;
 use super::volume_manager::{self, VolumeManager};
+use super::volumes_in_use::VolumesInUse;
 use super::{health, pod_worker};
 use crate::limits::RELIST_EVERY;
 use crate::runtime::{RuntimeError, SandboxView};
@@ -33,6 +34,7 @@ use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, Pod, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
+use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use link::message::{FromNode, IssuedToken, ToNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -91,6 +93,7 @@ impl SyncLoop {
             },
             cache: ObjectCache::default(),
             cache_synced: false,
+            volumes_in_use: VolumesInUse::new(interfaces.plugins.in_use()),
             tasks: Tasks(events),
             outbox: Outbox::new(&interfaces.node, outbox),
             pod_events: pod_event_sender,
@@ -166,6 +169,9 @@ impl SyncLoop {
 
     fn run_timers(&mut self, now: Millis) {
         self.volumes.run_checks(&mut self.pods, &mut self.context, now);
+        if volume_manager::update_in_use(&self.pods, &mut self.context, now) {
+            self.registration.update_now();
+        }
         self.registration.send_due(&self.network, &self.context, now);
         if self.has_objects() {
             let follow_up = self.state_file.sync(&self.pods, &mut self.context, now);
@@ -199,9 +205,13 @@ impl SyncLoop {
             LoopEvent::VolumesRefreshed(uid, result) => self.with_pod(&uid, |state, context| {
                 volume_manager::finish_refresh(state, result, context);
             }),
-            LoopEvent::VolumesChecked(uid, problem) => self.with_pod(&uid, |state, context| {
-                volume_manager::finish_check(state, problem, context);
+            LoopEvent::VolumesChecked(uid, upkeep) => self.with_pod(&uid, |state, context| {
+                volume_manager::finish_check(state, upkeep, context);
             }),
+            LoopEvent::CsiDrivers(drivers) => {
+                self.registration.set_csi_drivers(drivers, &self.context);
+                volume_manager::retry_waiting(&mut self.pods, &self.context);
+            }
             LoopEvent::DiskMeasured(uid, usage) => self.with_pod(&uid, |state, context| {
                 volume_manager::finish_measurement(state, &usage, context);
             }),
@@ -320,6 +330,10 @@ impl SyncLoop {
             Node::RESOURCE if key.name == context.interfaces.node => {
                 self.network.schedule(&NetworkPart::ALL, now);
                 self.registration.handle_node_change(context);
+                volume_manager::handle_node_change(&mut self.pods, &mut self.context);
+            }
+            CSIDriver::RESOURCE | VolumeAttachment::RESOURCE => {
+                volume_manager::retry_waiting(&mut self.pods, context);
             }
             PersistentVolume::RESOURCE => {
                 volume_manager::handle_volume_change(key, &mut self.pods, context);

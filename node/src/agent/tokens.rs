@@ -8,7 +8,7 @@ use crate::pod::volume_files::tokens;
 use link::message::IssuedToken;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Debug, Default)]
@@ -16,6 +16,8 @@ pub(crate) struct Tokens {
     issued: BTreeMap<TokenKey, StoredToken>,
     /// Pending or refused requests: the request's id, and the time of the next retry.
     requested: BTreeMap<TokenKey, (u64, Millis)>,
+    /// The tokens that the CSI drivers of the pod's volumes request.
+    pub(crate) of_drivers: BTreeSet<TokenKey>,
 }
 
 /// The issued tokens of one pod, as the state file holds them.
@@ -27,6 +29,8 @@ struct StoredToken {
     token: String,
     /// The time from which a new token is requested.
     renew_at: Millis,
+    #[serde(default)]
+    expires: Millis,
 }
 
 impl Tokens {
@@ -36,13 +40,13 @@ impl Tokens {
         let free =
             |key: &TokenKey| self.requested.get(key).is_none_or(|(_, retry_at)| *retry_at <= now);
         let old = |key: &TokenKey| self.issued.get(key).is_none_or(|issued| issued.renew_at <= now);
-        tokens(pod).into_iter().filter(|key| old(key) && free(key)).collect()
+        self.needed(pod).into_iter().filter(|key| old(key) && free(key)).collect()
     }
 
     /// Whether the pod has all its tokens.
     #[must_use]
     pub(crate) fn complete(&self, pod: &Pod) -> bool {
-        tokens(pod).iter().all(|key| self.issued.contains_key(key))
+        self.needed(pod).iter().all(|key| self.issued.contains_key(key))
     }
 
     /// The time at which the next request is due.
@@ -52,7 +56,7 @@ impl Tokens {
             let renew_at = self.issued.get(key).map_or(Millis::EPOCH, |issued| issued.renew_at);
             self.requested.get(key).map_or(renew_at, |(_, retry_at)| renew_at.max(*retry_at))
         };
-        tokens(pod).iter().map(at).min()
+        self.needed(pod).iter().map(at).min()
     }
 
     pub(crate) fn record_request(&mut self, key: TokenKey, id: u64, now: Millis) {
@@ -77,7 +81,8 @@ impl Tokens {
         let life = Duration::from_millis(issued.expires.0.saturating_sub(now.0) / 5 * 4);
         let renew_at = now + life.min(TOKEN_AGE_MAX);
         self.requested.remove(&key);
-        self.issued.insert(key, StoredToken { token: issued.token, renew_at });
+        self.issued
+            .insert(key, StoredToken { token: issued.token, renew_at, expires: issued.expires });
     }
 
     /// Schedules a retry of the request `id`.
@@ -85,6 +90,17 @@ impl Tokens {
         if let Some(key) = self.key_of(id).cloned() {
             self.requested.insert(key, (id, now + TOKEN_ASK_AGAIN));
         }
+    }
+
+    fn needed(&self, pod: &Pod) -> BTreeSet<TokenKey> {
+        let mut needed = tokens(pod);
+        needed.extend(self.of_drivers.iter().cloned());
+        needed
+    }
+
+    /// An issued token and its expiry.
+    pub(crate) fn get(&self, key: &TokenKey) -> Option<(&str, Millis)> {
+        self.issued.get(key).map(|issued| (issued.token.as_str(), issued.expires))
     }
 
     fn key_of(&self, id: u64) -> Option<&TokenKey> {

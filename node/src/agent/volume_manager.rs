@@ -8,19 +8,19 @@ use super::loop_event::LoopEvent;
 use super::object_cache::ObjectKey;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
+use super::volume_upkeep::{self, Upkeep};
 use super::{actions, pod_worker};
-use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS};
+use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS, VOLUME_UPKEEP_WAIT_MAX};
 use crate::pod::action_key::ActionKey;
+use crate::pod::spec::Volume;
 use crate::pod::storage::{self, DiskUsage};
-use crate::volume::driver::{self, VolumeDriver};
+use crate::volume::driver;
 use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
 use api::typed::core_v1::PersistentVolume;
 use link::message::FromNode;
+use model::backoff::doubling;
 use model::revision::Millis;
-use serde_json::Value;
-use std::collections::BTreeMap;
-use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct VolumeManager {
@@ -47,7 +47,7 @@ impl VolumeManager {
         for state in pods.iter_mut().filter(|state| has_unfinished_call(state)) {
             count_unfinished(state, context);
         }
-        check_persistent_volumes(pods, context);
+        check_published_volumes(pods, context, now);
     }
 
     /// Volumes are reclaimed only while the cache is up to date in a session.
@@ -107,6 +107,39 @@ pub(super) fn handle_volume_change(key: &ObjectKey, pods: &mut PodManager, conte
             pod_worker::request_sync(state, context);
         }
     }
+}
+
+/// Ends the back-off of the pods whose driver or attachment may have arrived.
+pub(super) fn retry_waiting(pods: &mut PodManager, context: &NodeContext) {
+    let waits = |state: &&mut PodState| {
+        !state.observed.volumes_ready && has_published_volumes(state) && state.holds_resources()
+    };
+    for state in pods.iter_mut().filter(waits) {
+        state.observed.failures.remove(&ActionKey::Volumes);
+        pod_worker::request_sync(state, context);
+    }
+}
+
+/// Syncs the pods that wait for a change of the Node: an attachment, or their volumes in use.
+pub(super) fn handle_node_change(pods: &mut PodManager, context: &mut NodeContext) {
+    if let Some(node) = context.cache.node(&context.interfaces.node) {
+        context.volumes_in_use.confirm(node);
+    }
+    for state in pods.iter_mut().filter(|state| state.waiting_since.is_some()) {
+        state.observed.failures.remove(&ActionKey::Volumes);
+        pod_worker::request_sync(state, context);
+    }
+}
+
+/// Computes the attached volumes that may be mounted, and returns whether they have changed.
+pub(super) fn update_in_use(pods: &PodManager, context: &mut NodeContext, now: Millis) -> bool {
+    let mut names = context.interfaces.plugins.in_use();
+    names.extend(pods.iter().flat_map(|state| state.volumes_to_mount(now)).cloned());
+    context.volumes_in_use.update(names, rt::unique)
+}
+
+fn has_published_volumes(state: &PodState) -> bool {
+    state.live_pod().is_some_and(|pod| pod.spec.volumes.iter().any(Volume::is_published))
 }
 
 /// Refreshes the volumes of the pods that refer to the ConfigMap or Secret `key`.
@@ -179,46 +212,46 @@ pub(super) fn finish_measurement(
     pod_worker::request_sync(state, context);
 }
 
-fn check_persistent_volumes(pods: &mut PodManager, context: &NodeContext) {
+fn check_published_volumes(pods: &mut PodManager, context: &NodeContext, now: Millis) {
     let is_due = |state: &PodState| {
         !has_unfinished_call(state)
             && state.observed.volumes_ready
-            && state.live_pod().is_some_and(|pod| claims::of_pod(&pod).next().is_some())
+            && has_published_volumes(state)
             && state.holds_resources()
     };
     for uid in pods.select(is_due) {
-        let volumes = pods.get(&uid).map(|state| pods.resolve_claims(state, context));
-        let (Some(volumes), Some(state)) = (volumes, pods.get_mut(&uid)) else { continue };
+        let requests = pods.get(&uid).map(|state| pods.volume_requests(state, context));
+        let (Some(requests), Some(state)) = (requests, pods.get_mut(&uid)) else { continue };
         state.volume_health.checking = true;
         state.volume_health.unfinished = 0;
 
+        let may_change = state.volume_health.retry_at <= now;
+        let tasks = volume_upkeep::plan(&context.cache, requests, may_change);
         let interfaces = context.interfaces.clone();
         context.tasks.spawn("volume check", async move {
-            LoopEvent::VolumesChecked(uid, first_problem(&interfaces.drivers, volumes).await)
+            LoopEvent::VolumesChecked(uid, volume_upkeep::run(&interfaces, tasks).await)
         });
     }
 }
 
-async fn first_problem(
-    drivers: &[Arc<dyn VolumeDriver>],
-    volumes: BTreeMap<String, Result<Value, String>>,
-) -> Option<String> {
-    for (name, volume) in volumes {
-        let Ok(volume) = volume else { continue };
-        let Ok(driver) = driver::find(drivers, &volume) else { continue };
-        if let Err(error) = driver.check(&volume).await {
-            return Some(format!("Volume {name}: {error}"));
-        }
+/// Reports expansions, and records an Event for each failure and for a new problem.
+pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut NodeContext) {
+    let (Upkeep { problem, failures, reports }, now) = (upkeep, rt::wall());
+    for report in reports {
+        // If the outbox is full, the next check repeats the expansion.
+        context.outbox.send(report);
     }
-    None
-}
+    let health = &mut state.volume_health;
+    if !failures.is_empty() {
+        health.retry_at = now + doubling(MEASURE_EVERY, health.failures, VOLUME_UPKEEP_WAIT_MAX);
+        health.failures = health.failures.saturating_add(1);
+    } else if now > health.retry_at + MEASURE_EVERY {
+        health.failures = 0;
+    }
+    for event in failures {
+        context.outbox.record_pod_event(state, &event);
+    }
 
-/// Records an Event if the check has found a new problem.
-pub(super) fn finish_check(
-    state: &mut PodState,
-    problem: Option<String>,
-    context: &mut NodeContext,
-) {
     state.volume_health.checking = false;
     if !context.outbox.connected || state.volume_health.problem == problem {
         return;

@@ -24,9 +24,6 @@ pub struct Sources {
     pub runtime_handlers: BTreeMap<String, String>,
     /// The layers of images that are mounted as volumes, top first, by the image's name.
     pub images: BTreeMap<String, Vec<std::path::PathBuf>>,
-    /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot
-    /// use it.
-    pub persistent_volumes: BTreeMap<String, Result<Value, String>>,
     /// The paths at which drivers have published these volumes. A refresh leaves it empty.
     pub published: BTreeMap<String, std::path::PathBuf>,
     /// The service account tokens of the pod.
@@ -260,7 +257,7 @@ pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
 }
 
 /// The `data` of a ConfigMap or Secret as bytes. Entries with invalid base64 are left out.
-pub(super) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
+pub(crate) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
     let is_secret = AnyObject::new(object).kind() == Secret::KIND;
     // Both kinds have the same field.
     ConfigMap::new(object).data().iter().filter_map(move |(key, text)| {

@@ -30,10 +30,9 @@ const ELSEWHERE: [(&str, &str); 16] = [
 ];
 
 /// Fields that the node reads only to refuse the pod. The client gets a warning on creation.
-const REFUSED: [&str; 4] = [
+const REFUSED: [&str; 3] = [
     "spec.hostUsers",
     "spec.securityContext.seLinuxOptions",
-    "spec.containers[].volumeDevices",
     "spec.containers[].securityContext.seLinuxOptions",
 ];
 

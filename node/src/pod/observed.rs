@@ -18,6 +18,8 @@ pub struct Observed {
     /// By container: the state of its image for the next start.
     pub images: BTreeMap<String, ImageState>,
     pub volumes_ready: bool,
+    /// A plug-in may have mounted a volume for the pod.
+    pub has_plugin_volumes: bool,
     pub failures: BTreeMap<ActionKey, Failure>,
     /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,

@@ -19,6 +19,8 @@ use std::time::Duration;
 pub enum Action {
     /// Set up the pod's volumes.
     Volumes,
+    /// Unmount the volumes of a pod that has ended, so that another node can have them.
+    ReleaseVolumes,
     /// Create a sandbox, after stopping earlier ones and releasing their network.
     RunSandbox {
         attempt: u32,
@@ -87,7 +89,7 @@ impl Action {
     #[must_use]
     pub fn busy_key(&self) -> Option<ActionKey> {
         Some(match self {
-            Self::Volumes => ActionKey::Volumes,
+            Self::Volumes | Self::ReleaseVolumes => ActionKey::Volumes,
             Self::RunSandbox { .. } | Self::StopSandbox { .. } => ActionKey::Sandbox,
             Self::Image { container } => ActionKey::Image(container.clone()),
             Self::Start { container, .. } => ActionKey::Start(container.clone()),
@@ -105,6 +107,7 @@ impl Action {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Volumes => "set up volumes",
+            Self::ReleaseVolumes => "release volumes",
             Self::RunSandbox { .. } => "run sandbox",
             Self::Image { .. } => "ensure image",
             Self::Start { .. } => "start container",
@@ -134,6 +137,7 @@ impl Action {
                 found.map(|(name, _)| name.as_str())
             }
             Self::Volumes
+            | Self::ReleaseVolumes
             | Self::RunSandbox { .. }
             | Self::StopSandbox { .. }
             | Self::RemoveSandbox { .. }
@@ -232,13 +236,15 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         }
         Stage::Evicted => _ = terminate_pod(pod, observed, now, "the pod is evicted", &mut plan),
         Stage::Done { .. } => {
-            _ = terminate_pod(
-                pod,
-                observed,
-                now,
-                "the pod's other containers have ended",
-                &mut plan,
-            )
+            let reason = "the pod's other containers have ended";
+            // Until the final phase is stored, a restarted agent could run the pod again.
+            if terminate_pod(pod, observed, now, reason, &mut plan)
+                && observed.has_plugin_volumes
+                && terminal_phase(pod).is_some()
+                && due_now(&ActionKey::Volumes, observed, now, &mut plan)
+            {
+                plan.actions.push(Action::ReleaseVolumes);
+            }
         }
         Stage::Run => {
             if let Some(deadline) = deadline(pod) {

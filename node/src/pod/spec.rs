@@ -261,9 +261,10 @@ pub struct VolumeMount {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct VolumeDevice {
     pub name: String,
+    pub device_path: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -449,12 +450,26 @@ pub struct Volume {
     pub persistent_volume_claim: Option<ClaimSource>,
     /// A controller creates the claim from this template.
     pub ephemeral: Option<Value>,
-    /// Sources that this node does not know, by their names.
+    /// The sources of plug-ins, and those that this node does not know, by their names.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }
 
 impl Volume {
+    /// The name and the content of a source that a plug-in mounts.
+    #[must_use]
+    pub fn plugin_source(&self) -> Option<(&'static str, &Value)> {
+        ["csi", "flexVolume", "nfs"]
+            .into_iter()
+            .find_map(|name| Some((name, self.other.get(name)?)))
+    }
+
+    /// Whether a driver or a plug-in provides the content.
+    #[must_use]
+    pub fn is_published(&self) -> bool {
+        self.has_claim() || self.plugin_source().is_some()
+    }
+
     /// Whether a PersistentVolume provides the content.
     #[must_use]
     pub fn has_claim(&self) -> bool {

@@ -9,6 +9,8 @@ pub struct NodeFeatures {
     pub se_linux: bool,
     /// The runtime supports recursive read-only mounts.
     pub recursive_read_only: bool,
+    /// The runtime can give a container a block device.
+    pub devices: bool,
 }
 
 /// The status message for a container that cannot run on this node.
@@ -38,9 +40,9 @@ pub fn find_unsupported(
                 .into(),
         );
     }
-    if let Some(device) = container.volume_devices.first() {
+    if let Some(device) = container.volume_devices.first().filter(|_| !features.devices) {
         return Some(format!(
-            "volumeDevices {:?}: block volumes are not supported by this node",
+            "volumeDevices {:?}: block volumes are not supported by this node's runtime",
             device.name
         ));
     }
@@ -69,7 +71,8 @@ mod tests {
             let ask = |features| find_unsupported(&pod, &pod.spec.containers[0], features);
             (
                 ask(NodeFeatures::default()).is_some(),
-                ask(NodeFeatures { se_linux: true, recursive_read_only: true }).is_some(),
+                ask(NodeFeatures { se_linux: true, recursive_read_only: true, devices: true })
+                    .is_some(),
             )
         };
         let profile = |kind: &str| json!({"appArmorProfile": {"type": kind}});
@@ -86,7 +89,7 @@ mod tests {
             ("securityContext", profile("Localhost"), true, (true, true)),
             ("securityContext", profile("Unconfined"), true, (false, false)),
             ("securityContext", json!({"seLinuxOptions": {"type": "spc_t"}}), true, (false, true)),
-            ("volumeDevices", json!([{"name": "d", "devicePath": "/dev/x"}]), true, (true, true)),
+            ("volumeDevices", json!([{"name": "d", "devicePath": "/dev/x"}]), true, (true, false)),
             ("volumeMounts", mount("Enabled"), true, (true, false)),
             ("volumeMounts", mount("IfPossible"), true, (false, false)),
         ];

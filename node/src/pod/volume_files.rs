@@ -118,7 +118,7 @@ fn common_user(pod: &Pod) -> Option<u32> {
 }
 
 /// The default of `expirationSeconds`, as in Kubernetes.
-const TOKEN_SECONDS: u64 = 3_600;
+pub(crate) const TOKEN_SECONDS: u64 = 3_600;
 
 fn key(source: &TokenSource) -> TokenKey {
     TokenKey {

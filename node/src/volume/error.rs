@@ -1,5 +1,7 @@
 //! The errors of pod volumes and of volume drivers. Their texts appear in Events, and follow the
 //! kubelet's where it has one.
+use crate::limits::PLUGIN_MESSAGE_MAX;
+use crate::state_file::StateFileError;
 use crate::system_error::SystemError;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -45,6 +47,12 @@ pub enum VolumeError {
          --make-rshared /`"
     )]
     NotShared { propagation: String, path: PathBuf },
+    #[error("{0} is not a block device")]
+    NotABlockDevice(PathBuf),
+    #[error("{0} belongs to a kubelet or to another node; choose another --kubelet-dir")]
+    KubeletDirTaken(PathBuf),
+    #[error("this node uses {0}; leave out --kubelet-dir, or run `rutter purge` first")]
+    KubeletDirChanged(PathBuf),
     #[error("{0} is still mounted")]
     StillMounted(PathBuf),
     #[error("{0} is not a directory")]
@@ -93,15 +101,44 @@ pub enum SubPathError {
 pub enum DriverError {
     #[error(
         "this node has no driver for the {kind} volume {volume:?}; use the class local-path, or a \
-         hostPath or local volume"
+         CSI driver"
     )]
     NoDriver { kind: String, volume: String },
     #[error("the path {path:?} of volume {volume} must be absolute")]
     RelativePath { path: PathBuf, volume: String },
     #[error("{path}: {reason}")]
     NotReclaimed { path: PathBuf, reason: ReclaimRefusal },
+    /// `hint` says how to install the driver.
+    #[error("driver {driver} is not installed on this node; {hint}")]
+    NotInstalled { driver: String, hint: String },
+    /// A plug-in has failed, timed out, or answered with something else than its protocol.
+    #[error("driver {driver}: {call} failed: {message}")]
+    Call { driver: String, call: &'static str, message: String },
+    #[error("driver {driver} does not support {feature}")]
+    Unsupported { driver: String, feature: &'static str },
+    #[error("another volume of the pod is published at {0}; rename the volume")]
+    TargetTaken(PathBuf),
+    #[error("the list of published volumes is damaged: {0}")]
+    DamagedRecords(serde_json::Error),
+    #[error(transparent)]
+    Records(#[from] StateFileError),
     #[error(transparent)]
     Volume(#[from] VolumeError),
+}
+
+impl DriverError {
+    /// Creates [`DriverError::Call`], with the beginning of the plug-in's message.
+    #[must_use]
+    pub fn call(driver: &str, call: &'static str, message: &str) -> Self {
+        let message = message.trim().chars().take(PLUGIN_MESSAGE_MAX).collect();
+        Self::Call { driver: driver.to_owned(), call, message }
+    }
+}
+
+impl From<SystemError> for DriverError {
+    fn from(error: SystemError) -> Self {
+        Self::Volume(error.into())
+    }
 }
 
 /// Why a driver keeps the data of a released volume.

@@ -35,6 +35,8 @@ pub enum VolumeFault {
     Full,
     /// Mounts, checks and reclaims do not return.
     Hung,
+    /// The calls of a plug-in take effect, and report a failure.
+    LostReplies,
 }
 
 /// What a pod found when it got the volume of a claim.
@@ -256,6 +258,10 @@ impl Volumes for SimulatedVolumes {
 
     fn used(&self, _: &Pod, _: &Path) -> DiskUsage {
         DiskUsage::default()
+    }
+
+    fn link_log(&self, _: &Pod, _: &str, _: &str, _: &Path) -> Result<(), VolumeError> {
+        Ok(())
     }
 
     fn remove_logs(&self, _: &Path) -> Result<(), VolumeError> {

@@ -64,6 +64,7 @@ pub(crate) fn count(
         ("jobs suspended", job_events(&["Suspended"])),
         ("crds created", of("customresourcedefinitions.apiextensions.k8s.io", EventType::Added)),
         ("volumes reused", reused_volumes(evidence)),
+        ("volumes mounted", evidence.mounts.iter().filter(|event| event.mounted).count() as u64),
         ("volumes deleted", of("persistentvolumes", EventType::Deleted)),
         ("containers exited", evidence.lives.iter().filter(ended).count() as u64),
         ("evictions granted", done("POST", "/eviction", 201)),

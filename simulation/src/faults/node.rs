@@ -70,6 +70,16 @@ pub(super) const HUNG_VOLUMES: Fault = Fault {
     ..FAILING_VOLUMES
 };
 
+pub(super) const LOST_VOLUME_REPLIES: Fault = Fault {
+    name: "lost-volume-replies",
+    description: "the calls of a node's volume plug-in take effect, but report a failure",
+    rate: 100,
+    begin: |cluster, step| {
+        step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::LostReplies)))
+    },
+    ..FAILING_VOLUMES
+};
+
 pub(super) const NO_POD_NETWORK: Fault = Fault {
     name: "no-pod-network",
     description: "a node cannot attach pods to the pod network",

@@ -106,6 +106,7 @@ impl FaultTarget for Harness {
     fn reboot(&self, agent: Node) {
         if let Some(host) = self.hosts.get(&agent) {
             host.machine.reboot();
+            host.plugin.reboot();
             // Rules, routes and the name server do not survive a reboot.
             host.services.reinstall();
             host.routes.reinstall();
@@ -137,12 +138,14 @@ impl FaultTarget for Harness {
             host.routes.reinstall();
             host.names.reinstall();
             host.volumes.reinstall();
+            host.plugin.reinstall();
         }
     }
 
     fn break_volumes(&self, agent: Node, fault: Option<VolumeFault>) {
         if let Some(host) = self.hosts.get(&agent) {
             host.volumes.set_fault(fault);
+            host.plugin.set_fault(fault);
         }
     }
 

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 31] = [
+pub const COUNTERS: [&str; 32] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -31,6 +31,7 @@ pub const COUNTERS: [&str; 31] = [
     "jobs suspended",
     "crds created",
     "volumes reused",
+    "volumes mounted",
     "volumes deleted",
     "containers exited",
     "evictions granted",

@@ -9,9 +9,10 @@ const SETTINGS: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndis
 /// The number of tests that share the kinds. Each also needs the runs without a fault.
 const SHARES: usize = 4;
 
-/// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests their
-/// effects.
-const TESTED_SEPARATELY: [&str; 3] = ["no-network-updates", "flush-rules", "port-taken"];
+/// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests the
+/// effects of the first three, and the contract test of volume plug-ins that of the last.
+const TESTED_SEPARATELY: [&str; 4] =
+    ["no-network-updates", "flush-rules", "port-taken", "lost-volume-replies"];
 
 /// The targets and the amount to use for a kind.
 fn arguments(kind: &str) -> &'static str {

@@ -21,15 +21,16 @@ fn seed(page: &str, bug: Bug) -> Option<u64> {
     Some(seed.unwrap_or_else(|| panic!("the row of {} names no seed", bug.name())))
 }
 
-cases! { the_log_workload_finds:
+cases! { its_scenario_finds:
     acknowledged_before_flush = Bug::AcknowledgedBeforeFlush,
     segment_not_synced = Bug::SegmentNotSynced,
     vote_not_saved = Bug::VoteNotSaved,
     command_applied_twice = Bug::CommandAppliedTwice,
     read_index_skipped = Bug::ReadIndexSkipped,
+    volume_detached_in_use = Bug::VolumeDetachedInUse,
 }
 
-fn the_log_workload_finds(bug: Bug) {
+fn its_scenario_finds(bug: Bug) {
     let (settings, start) = (scenario_for(bug), rt::now());
     let found =
         find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));

@@ -8,6 +8,7 @@ const FAULT_PHASE_MILLIS_MAX: u64 = 20_000;
 file_cases! { two_seeds_pass:
     all_faults,
     all_members_down,
+    attachments,
     autoscaling,
     bit_rot,
     custom_resources,

@@ -194,7 +194,7 @@ def main(home):
             equal(state_file.stat().st_mode & 0o777, 0o600)
     finally:
         if FAILED:
-            logs = "up.log agent.log .rutter/n1.log .rutter/nodes/n1/logs/*/*/*"
+            logs = "up.log agent.log .rutter/n1.log .rutter/nodes/n1/log/pods/*/*/*"
             for line in machine.run(
                 f"{KUBECTL} get pods,services,events -A -o wide || true; tail -n 15 {logs} || true"
             ).splitlines():

@@ -107,9 +107,11 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "limits the objects that a node may write over its session"),
     ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
-        "ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod RuntimeClass \
-        Secret Service ServiceCIDR",
+        "CSIDriver ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod \
+        RuntimeClass Secret Service ServiceCIDR VolumeAttachment",
         "selects the objects that a node receives"),
+    ("controllers/src/attach_detach/keys.rs",
+        "CSIDriver Node PersistentVolume PersistentVolumeClaim Pod VolumeAttachment", WATCHES),
     ("controllers/src/bootstrap.rs", "Namespace PriorityClass", WATCHES),
     ("controllers/src/certificate_cleaner.rs", "CertificateSigningRequest", WATCHES),
     ("controllers/src/cluster_dns.rs", "EndpointSlice IPAddress Namespace Node Service", WATCHES),
@@ -154,9 +156,10 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
         "the controller for the finalizers of claims and volumes; it watches pods"),
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
-    ("lib/link/src/message/features.rs", "NetworkPolicy", "lists the resources of each feature"),
-    ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret \
-        Service ServiceCIDR",
+    ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
+        "lists the resources of each feature"),
+    ("node/src/agent/sync_loop.rs", "CSIDriver ConfigMap EndpointSlice Node PersistentVolume Pod \
+        Secret Service ServiceCIDR VolumeAttachment",
         "dispatches the objects that the node receives"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),

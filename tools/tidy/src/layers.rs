@@ -49,6 +49,7 @@ const PURE_CRATES: [(&str, &[&str]); 5] = [
             "prost",
             "bytes",
             "blake3",
+            "sha2",
             "jiff",
         ],
     ),

@@ -24,7 +24,7 @@ const KINDS: &[(&str, &str)] = &[
     ("rbac_v1", "ClusterRole ClusterRoleBinding Role RoleBinding"),
     ("scheduling_v1", "PriorityClass"),
     ("scheduling_v1alpha2", "PodGroup"),
-    ("storage_v1", "CSINode StorageClass"),
+    ("storage_v1", "CSIDriver CSINode StorageClass VolumeAttachment"),
 ];
 
 /// Messages with these prefixes get no view, because no code reads their fields.

@@ -108,6 +108,13 @@ pub fn source_name(volume: &Value) -> &str {
     fields.find(|(name, _)| pod::volumes::is_source(name)).map_or("", |(name, _)| name)
 }
 
+/// Whether the access modes let only one node have the volume at a time.
+#[must_use]
+pub fn is_for_one_node(volume: &Value) -> bool {
+    let mut modes = volume["spec"]["accessModes"].as_array().into_iter().flatten();
+    !modes.any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
+}
+
 /// Returns the Secrets that a node needs to mount the volume (Kubernetes: `VisitPVSecretNames`).
 /// The secrets of a CSI controller are not among them.
 pub fn node_secrets(volume: &Value) -> impl Iterator<Item = Key> {

@@ -19,6 +19,9 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
+/// The annotation of a Node with its id at each driver, as a JSON object.
+pub const NODE_IDS: &str = "csi.volume.kubernetes.io/nodeid";
+
 const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::integer("Drivers", "The number of CSI drivers on the node.", |object| {

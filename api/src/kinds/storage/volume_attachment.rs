@@ -1,9 +1,11 @@
 //! VolumeAttachment: asks a driver to attach a volume to a node.
 use crate::kinds::core::pod;
+use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::storage::storage_class;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::typed::core_v1::PersistentVolume;
 use crate::validation::checks::{
     IMMUTABLE, child_path, entries, invalid_each, number, optional_name, require_text, text,
     validate_driver_name,
@@ -11,6 +13,7 @@ use crate::validation::checks::{
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "volumeattachments.storage.k8s.io",
@@ -22,9 +25,53 @@ pub const STRATEGY: Strategy = Strategy {
         validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
         ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
+    internal_fields: &[SelectableField::at("spec.nodeName"), SelectableField::at(VOLUME_FIELD)],
     columns: COLUMNS,
     ..Strategy::NONE
 };
+
+/// The facet's field for the name of the PersistentVolume.
+pub const VOLUME_FIELD: &str = "spec.source.persistentVolumeName";
+/// The attacher of all flex volumes. No program serves it: the node calls the driver.
+pub const FLEX_ATTACHER: &str = "flexvolume.rutter.dev";
+
+/// The storage behind a PersistentVolume that can be attached to a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Attachable<'a> {
+    /// The name of the CSI driver, or [`FLEX_ATTACHER`].
+    pub attacher: &'a str,
+    handle: &'a str,
+    /// The name in a Node's `volumesInUse` and `volumesAttached`.
+    pub unique_name: String,
+}
+
+impl<'a> Attachable<'a> {
+    /// `None` unless the source is `csi` or `flexVolume`.
+    #[must_use]
+    pub fn of(volume: PersistentVolume<'a>) -> Option<Self> {
+        if let Some(csi) = volume.spec().csi().present() {
+            let (attacher, handle) = (csi.driver(), csi.volume_handle());
+            let unique_name = format!("kubernetes.io/csi/{attacher}^{handle}");
+            return Some(Self { attacher, handle, unique_name });
+        }
+        let driver = volume.spec().flex_volume().present()?.driver();
+        let handle = volume.metadata().name();
+        let unique_name = format!("flexvolume-{driver}/{handle}");
+        Some(Self { attacher: FLEX_ATTACHER, handle, unique_name })
+    }
+
+    /// The name of the VolumeAttachment for `node`. Some drivers compute it too.
+    #[must_use]
+    pub fn attachment_name(&self, node: &str) -> String {
+        format!("csi-{}", sha256_hex(&[self.handle, self.attacher, node]))
+    }
+}
+
+/// The SHA-256 of the concatenated parts, from which Kubernetes derives the names of CSI volumes.
+#[must_use]
+pub fn sha256_hex(parts: &[&str]) -> String {
+    Sha256::digest(parts.concat()).iter().map(|byte| format!("{byte:02x}")).collect()
+}
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
@@ -92,5 +139,21 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
             let detail = "must be between 0 and 2147483647, inclusive";
             errors.invalid(format!("status.{field}.errorCode"), &code.into(), detail);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attachment_is_named_after_handle_driver_and_node() {
+        let volume = json!({"spec": {"csi": {"volumeHandle": "a", "driver": "b"}}});
+        let volume = Attachable::of(PersistentVolume::new(&volume)).expect("a CSI volume");
+        assert_eq!(
+            volume.attachment_name("c"),
+            "csi-ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+        );
+        assert_eq!(volume.unique_name, "kubernetes.io/csi/b^a");
     }
 }

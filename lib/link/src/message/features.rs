@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 pub enum Feature {
     /// NetworkPolicies, and the pods and namespaces that their rules select.
     NetworkPolicies,
+    /// CSIDrivers, VolumeAttachments, and the reports of CSI drivers and of expansions.
+    VolumePlugins,
     /// Any feature of a newer version.
     #[serde(other)]
     Unknown,
@@ -26,7 +28,7 @@ impl Features {
     /// The features of this version.
     #[must_use]
     pub fn supported() -> Self {
-        Self(BTreeSet::from([Feature::NetworkPolicies]))
+        Self(BTreeSet::from([Feature::NetworkPolicies, Feature::VolumePlugins]))
     }
 
     /// The features that both sets have.
@@ -51,6 +53,9 @@ impl Features {
         match resource {
             "networkpolicies.networking.k8s.io" | "peerpods" | "peernamespaces" => {
                 self.contains(Feature::NetworkPolicies)
+            }
+            "csidrivers.storage.k8s.io" | "volumeattachments.storage.k8s.io" => {
+                self.contains(Feature::VolumePlugins)
             }
             _ => true,
         }

@@ -8,7 +8,7 @@ use node::runtime::RuntimeError;
 use node::service_proxy::ServiceProxyError;
 use node::state_file::StateFileError;
 use node::system_error::SystemError;
-use node::volume::VolumeError;
+use node::volume::{DriverError, VolumeError};
 use std::path::PathBuf;
 
 const HOW_TO_JOIN: &str =
@@ -73,6 +73,8 @@ pub enum AgentError {
     Image(#[from] ImageError),
     #[error(transparent)]
     Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Driver(#[from] DriverError),
     #[error(transparent)]
     Routes(#[from] RoutesError),
     #[error(transparent)]

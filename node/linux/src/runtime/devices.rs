@@ -1,5 +1,7 @@
 //! Device nodes and device rules in a container's runtime spec (`linux.devices`,
 //! `linux.resources.devices`).
+use crate::context::Context as _;
+use node::runtime::{ContainerSpec, RuntimeError};
 use serde_json::{Value, json};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
@@ -8,10 +10,18 @@ use std::path::Path;
 /// message queues.
 const OWN: [&str; 6] = ["pts", "shm", "fd", "mqueue", "console", "ptmx"];
 
-/// The device rules. An ordinary container is denied all devices here; the few that every container
-/// may open are allowed by the runtime.
-pub(super) fn rules(privileged: bool) -> Value {
-    json!([{"allow": privileged, "access": "rwm"}])
+/// The device rules. An ordinary container is allowed only its block volumes here; the few devices
+/// that every container may open are allowed by the runtime.
+pub(super) fn rules(spec: &ContainerSpec) -> Result<Value, RuntimeError> {
+    let mut rules = vec![json!({"allow": spec.privileged, "access": "rwm"})];
+    for volume in spec.mounts.iter().filter(|mount| mount.device && !spec.privileged) {
+        let number = std::fs::metadata(&volume.source).at(&volume.source)?.rdev();
+        rules.push(json!({
+            "allow": true, "type": "b", "access": if volume.read_only { "r" } else { "rw" },
+            "major": nix::sys::stat::major(number), "minor": nix::sys::stat::minor(number),
+        }));
+    }
+    Ok(rules.into())
 }
 
 /// The machine's device nodes in `dir` and below, which a privileged container gets as they are.

@@ -42,6 +42,7 @@ pub(super) fn check_container(pod: &SandboxSpec, spec: &ContainerSpec) -> Result
         (!spec.target.is_empty(), "targetContainerName"),
         (matches!(spec.seccomp, Some(SeccompProfile::Localhost(_))), "a Localhost seccompProfile"),
         (spec.mounts.iter().any(|one| one.propagation != Propagation::None), "mountPropagation"),
+        (spec.mounts.iter().any(|one| one.device), "volumeDevices"),
         (
             spec.memory_bytes.is_some() && total.memory_bytes.is_none(),
             "a memory limit unless the pod or each of its containers has one",

@@ -259,7 +259,7 @@ fn runtime_spec(
         process["oomScoreAdj"] = spec.oom_score.into();
     }
     let mut resources = resources(spec.limits());
-    resources["devices"] = devices::rules(spec.privileged);
+    resources["devices"] = devices::rules(spec)?;
     let mut linux = json!({
         "namespaces": namespaces, "resources": resources,
         "cgroupsPath": cgroup(sandbox, &container.id), "rootfsPropagation": "slave",
@@ -364,7 +364,8 @@ fn mounts(
         mounts.push(bind(&spec.termination_path, dir.join(TERMINATION_FILE), false));
     }
     mounts.extend(spec.mounts.iter().map(|mount| {
-        let access = match (mount.read_only, mount.recursive_read_only) {
+        // A device stays writable on a read-only mount, but its owner and mode cannot be changed.
+        let access = match (mount.read_only || mount.device, mount.recursive_read_only) {
             // In gVisor a volume is one mount, whatever the host has mounted below it.
             (true, true) if !sandbox.is_gvisor() => "rro",
             (true, _) => "ro",

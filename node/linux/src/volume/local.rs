@@ -3,8 +3,8 @@
 //!
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
-use super::path_component;
-use super::{empty_dir, host_path, mount};
+use super::layout::{KUBELET_DIR, path_component};
+use super::{empty_dir, fs_group, host_path, mount};
 use crate::limits::VOLUME_FREE_BYTES_MIN;
 use crate::tree::{self, ignore_missing};
 use api::kinds::core::persistent_volume::source_name;
@@ -15,6 +15,7 @@ use node::volume::{DriverError, ReclaimRefusal, VolumeError};
 use api::volume_binding::local_path;
 use node::pod::spec::{HostPath, Pod};
 use node::volume::driver::{DriverFuture, VolumeDriver};
+use node::volume::plugin::Users;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -33,8 +34,20 @@ const PUBLISHED: &str = "published";
 /// probably not mounted, and an empty one must not replace it.
 const PROVISIONED: &str = "provisioned";
 /// `Recycle` empties no directory in these trees.
-const SYSTEM_TREES: [&str; 11] =
-    ["/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr"];
+const SYSTEM_TREES: [&str; 12] = [
+    "/bin",
+    "/boot",
+    "/dev",
+    "/etc",
+    "/lib",
+    "/lib64",
+    "/proc",
+    "/run",
+    "/sbin",
+    "/sys",
+    "/usr",
+    KUBELET_DIR,
+];
 /// `Recycle` empties neither these directories nor their parents.
 const SYSTEM_DIRS: [&str; 8] =
     ["/home", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var/lib", "/var/log"];
@@ -104,19 +117,20 @@ impl LocalDriver {
             File::open(&self.agent_dir)?.sync_all()?;
         }
         let meta = fs::metadata(path)?;
+        if volume.spec().volume_mode() == "Block" {
+            return Ok(());
+        }
         if !meta.is_dir() {
             return Err(ErrorKind::NotADirectory.into());
         }
-        let Some(security) = writer.map(|pod| &pod.spec.security_context) else { return Ok(()) };
-        let Some(group) = security.fs_group.filter(|_| mount::is_root()) else { return Ok(()) };
-        // The program of another pod may rely on the modes that it has set.
-        let lenient =
-            security.fs_group_change_policy == "OnRootMismatch" || self.is_published(name)?;
-        if lenient && tree::has_group(&meta, group) {
-            Ok(())
-        } else {
-            tree::set_group(&path.canonicalize()?, group)
-        }
+        let Some(pod) = writer.filter(|pod| pod.spec.security_context.fs_group.is_some()) else {
+            return Ok(());
+        };
+        fs_group::apply(
+            path,
+            pod,
+            if self.is_published(name)? { Users::Running } else { Users::None },
+        )
     }
 
     /// Deletes or empties the directory. The inner error says why its data must stay.

@@ -8,7 +8,7 @@ use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 pub(super) fn is_root() -> bool {
@@ -93,6 +93,16 @@ pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, VolumeE
     Ok(allowed(bound, mount_point)?)
 }
 
+/// Makes the mount read-only, and keeps its other restrictions.
+pub(super) fn make_read_only(mount_point: &Path) -> Result<(), SystemError> {
+    let flags = nix::sys::statvfs::statvfs(mount_point).at(mount_point)?.flags();
+    // These flags have the same values in both calls.
+    let kept = MsFlags::from_bits_truncate(flags.bits())
+        & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
+    let (flags, none) = (MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY, None::<&str>);
+    mount(none, mount_point, none, flags | kept, none).cannot_on("protect", mount_point)
+}
+
 fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, SystemError> {
     match done {
         Err(Errno::EPERM | Errno::EACCES) => Ok(false),
@@ -120,7 +130,37 @@ pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
     }
 }
 
-fn detach(mount_point: &Path) -> Result<(), SystemError> {
+/// Unmounts everything under `dir`, and the mount that [`share`] has added. A disk that is mounted
+/// at `dir` stays.
+pub(super) fn unmount_shared(dir: &Path) -> Result<(), VolumeError> {
+    let device = |path: &Path| std::fs::metadata(path).map(|meta| meta.dev()).ok();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            unmount_below(&entry.path())?;
+        }
+    }
+    let count = below(dir)?.iter().filter(|(_, itself)| *itself).count();
+    if count > 1 || (count == 1 && device(dir) == dir.parent().and_then(device)) {
+        detach(dir)?;
+    }
+    Ok(())
+}
+
+/// Whether the canonical `path` is a mount point. It does not touch the mounted file system, whose
+/// server may be gone.
+pub(super) fn is_listed(path: &Path) -> Result<bool, SystemError> {
+    Ok(table()?.iter().any(|(mount_point, _)| mount_point == path))
+}
+
+/// Unmounts the canonical `path` if it is a mount point. It fails while files are open.
+pub(super) fn unmount(path: &Path) -> Result<(), SystemError> {
+    while is_listed(path)? {
+        umount2(path, MntFlags::UMOUNT_NOFOLLOW).cannot_on("unmount", path)?;
+    }
+    Ok(())
+}
+
+pub(super) fn detach(mount_point: &Path) -> Result<(), SystemError> {
     match umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
         Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
         done => done.cannot_on("unmount", mount_point),

@@ -11,12 +11,17 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let volumes = Directory::new(&dir.path().join("volumes"));
+        let volumes = Directory::new(dir.path());
         Self { dir, volumes }
     }
 
-    fn of(&self, volume: &str) -> PathBuf {
-        self.dir.path().join("volumes/u1").join(volume)
+    /// The path of a file in a volume of any type, or else in the pod's directory.
+    fn of(&self, path: &str) -> PathBuf {
+        let home = self.dir.path().join("kubelet/pods/u1");
+        let volume = path.split('/').next().unwrap_or_default();
+        let mut types = std::fs::read_dir(home.join("volumes")).into_iter().flatten().flatten();
+        let found = types.find(|dir| dir.path().join(volume).exists());
+        found.map_or(home, |dir| dir.path()).join(path)
     }
 }
 
@@ -108,8 +113,7 @@ fn setup_errors_name_the_volume_and_the_cause() {
             json!({"name": "v", "configMap": {"name": "none"}}),
             "volume \"v\" : configmap \"none\" not found",
         ),
-        (json!({"name": "v", "csi": {"driver": "x"}}), "csi is not supported"),
-        (json!({"name": "v", "nfs": {"server": "x"}}), "nfs is not supported"),
+        (json!({"name": "v", "rbd": {"image": "x"}}), "rbd is not supported"),
         (json!({"name": "v", "emptyDir": {"medium": "HugePages"}}), "medium"),
         (json!({"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": "much"}}), "sizeLimit"),
         (
@@ -524,4 +528,60 @@ fn mount_propagation_requires_a_shared_mount() {
             "{propagation}"
         );
     }
+}
+
+#[test]
+fn a_pod_of_an_earlier_version_keeps_its_paths_until_it_is_removed() {
+    let fixture = Fixture::new();
+    let (data, logs) = (fixture.dir.path().join("volumes/u1/v"), fixture.dir.path().join("logs/p"));
+    for dir in [&data, &logs] {
+        std::fs::create_dir_all(dir)
+            .and_then(|()| std::fs::write(dir.join("c"), "x"))
+            .expect("made");
+    }
+    let mounts = json!([{"name": "v", "mountPath": "/v"}]);
+    let pod = pod(json!([{"name": "v", "emptyDir": {}}]), mounts, json!({}));
+    fixture.volumes.make(&pod, &Sources::default()).expect("made");
+    let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
+    assert_eq!((&mounts[0].source, text(&data.join("c"))), (&data, "x".into()));
+    assert_eq!(fixture.volumes.uids(), ["u1"]);
+
+    fixture.volumes.remove("u1").expect("removed");
+    fixture.volumes.remove_logs(&fixture.dir.path().join("log/pods/p")).expect("removed");
+    assert!(!data.exists() && !logs.exists());
+}
+
+#[test]
+fn the_removal_of_a_pod_leaves_the_volumes_of_plug_ins_alone() {
+    let fixture = Fixture::new();
+    let pod = pod(json!([{"name": "v", "emptyDir": {}}]), json!([]), json!({}));
+    fixture.volumes.make(&pod, &Sources::default()).expect("made");
+    let home = fixture.dir.path().join("kubelet/pods/u1/volumes");
+    let data = home.join("kubernetes.io~csi/pv/mount/data");
+    std::fs::create_dir_all(&data).expect("made");
+    assert!(home.join("kubernetes.io~empty-dir/v").is_dir());
+
+    fixture.volumes.remove("u1").expect("removed");
+    assert!(data.exists() && !home.join("kubernetes.io~empty-dir").exists());
+}
+
+#[test]
+fn a_log_is_linked_under_the_name_that_collectors_parse_until_it_is_removed() {
+    let fixture = Fixture::new();
+    let layout = Layout::claim(fixture.dir.path(), None, false).expect("the directories");
+    let (pod, logs) = (pod(json!([]), json!([]), json!({})), layout.pod_logs().join("d_p_u1"));
+    let links = || -> Vec<PathBuf> {
+        let entries = std::fs::read_dir(layout.log_links()).expect("it exists");
+        entries.flatten().map(|entry| entry.path()).collect()
+    };
+    for (id, file) in [("first".to_owned(), "c/0.log"), ("a".repeat(64), "c/1.log")] {
+        tree::remove(&logs).and_then(|()| std::fs::create_dir_all(logs.join("c"))).expect("made");
+        std::fs::write(logs.join(file), &id).expect("writes");
+        fixture.volumes.link_log(&pod, "c", &id, &logs.join(file)).expect("linked");
+        assert_eq!(links().iter().map(|link| text(link)).collect::<Vec<_>>(), [id]);
+    }
+    assert_eq!(links(), [layout.log_links().join(format!("p_d_c-{}.log", "a".repeat(64)))]);
+
+    fixture.volumes.remove_logs(&logs).expect("removed");
+    assert!(links().is_empty() && !logs.exists());
 }

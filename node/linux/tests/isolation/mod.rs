@@ -257,7 +257,7 @@ pub(super) async fn names(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
 
 /// A `subPath` mount works even though it is bound after the sandbox has started.
 pub(super) async fn sub_paths(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let volumes = Directory::new(&fixture.dir().join("volumes"));
+    let volumes = Directory::new(fixture.dir());
     let uid = format!("parts-{}", std::process::id());
     let pod = Pod::read(&json!({
         "metadata": {"name": "p", "namespace": "d", "uid": uid},

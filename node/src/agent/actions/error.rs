@@ -16,7 +16,7 @@ pub(crate) enum SetUpError {
 pub(crate) enum SourceError {
     #[error(transparent)]
     Image(RuntimeError),
-    /// The pod may not use the claim, for this reason.
+    /// The pod cannot use the volume, for this reason.
     #[error("{0}")]
     Claim(String),
     #[error(transparent)]

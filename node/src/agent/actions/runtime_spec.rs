@@ -17,7 +17,12 @@ const HOSTNAME_MAX: usize = 63;
 /// The directory of a pod's container logs below `logs`.
 #[must_use]
 pub(crate) fn log_dir(logs: &Path, pod: &Pod) -> PathBuf {
-    logs.join(format!("{}_{}_{}", pod.metadata.namespace, pod.metadata.name, pod.metadata.uid))
+    logs.join(log_dir_name(&pod.metadata.namespace, &pod.metadata.name, &pod.metadata.uid))
+}
+
+#[must_use]
+pub(crate) fn log_dir_name(namespace: &str, name: &str, uid: &str) -> String {
+    format!("{namespace}_{name}_{uid}")
 }
 
 /// The spec of the pod's sandbox.

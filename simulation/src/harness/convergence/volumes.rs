@@ -1,8 +1,12 @@
 //! Checks that no storage leaks: released volumes are reclaimed, each directory has its volume, and
 //! no volume stays published for a deleted pod.
-use super::workloads::awaits_reclaim;
+use super::workloads::{awaits_reclaim, is_terminated};
 use crate::adapters::volumes::SimulatedVolumes;
-use api::volume_binding::objects::VOLUMES;
+use api::kinds::core::persistent_volume::source_name;
+use api::kinds::core::pod::references::volume_claims;
+use api::typed::core_v1::Node;
+use api::typed::storage_v1::VolumeAttachment;
+use api::volume_binding::objects::{CLAIMS, VOLUMES, may_use_claims};
 use model::object::uid::Uid;
 use node::volume::driver::VolumeDriver as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,12 +40,58 @@ pub(super) fn check_volumes(
     Ok(())
 }
 
+/// Checks that each node has exactly the flex volumes of its pods: `staged`, attached, and listed
+/// in its status.
+pub(super) fn check_attachments(
+    view: &View,
+    staged: &BTreeMap<String, Vec<String>>,
+    exempt: &BTreeSet<Uid>,
+) -> Result<(), String> {
+    // The objects of a backup may have drivers that the simulator lacks.
+    if !exempt.is_empty() {
+        return Ok(());
+    }
+    for (node, staged) in staged {
+        let pods = view.list_by_field("pods", "spec.nodeName", node);
+        let mut needed = BTreeSet::new();
+        for pod in pods.filter(|pod| may_use_claims(pod) && !is_terminated(pod)) {
+            let value = pod.value();
+            let volumes = volume_claims(&value).filter_map(|claim| {
+                let claim = view.get(CLAIMS, &pod.key.namespace, &claim.name)?;
+                view.get(VOLUMES, "", claim.facet.field("spec.volumeName")?)
+            });
+            let flex = volumes.filter(|volume| source_name(&volume.value()) == "flexVolume");
+            needed.extend(flex.map(|volume| &*volume.key.name));
+        }
+
+        let attached =
+            view.list_by_field(VolumeAttachment::RESOURCE, "spec.nodeName", node).count();
+        let object = view.get("nodes", "", node).map(|node| node.value()).unwrap_or_default();
+        let status = Node::new(&object).status();
+        let counts = [attached, status.volumes_attached().len(), status.volumes_in_use().len()];
+        if !staged.iter().eq(&needed) || counts != [needed.len(); 3] {
+            return Err(format!(
+                "node {node} needs the volumes {needed:?}, but has staged {staged:?}; its \
+                 attachments, volumesAttached and volumesInUse number {counts:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use futures::FutureExt as _;
     use node::pod::spec::Pod;
     use serde_json::json;
+
+    #[test]
+    fn a_volume_that_stays_staged_is_found() {
+        let staged = BTreeMap::from([("n1".to_owned(), vec!["v".to_owned()])]);
+        let found = check_attachments(&View::default(), &staged, &BTreeSet::new());
+        assert!(found.is_err_and(|found| found.contains("has staged")));
+    }
 
     #[test]
     fn leaks_are_found() {

@@ -362,6 +362,8 @@ pub(super) struct ContainerConfig {
     pub(super) envs: Vec<KeyValue>,
     #[prost(message, repeated, tag = "7")]
     pub(super) mounts: Vec<CriMount>,
+    #[prost(message, repeated, tag = "8")]
+    pub(super) devices: Vec<CriDevice>,
     #[prost(btree_map = "string, string", tag = "9")]
     pub(super) labels: BTreeMap<String, String>,
     #[prost(btree_map = "string, string", tag = "10")]
@@ -376,6 +378,16 @@ pub(super) struct ContainerConfig {
     pub(super) tty: bool,
     #[prost(message, optional, tag = "15")]
     pub(super) linux: Option<LinuxContainerConfig>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct CriDevice {
+    #[prost(string, tag = "1")]
+    pub(super) container_path: String,
+    #[prost(string, tag = "2")]
+    pub(super) host_path: String,
+    #[prost(string, tag = "3")]
+    pub(super) permissions: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -140,7 +140,7 @@ pub(super) fn container(
     if spec.tty {
         annotations.insert(TTY.into(), "true".into());
     }
-    for mount in &spec.mounts {
+    for mount in spec.mounts.iter().filter(|mount| !mount.device) {
         let propagation = match mount.propagation {
             Propagation::None => cri::PROPAGATION_PRIVATE,
             Propagation::HostToContainer => cri::PROPAGATION_FROM_HOST,
@@ -148,6 +148,11 @@ pub(super) fn container(
         };
         bind(&mount.target, &mount.source, mount.read_only, propagation);
     }
+    let devices = spec.mounts.iter().filter(|mount| mount.device).map(|mount| cri::CriDevice {
+        container_path: mount.target.clone(),
+        host_path: mount.source.display().to_string(),
+        permissions: if mount.read_only { "r" } else { "rw" }.into(),
+    });
     let mut labels = selector(Some(&pod.uid));
     labels.insert("io.kubernetes.pod.name".into(), pod.name.clone());
     labels.insert("io.kubernetes.pod.namespace".into(), pod.namespace.clone());
@@ -164,6 +169,7 @@ pub(super) fn container(
             .map(|(key, value)| cri::KeyValue { key: key.clone(), value: value.clone() })
             .collect(),
         mounts,
+        devices: devices.collect(),
         labels,
         annotations,
         log_path: spec.log_path.display().to_string(),

@@ -1,0 +1,83 @@
+//! Finds the PersistentVolumes whose attachments a change may affect.
+use crate::pod_gc::out_of_service;
+use api::kinds::core::pod::references::volume_claims;
+use api::kinds::storage::volume_attachment::VOLUME_FIELD;
+use api::typed::core_v1::{Node, PersistentVolume, Pod};
+use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
+use api::volume_binding::objects::{CLAIMS, VOLUMES, may_use_claims};
+use model::object::key::Key;
+use model::object::{Object, raw};
+use model::watch_event::{EventType, WatchEvent};
+use store::view::View;
+
+pub(super) fn of_event(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let object = &event.object;
+    let changed = |path: &[&str]| {
+        let before = event.before.as_ref().filter(|_| event.event_type == EventType::Modified);
+        before.is_none_or(|old| raw::get(&old.bytes, path) != raw::get(&object.bytes, path))
+    };
+    match &*object.key.resource {
+        VolumeAttachment::RESOURCE => of_attachment(object).into_iter().collect(),
+        _ if view.count(VOLUMES, None) + view.count(VolumeAttachment::RESOURCE, None) == 0 => {
+            Vec::new()
+        }
+        VOLUMES if is_attachable(object) => vec![object.key.clone()],
+        CLAIMS => of_claim(view, object).into_iter().collect(),
+        Pod::RESOURCE
+            if may_use_claims(object)
+                && (changed(&Pod::FIELD.spec().node_name())
+                    || changed(&Pod::FIELD.status().phase())
+                    || changed(&Pod::FIELD.metadata().deletion_timestamp())) =>
+        {
+            of_pod(view, object)
+        }
+        Node::RESOURCE => {
+            let (node, status) = (&object.key.name, Node::FIELD.status());
+            let attachments = view.list_by_field(VolumeAttachment::RESOURCE, "spec.nodeName", node);
+            let attached = attachments.filter_map(|one| of_attachment(one));
+            if changed(&Node::FIELD.spec().taints())
+                || event
+                    .before
+                    .as_ref()
+                    .is_some_and(|old| out_of_service(old) != out_of_service(object))
+            {
+                let pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
+                let pods = pods.filter(|pod| may_use_claims(pod));
+                attached.chain(pods.flat_map(|pod| of_pod(view, pod))).collect()
+            } else if changed(&status.volumes_in_use()) || changed(&status.volumes_attached()) {
+                attached.collect()
+            } else {
+                Vec::new()
+            }
+        }
+        CSIDriver::RESOURCE => all(view),
+        _ => Vec::new(),
+    }
+}
+
+pub(super) fn all(view: &View) -> Vec<Key> {
+    let volumes = view.list(VOLUMES, None).filter(|volume| is_attachable(volume));
+    let attached = view.list(VolumeAttachment::RESOURCE, None).filter_map(|one| of_attachment(one));
+    volumes.map(|volume| volume.key.clone()).chain(attached).collect()
+}
+
+fn is_attachable(volume: &Object) -> bool {
+    let spec = PersistentVolume::FIELD.spec();
+    raw::get(&volume.bytes, &spec.csi()).or(raw::get(&volume.bytes, &spec.flex_volume())).is_some()
+}
+
+fn of_attachment(attachment: &Object) -> Option<Key> {
+    Some(Key::new(VOLUMES, "", attachment.facet.field(VOLUME_FIELD)?))
+}
+
+fn of_claim(view: &View, claim: &Object) -> Option<Key> {
+    let volume = view.get(VOLUMES, "", claim.facet.field("spec.volumeName")?)?;
+    is_attachable(volume).then(|| volume.key.clone())
+}
+
+fn of_pod(view: &View, pod: &Object) -> Vec<Key> {
+    let value = pod.value();
+    let claims =
+        volume_claims(&value).filter_map(|claim| view.get(CLAIMS, &pod.key.namespace, &claim.name));
+    claims.filter_map(|claim| of_claim(view, claim)).collect()
+}
