@@ -289,6 +289,9 @@ pub struct Mount {
     pub recursive_read_only: bool,
     #[serde(default)]
     pub propagation: Propagation,
+    /// The source is a block device that the container may open (`volumeDevices`).
+    #[serde(default)]
+    pub device: bool,
 }
 
 /// `mountPropagation`: whether later submounts propagate between host and container.
@@ -308,6 +311,9 @@ pub struct SandboxView {
     pub namespace: String,
     pub attempt: u32,
     pub ready: bool,
+    /// The sandbox is not ready, but may hold an address until it is stopped, even if `ips` is
+    /// empty.
+    pub needs_stop: bool,
     pub ips: Vec<String>,
     pub created: Millis,
     pub containers: Vec<ContainerView>,

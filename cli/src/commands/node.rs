@@ -2,10 +2,12 @@
 use crate::failure::{Failure, Output};
 use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
+use crate::flags::network::NetworkFlags;
 use node::pod::sysctl::SysctlPattern;
-use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
+use node_linux::agent::{Config, LinuxAgent, RuntimeChoice, VolumeSettings};
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
+use node_linux::service_proxy::choice::ProxyChoice;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -31,16 +33,30 @@ pub(crate) struct Node {
     /// as gvisor=runsc. The handler runc is the default. May be repeated.
     #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
     runtime_handlers: Vec<HandlerFlag>,
+    #[command(flatten)]
+    network: NetworkFlags,
     /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network
-    /// carries pod addresses), or none (a cloud provider sets up the routes).
+    /// carries pod addresses), or none (a cloud provider or a CNI plug-in sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
+    /// Service proxy: nftables, iptables, userspace (no cluster IPs), or external (you run
+    /// kube-proxy or the like). Default: nftables with root and containers, otherwise userspace.
+    #[arg(long, value_name = "PROXY")]
+    services: Option<ProxyChoice>,
     #[command(flatten)]
     images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Directory of the pods' volumes and of CSI drivers' sockets; a relative path starts at --dir.
+    /// Pods see it as /var/lib/kubelet. Default: /var/lib/kubelet, unless a kubelet or another node
+    /// has that.
+    #[arg(long, value_name = "DIR", env = "RUTTER_KUBELET_DIR")]
+    kubelet_dir: Option<PathBuf>,
+    /// Directory of flex drivers. Default: /usr/libexec/kubernetes/kubelet-plugins/volume/exec.
+    #[arg(long, value_name = "DIR")]
+    volume_plugin_dir: Option<PathBuf>,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -61,8 +77,14 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         token: flags.token.read(&flags.dir)?,
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         runtime_handlers: flags.runtime_handlers.clone(),
+        cni: flags.network.cni()?,
         pod_routes: flags.pod_routes,
+        services: flags.services,
         images: flags.images.settings(),
+        volumes: VolumeSettings {
+            kubelet_dir: flags.kubelet_dir.clone(),
+            plugin_dir: flags.volume_plugin_dir.clone(),
+        },
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         binary,
     };

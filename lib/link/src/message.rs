@@ -1,10 +1,13 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
 //! of JSON; objects are embedded unchanged.
 mod error_field;
+mod features;
 
 pub use error_field::IssuedToken;
+pub use features::{Feature, Features};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// Node to member, on the session's first stream.
 #[derive(Debug, Serialize, Deserialize)]
@@ -12,7 +15,17 @@ use serde_json::value::RawValue;
 pub enum FromNode {
     /// Opens the session. `seen` is the last revision that the node has applied; 0 on a first
     /// start.
-    Hello { node: String, seen: u64, version: String },
+    Hello {
+        node: String,
+        seen: u64,
+        version: String,
+        #[serde(default)]
+        features: Features,
+        /// The features whose objects the node has, as of `seen`. If the session has another one,
+        /// the member sends all objects.
+        #[serde(default)]
+        seen_features: Features,
+    },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
     /// The status of an object as the node observes it: `status` replaces the status of the live
@@ -36,6 +49,11 @@ pub enum FromNode {
         #[serde(rename = "error", with = "error_field")]
         result: Result<(), String>,
     },
+    /// All CSI drivers that have registered with the node, for its CSINode. It is not answered.
+    CsiDrivers { drivers: Vec<CsiNodeDriver> },
+    /// The node has grown the volume of the claim `uid` to `capacity`. There is no answer: the node
+    /// repeats the work while the claim is smaller than its volume.
+    Expanded { namespace: String, name: String, uid: String, capacity: String },
     /// A Kubernetes Event to be recorded.
     Event { object: Box<RawValue> },
     /// Requests a service account token bound to a pod on this node, for a volume. An empty
@@ -45,6 +63,37 @@ pub enum FromNode {
     Usage(model::usage::UsageReport),
     /// Keeps the session alive and measures the round trip.
     Ping { sent: u64 },
+}
+
+impl FromNode {
+    /// The feature that a member needs to understand this message.
+    #[must_use]
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::Hello { .. }
+            | Self::Register { .. }
+            | Self::Status { .. }
+            | Self::Removed { .. }
+            | Self::Reclaimed { .. }
+            | Self::Event { .. }
+            | Self::Token { .. }
+            | Self::Usage(_)
+            | Self::Ping { .. } => None,
+            Self::CsiDrivers { .. } | Self::Expanded { .. } => Some(Feature::VolumePlugins),
+        }
+    }
+}
+
+/// What a CSI driver says about its node (CSI: `NodeGetInfo`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CsiNodeDriver {
+    pub name: String,
+    pub node_id: String,
+    /// The number of volumes that can be attached, if there is a limit.
+    pub volumes_max: Option<u32>,
+    /// Labels for the Node.
+    pub topology: BTreeMap<String, String>,
 }
 
 /// A node's request to check or renew its certificate, on a separate stream.
@@ -78,6 +127,9 @@ pub enum ToNode {
         member: String,
         full: bool,
         cluster_domain: String,
+        /// The features that both the member and the node have.
+        #[serde(default)]
+        features: Features,
     },
     /// This member is not the leader. The node should try `leader` first.
     Elsewhere {

@@ -74,12 +74,21 @@ pub const CRI_NETWORK_WAIT: Duration = Duration::from_millis(100);
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
+/// How long one call of a CNI plug-in may take, and the interval between checks for the exit of a
+/// plug-in that an earlier agent has started.
+pub const CNI_PLUGIN_WAIT: Duration = Duration::from_secs(60);
+pub const CNI_LOCK_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// Bytes of each output of a CNI plug-in, and the characters of it that an Event shows.
+pub const CNI_OUTPUT_BYTES_MAX: usize = 1024 * 1024;
+pub const CNI_MESSAGE_CHARACTERS_MAX: usize = 500;
 /// How long a peer may leave pings unanswered before the agent reports it.
 pub const ROUTES_SILENT: Duration = Duration::from_secs(5);
 /// Up to this many endpoints of a Service get an nftables rule each. A map chooses among more.
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
 /// Characters of a Service's name in the names of its chains.
 pub const SERVICE_NAME_SHOWN: usize = 100;
+/// How long one call of iptables may take, including the wait for its lock.
+pub const IPTABLES_WAIT: Duration = Duration::from_secs(120);
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
 pub const SERVICE_CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// The pause after `accept` failed, for example for lack of file descriptors.
@@ -108,3 +117,12 @@ pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(100);
 /// The first and the longest back-off between starts of the DNS server.
 pub const DNS_START_WAIT_FIRST: Duration = Duration::from_millis(500);
 pub const DNS_START_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long one call of a CSI driver, a flex driver or `mount` may take (kubelet: `csiTimeout`).
+pub const VOLUME_PLUGIN_WAIT: Duration = Duration::from_secs(120);
+/// Bytes that are read of such a call's answer.
+pub const VOLUME_PLUGIN_ANSWER_MAX: usize = 1 << 20;
+/// The interval between searches for the sockets of CSI drivers, the time for each call of a
+/// registration, and the longest pause after a failed one.
+pub const CSI_SEARCH_EVERY: Duration = Duration::from_secs(1);
+pub const CSI_REGISTRATION_WAIT: Duration = Duration::from_secs(10);
+pub const CSI_REGISTRATION_PAUSE_MAX: Duration = Duration::from_secs(120);

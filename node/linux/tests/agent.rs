@@ -6,7 +6,7 @@ use base64::Engine as _;
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::memory::pair;
-use link::message::{FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{BoxFuture, Receiver, Sender, Session};
 use link::sessions::{IncomingSession, Sessions};
@@ -59,8 +59,9 @@ fn agent(
         services: Arc::new(Userspace::new()),
         routes: Arc::new(NoRoutes),
         names: Arc::new(NoDns),
-        volumes: Arc::new(Directory::new(&fixture.dir().join("volumes"))),
+        volumes: Arc::new(Directory::new(fixture.dir())),
         drivers: Vec::new(),
+        plugins: Default::default(),
         pull_records: node::agent::PullRecords::default(),
         logs: fixture.dir().join("logs"),
     });
@@ -90,6 +91,7 @@ async fn with_pod<T>(
             member: "m".into(),
             full: true,
             cluster_domain: "cluster.local".into(),
+            features: Features::supported(),
         };
         let node = json!({
             "metadata": {"name": "n"},
@@ -111,7 +113,7 @@ async fn with_pod<T>(
     for view in runtime.list(Some(uid)).await.expect("lists") {
         runtime.remove_sandbox(&view.id).await.expect("removes");
     }
-    let volumes = Directory::new(&fixture.dir().join("volumes"));
+    let volumes = Directory::new(fixture.dir());
     volumes.remove(uid).and_then(|()| volumes.release()).expect("unmounts");
     result
 }
@@ -138,7 +140,9 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
     });
     let first_version = pod.clone();
     let shown = with_pod(&fixture, &first_version, async |sender, _| {
-        let labels = fixture.dir().join("volumes/labels-1/info/labels");
+        let labels = fixture
+            .dir()
+            .join("kubelet/pods/labels-1/volumes/kubernetes.io~downward-api/info/labels");
         let first = wait_for_text(&labels, "a=\"1\"").await;
         pod["metadata"]["labels"]["a"] = "2".into();
         sender.json(&set("pods", &pod)).await.expect("sends");
@@ -243,8 +247,12 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
-        let welcome =
-            ToNode::Welcome { member: "m".into(), full: true, cluster_domain: "local".into() };
+        let welcome = ToNode::Welcome {
+            member: "m".into(),
+            full: true,
+            cluster_domain: "local".into(),
+            features: Features::supported(),
+        };
         for message in [welcome, set("nodes", &node), set("secrets", &secret)] {
             sender.json(&message).await.expect("sends");
         }

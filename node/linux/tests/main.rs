@@ -2,6 +2,7 @@
 #[path = "../../tests/addresses.rs"]
 mod addresses;
 mod agent;
+mod cni;
 mod corpus;
 mod deep_trees;
 mod dns;
@@ -13,8 +14,11 @@ mod forged_traffic;
 mod gvisor;
 mod images;
 mod isolation;
+mod kube_proxy;
 mod nested_volumes;
 mod network;
+#[path = "../../tests/plugin_contract.rs"]
+mod plugin_contract;
 mod registry;
 mod routes;
 #[path = "../../tests/routes_contract.rs"]
@@ -36,4 +40,5 @@ mod test_network;
 mod usage_contract;
 #[path = "../../tests/volume_contract.rs"]
 mod volume_contract;
+mod volume_plugins;
 mod volumes;

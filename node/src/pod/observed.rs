@@ -18,6 +18,8 @@ pub struct Observed {
     /// By container: the state of its image for the next start.
     pub images: BTreeMap<String, ImageState>,
     pub volumes_ready: bool,
+    /// A plug-in may have mounted a volume for the pod.
+    pub has_plugin_volumes: bool,
     pub failures: BTreeMap<ActionKey, Failure>,
     /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,
@@ -40,6 +42,8 @@ pub struct ObservedSandbox {
     pub id: String,
     pub attempt: u32,
     pub ready: bool,
+    /// It may hold an address, even if `ips` is empty.
+    pub needs_stop: bool,
     pub ips: Vec<String>,
     pub created: Millis,
 }

@@ -8,7 +8,7 @@ use node::runtime::RuntimeError;
 use node::service_proxy::ServiceProxyError;
 use node::state_file::StateFileError;
 use node::system_error::SystemError;
-use node::volume::VolumeError;
+use node::volume::{DriverError, VolumeError};
 use std::path::PathBuf;
 
 const HOW_TO_JOIN: &str =
@@ -49,6 +49,17 @@ pub enum AgentError {
          configuration"
     )]
     HandlerWithoutOci,
+    #[error(
+        "--network cni needs root and --runtime oci; a CRI runtime executes CNI plug-ins itself"
+    )]
+    CniWithoutOci,
+    #[error("without root and containers, --services can only be userspace")]
+    ProxyWithoutPodNetwork,
+    #[error(
+        "{dir} was used with --network {network}; keep that, or remove the node's pods first with \
+         `rutter purge --dir {dir}`"
+    )]
+    OtherNetwork { dir: PathBuf, network: &'static str },
     #[error(transparent)]
     Handler(#[from] HandlerError),
     #[error(transparent)]
@@ -62,6 +73,8 @@ pub enum AgentError {
     Image(#[from] ImageError),
     #[error(transparent)]
     Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Driver(#[from] DriverError),
     #[error(transparent)]
     Routes(#[from] RoutesError),
     #[error(transparent)]
