@@ -11,6 +11,7 @@ pub mod format;
 pub mod jsonpath;
 pub mod kind;
 pub mod kinds;
+pub mod network_policy;
 pub mod openapi;
 pub mod parts;
 pub mod patch;

@@ -34,6 +34,7 @@ pub enum Part {
     Storage,
     LoadBalancer,
     Ingress,
+    NetworkPolicy,
     Metrics,
     Autoscaler,
     /// The file in which each agent keeps its objects, for a start without the control plane.
@@ -62,11 +63,12 @@ pub fn is_key(key: &Key) -> bool {
 }
 
 impl Part {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Dns,
         Self::Storage,
         Self::LoadBalancer,
         Self::Ingress,
+        Self::NetworkPolicy,
         Self::Metrics,
         Self::Autoscaler,
         Self::StateFile,
@@ -80,6 +82,7 @@ impl Part {
             Self::Storage => "storage",
             Self::LoadBalancer => "load-balancer",
             Self::Ingress => "ingress",
+            Self::NetworkPolicy => "network-policy",
             Self::Metrics => "metrics",
             Self::Autoscaler => "autoscaler",
             Self::StateFile => "state-file",

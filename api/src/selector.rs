@@ -7,14 +7,14 @@ use model::object::key::Key;
 use serde_json::Value;
 
 /// Requirements that must all match. An empty list selects everything.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LabelSelector {
     pub requirements: Vec<Requirement>,
     /// A selector object that was null selects nothing.
     pub nothing: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Requirement {
     pub key: Box<str>,
     pub operator: Operator,
@@ -22,7 +22,7 @@ pub struct Requirement {
     pub values: Vec<Box<str>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operator {
     In,
     NotIn,

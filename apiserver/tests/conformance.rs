@@ -321,16 +321,15 @@ async fn deprecated_apis_cause_a_warning() {
 #[tokio::test]
 async fn unimplemented_fields_cause_a_warning() {
     let server = standalone().await;
-    let policy = json!({"metadata": {"name": "p"}, "spec": {"podSelector": {}}}).to_string();
-    let path = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
+    let class = json!({"metadata": {"name": "p"}, "spec": {}}).to_string();
+    let path = "/apis/resource.k8s.io/v1/deviceclasses";
     let reply =
-        ask(&server, "POST", path, &["Content-Type: application/json"], policy.clone()).await;
+        ask(&server, "POST", path, &["Content-Type: application/json"], class.clone()).await;
     let warning =
         reply.headers.get("warning").and_then(|value| value.to_str().ok()).unwrap_or_default();
-    assert!(reply.code == 201 && warning.contains("not enforced"), "{} {warning}", reply.code);
+    assert!(reply.code == 201 && warning.contains("not allocated"), "{} {warning}", reply.code);
     let reply =
-        ask(&server, "PUT", &format!("{path}/p"), &["Content-Type: application/json"], policy)
-            .await;
+        ask(&server, "PUT", &format!("{path}/p"), &["Content-Type: application/json"], class).await;
     assert!(reply.code == 200 && reply.headers.contains_key("warning"), "{}", reply.body);
 }
 

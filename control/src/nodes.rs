@@ -5,6 +5,7 @@ mod certificate;
 mod evictable_stream;
 mod liveness;
 mod metrics_source;
+mod policies;
 mod report;
 mod routes;
 mod sessions;
@@ -34,6 +35,7 @@ use link::session::{Receiver, Sender, Session};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
+use policies::PolicyFeed;
 use routes::{ROUTES, RouteCache};
 use rt::fair::Slots;
 use rt::race;
@@ -250,7 +252,11 @@ impl Nodes {
         let mut feed = Feed::new(node, &self.routes);
         // The newest view includes everything that the watches have delivered.
         let view = self.member.view();
-        let updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
+        let mut updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
+        let mut policies = PolicyFeed::new(node, features);
+        policies.extend(&view, &feed, &mut updates);
+        watches.follow(&self.member, policies.resources(), view.revision())?;
+        drop(view);
         enqueue_updates(outbox, features, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
         enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
@@ -259,7 +265,11 @@ impl Nodes {
                 Some(keys) => keys?,
                 None => BTreeSet::new(),
             };
-            let updates = feed.changed(&self.member.view(), keys);
+            let view = self.member.view();
+            let mut updates = feed.changed(&view, keys);
+            policies.extend(&view, &feed, &mut updates);
+            watches.follow(&self.member, policies.resources(), view.revision())?;
+            drop(view);
             let has_updates = !updates.is_empty();
             enqueue_updates(outbox, features, updates).await?;
             if has_updates
@@ -286,6 +296,7 @@ impl Nodes {
             list: interests
                 .map(|interest| self.member.watch(interest, from))
                 .collect::<Result<_, _>>()?,
+            followed: &[],
         })
     }
 }
@@ -312,9 +323,30 @@ impl From<LinkError> for FeedError {
 /// The watches of one node's feed.
 struct Watches {
     list: Vec<Watch>,
+    /// The resources of the last watches in the list.
+    followed: &'static [&'static str],
 }
 
 impl Watches {
+    /// Also watches `resources`, in place of those of the last call.
+    fn follow(
+        &mut self,
+        member: &Member,
+        resources: &'static [&'static str],
+        from: Revision,
+    ) -> Result<(), RevisionTooOld> {
+        if resources != self.followed {
+            self.list.truncate(self.list.len() - self.followed.len());
+            for resource in resources {
+                let filter =
+                    WatchFilter { resource: Some((*resource).into()), ..WatchFilter::default() };
+                self.list.push(member.watch(filter, from)?);
+            }
+            self.followed = resources;
+        }
+        Ok(())
+    }
+
     fn in_memory(&self) -> bool {
         self.list.iter().all(Watch::in_memory)
     }
@@ -389,6 +421,7 @@ async fn enqueue_updates(
         let frame = match one {
             NodeUpdate::Set(object) => set(&object.key.resource, &object.bytes),
             NodeUpdate::Route(route) => set(ROUTES, &route),
+            NodeUpdate::Peer(resource, peer) => set(resource, &peer),
             NodeUpdate::Delete(key) => json(&ToNode::Gone {
                 resource: key.resource.to_string(),
                 namespace: key.namespace.to_string(),

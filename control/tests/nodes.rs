@@ -211,6 +211,44 @@ async fn only_a_node_that_gains_a_feature_gets_a_full_resync() {
     }
 }
 
+#[tokio::test]
+async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
+    const POLICIES: &str = "networkpolicies.networking.k8s.io";
+    let member = Member::standalone();
+    let nodes = Nodes::new(member.clone(), "m1", None);
+    let peer = |name, app, phase| {
+        let mut pod = pod(name, "n2");
+        pod["metadata"]["labels"] = json!({"app": app});
+        pod["status"] = json!({"phase": phase, "podIP": "10.244.2.2"});
+        pod
+    };
+    for namespace in ["ns", "other"] {
+        let from = json!([{"podSelector": {"matchLabels": {"app": "client"}}}]);
+        let policy = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+            "metadata": {"namespace": namespace, "name": namespace},
+            "spec": {"policyTypes": ["Ingress"], "ingress": [{"from": from}]},
+        });
+        put(&member, POLICIES, policy).await;
+    }
+    put(&member, "pods", peer("client", "client", "Running")).await;
+    put(&member, "pods", peer("unrelated", "unrelated", "Running")).await;
+    let mine = put(&member, "pods", pod("mine", "n1")).await;
+
+    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "test"}});
+    let mut older = Agent::connect_with(&nodes, "n1", &hello).await;
+    older.receive_all(&["welcome full=true", "set pods mine", "through"]).await;
+
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    let (set, gone) = (format!("set {POLICIES} ns"), format!("gone {POLICIES} ns"));
+    let expected = ["welcome full=true", "set peerpods client", &set, "set pods mine", "through"];
+    agent.receive_all(&expected).await;
+    put(&member, "pods", peer("client", "client", "Succeeded")).await;
+    agent.receive_all(&["gone peerpods client", "through"]).await;
+    write(&member, Write { key: mine, condition: Condition::Exists, change: Change::Delete }).await;
+    agent.receive_all(&["gone pods mine", &gone, "through"]).await;
+}
+
 /// Sends a certificate request.
 async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
     let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };

@@ -10,6 +10,7 @@ mod listing;
 mod loop_event;
 pub mod machine;
 mod network_sync;
+mod network_worker;
 mod node_object;
 mod object_cache;
 mod observe;
@@ -19,6 +20,7 @@ mod outbox;
 mod pod_manager;
 mod pod_state;
 mod pod_worker;
+mod policy_sync;
 pub mod pressure;
 mod pull_records;
 mod registration;
@@ -47,6 +49,7 @@ use crate::limits::{
     REDIRECT_WAIT_MAX,
 };
 use crate::network::PodNetwork;
+use crate::network::policy::PolicyFilter;
 use crate::network::routes::Routes;
 use crate::runtime::Runtime;
 use crate::service_proxy::ServiceProxy;
@@ -89,6 +92,8 @@ pub struct AgentParts {
     pub services: Arc<dyn ServiceProxy>,
     pub routes: Arc<dyn Routes>,
     pub names: Arc<dyn ClusterDns>,
+    /// `None` if the node cannot enforce NetworkPolicies.
+    pub policies: Option<Arc<dyn PolicyFilter>>,
     pub volumes: Arc<dyn Volumes>,
     /// A PersistentVolume goes to the first driver that supports it.
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
@@ -130,6 +135,7 @@ impl Agent {
             services,
             routes,
             names,
+            policies,
             volumes,
             drivers,
             plugins,
@@ -139,8 +145,13 @@ impl Agent {
         let interfaces =
             PodInterfaces { node, runtime, network, volumes, drivers, plugins, pull_records, logs };
         let runtime = interfaces.runtime.info().name;
-        let network =
-            NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
+        let network = NetworkInterfaces {
+            network: interfaces.network.clone(),
+            services,
+            routes,
+            names,
+            policies,
+        };
         Self {
             members,
             sessions,

@@ -4,6 +4,7 @@ pub mod cni;
 pub(crate) mod error;
 pub mod nft;
 pub mod plan;
+pub mod policy;
 pub mod routes;
 
 pub use error::NetworkError;
@@ -44,6 +45,10 @@ pub trait PodNetwork: Send + Sync {
     /// Undoes `attach`. Idempotent. After an error the sandbox may still have its address, and the
     /// caller must retry.
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>>;
+    /// Whether the source checks cover every pod and packet. NetworkPolicies rely on them.
+    fn can_check_sources(&self) -> bool {
+        false
+    }
     /// Sets whether a pod can send only with its own addresses, which is the default. Takes effect
     /// with the next `restore`.
     fn set_source_checks(&self, _enabled: bool) {}

@@ -6,6 +6,7 @@ pub mod load;
 pub mod machine;
 pub mod network;
 pub mod pod_network;
+pub mod policies;
 pub mod quic;
 pub mod runtime;
 pub mod services;

@@ -27,6 +27,9 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
         | Bug::ReadIndexSkipped => "nodes 0\nfor 10s",
         Bug::AcknowledgedBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
         Bug::VolumeDetachedInUse => include_str!("../scenarios/attachments.txt"),
+        Bug::PodStartsBeforePolicies | Bug::PolicyPeerKept => {
+            include_str!("../scenarios/network-policies.txt")
+        }
         _ => "",
     };
     let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");

@@ -27,6 +27,7 @@ use crate::adapters::load::Load;
 use crate::adapters::machine::{FailureRates, Machine};
 use crate::adapters::network::Network;
 use crate::adapters::pod_network::SimulatedPodNetwork;
+use crate::adapters::policies::SimulatedPolicies;
 use crate::adapters::quic::{Identities, Quic, Sockets};
 use crate::adapters::runtime::SimulatedRuntime;
 use crate::adapters::services::{Applied, SimulatedServices};
@@ -50,6 +51,7 @@ use link::peer::Peer;
 use link::sessions::Sessions;
 use model::object::uid::Uid;
 use node::dns::DnsInputs;
+use node::network::policy::PolicyTable;
 use node::network::routes::DesiredRoutes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -97,6 +99,7 @@ pub(crate) struct NodeHost {
     services: SimulatedServices,
     routes: Applied<DesiredRoutes>,
     names: Applied<DnsInputs>,
+    policies: Applied<PolicyTable>,
     volumes: SimulatedVolumes,
     pub(crate) plugin: SimulatedPlugin,
 }
@@ -169,6 +172,7 @@ impl Harness {
                 services: SimulatedServices::default(),
                 routes: Applied::default(),
                 names: Applied::default(),
+                policies: Applied::default(),
                 volumes: SimulatedVolumes::default(),
                 plugin: SimulatedPlugin::new(scenario.node(number), &mounts),
             };
@@ -294,6 +298,14 @@ impl Harness {
     /// The DNS data of each machine, by node name.
     pub(crate) fn names(&self) -> BTreeMap<String, Option<DnsInputs>> {
         self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.names.last())).collect()
+    }
+
+    /// The rules of NetworkPolicies on each machine, by node name.
+    pub(crate) fn policies(&self) -> BTreeMap<String, Option<PolicyTable>> {
+        self.hosts
+            .iter()
+            .map(|(node, host)| (self.node_name(*node), host.policies.last()))
+            .collect()
     }
 
     /// The name of the agent's Node.
@@ -493,6 +505,10 @@ impl Harness {
             services: Arc::new(host.services.clone()),
             routes: Arc::new(host.routes.clone()),
             names: Arc::new(host.names.clone()),
+            policies: Some(Arc::new(SimulatedPolicies {
+                rules: host.policies.clone(),
+                machine: Some(host.machine.clone()),
+            })),
             volumes: Arc::new(host.volumes.with_faults(host.machine.faults())),
             drivers: vec![Arc::new(host.volumes.clone())],
             plugins: host.plugin.open().await,

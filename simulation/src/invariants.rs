@@ -19,6 +19,7 @@ mod field_ownership;
 mod garbage_collection;
 mod ingress_exposure;
 mod ingress_hosts;
+mod isolated_at_start;
 mod job_counts;
 #[cfg(test)]
 mod log_example;
@@ -209,6 +210,7 @@ pub const ALL: &[Invariant] = &[
         preemption,
         "only a nominated pod of higher priority preempts, and it prefers victims without a budget"
     ),
+    invariant!(isolated_at_start, "no container starts before its NetworkPolicies isolate its pod"),
     invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
 ];
 

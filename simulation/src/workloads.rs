@@ -17,6 +17,7 @@ pub(crate) mod log;
 pub(crate) mod log_watch;
 pub(crate) mod metrics;
 mod namespaces;
+pub(crate) mod network_policies;
 mod priorities;
 mod quotas;
 mod rollouts;
@@ -33,7 +34,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 22] = [
+pub const ALL: [&Workload; 23] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -56,6 +57,7 @@ pub const ALL: [&Workload; 22] = [
     &ingress::WORKLOAD,
     &volumes::WORKLOAD,
     &attachments::WORKLOAD,
+    &network_policies::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

@@ -13,6 +13,9 @@ mod ingress_contract;
 #[path = "../../node/tests/plugin_contract.rs"]
 mod plugin_contract;
 mod pod_network;
+mod policies;
+#[path = "../../node/tests/policy_contract.rs"]
+mod policy_contract;
 mod routes;
 #[path = "../../node/tests/routes_contract.rs"]
 mod routes_contract;

@@ -30,6 +30,12 @@ view! {
 }
 
 view! {
+    IPBlock;
+    cidr "cidr": &'a str,
+    except "except": List<'a, &'a str>,
+}
+
+view! {
     Ingress;
     metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": IngressSpec<'a>,
@@ -119,6 +125,50 @@ view! {
     IngressTLS;
     hosts "hosts": List<'a, &'a str>,
     secret_name "secretName": &'a str,
+}
+
+view! {
+    NetworkPolicy;
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
+    spec "spec": NetworkPolicySpec<'a>,
+}
+kind! {
+    NetworkPolicy, "networking.k8s.io/v1",
+    "networkpolicies.networking.k8s.io"
+}
+
+view! {
+    NetworkPolicyEgressRule;
+    ports "ports": List<'a, NetworkPolicyPort<'a>>,
+    to "to": List<'a, NetworkPolicyPeer<'a>>,
+}
+
+view! {
+    NetworkPolicyIngressRule;
+    ports "ports": List<'a, NetworkPolicyPort<'a>>,
+    from "from": List<'a, NetworkPolicyPeer<'a>>,
+}
+
+view! {
+    NetworkPolicyPeer;
+    pod_selector "podSelector": super::meta_v1::LabelSelector<'a>,
+    namespace_selector "namespaceSelector": super::meta_v1::LabelSelector<'a>,
+    ip_block "ipBlock": IPBlock<'a>,
+}
+
+view! {
+    NetworkPolicyPort;
+    protocol "protocol": &'a str,
+    port "port": IntOrString<'a>,
+    end_port "endPort": Option<i64>,
+}
+
+view! {
+    NetworkPolicySpec;
+    pod_selector "podSelector": super::meta_v1::LabelSelector<'a>,
+    ingress "ingress": List<'a, NetworkPolicyIngressRule<'a>>,
+    egress "egress": List<'a, NetworkPolicyEgressRule<'a>>,
+    policy_types "policyTypes": List<'a, &'a str>,
 }
 
 view! {

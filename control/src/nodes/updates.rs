@@ -42,6 +42,8 @@ pub(crate) enum NodeUpdate {
     Set(Arc<Object>),
     /// The route to another node, as JSON.
     Route(Bytes),
+    /// A pod or a namespace that a NetworkPolicy selects: the resource name, and JSON.
+    Peer(&'static str, Bytes),
     Delete(Key),
 }
 
@@ -50,6 +52,7 @@ impl NodeUpdate {
         match self {
             Self::Set(object) => &object.key.resource,
             Self::Route(_) => ROUTES,
+            Self::Peer(resource, _) => resource,
             Self::Delete(key) => &key.resource,
         }
     }
@@ -175,6 +178,12 @@ impl Feed {
         sets.append(&mut deleted_pods);
         sets.append(&mut deleted);
         sets
+    }
+
+    /// The namespaces of the pods that the node has.
+    pub(crate) fn pod_namespaces(&self) -> BTreeSet<Arc<str>> {
+        let keys = self.sent.range(Key::new(PODS, "", "")..).map(|(key, _)| key);
+        keys.take_while(|key| &*key.resource == PODS).map(|key| key.namespace.clone()).collect()
     }
 
     fn is_other_node(&self, key: &Key) -> bool {
@@ -318,6 +327,7 @@ mod tests {
         let line = |update: &NodeUpdate| match update {
             NodeUpdate::Set(object) => format!("set {}", object.key),
             NodeUpdate::Route(route) => format!("route {}", String::from_utf8_lossy(route)),
+            NodeUpdate::Peer(resource, _) => format!("set {resource}"),
             NodeUpdate::Delete(key) => format!("gone {key}"),
         };
         updates.iter().map(line).collect()

@@ -108,6 +108,10 @@ bugs! {
         "an agent starts a container that is already starting",
     ExitNotNoticed "exit-not-noticed"
         "an agent does not notice that a container has exited",
+    PodStartsBeforePolicies "pod-starts-before-policies"
+        "an agent starts a container before the rules of its NetworkPolicies are in effect",
+    PolicyPeerKept "policy-peer-kept"
+        "a deleted pod's address stays allowed by the NetworkPolicies of other nodes",
     PodRecreatedEarly "pod-recreated-early"
         "a StatefulSet recreates a pod while the old pod of that name may still run",
     QuotaChargedLate "quota-charged-late"

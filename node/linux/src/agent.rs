@@ -14,6 +14,7 @@ use crate::network::bridge::Bridge;
 use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
 use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
+use crate::network::policy::NftablesPolicies;
 use crate::runtime::cri::Cri;
 use crate::runtime::embedded::Embedded;
 use crate::runtime::handler::{self, Handler, HandlerFlag};
@@ -34,6 +35,7 @@ use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_
 use node::agent::{ImageSharing, PullRecords};
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
+use node::network::policy::{PolicyFilter, PolicyTable};
 use node::network::routes::{NoRoutes, Routes};
 use node::pod::sysctl::SysctlPattern;
 use node::runtime::{Runtime, RuntimeInfo};
@@ -203,6 +205,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         machine,
         meter: Arc::new(HostMeter { dir: dir.to_owned() }),
         runtime,
+        policies: network.is_some().then(|| open_policies(&identity.node, dir)),
         network,
         services,
         routes,
@@ -469,6 +472,10 @@ async fn open_service_proxy(
     }
 }
 
+fn open_policies(node: &str, dir: &Path) -> Arc<dyn PolicyFilter> {
+    Arc::new(NftablesPolicies::new(&agent_id(node, dir)))
+}
+
 /// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
 fn open_dns(config: &Config, dir: &Path, runtime: &RuntimeInfo) -> Arc<dyn ClusterDns> {
     if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
@@ -545,6 +552,8 @@ pub fn purge<'a>(
         }
         if let Some(network) = network {
             network.purge().await;
+            // A machine without nft has no rules.
+            let _ = open_policies(&identity.node, &dir).apply(&PolicyTable::default()).await;
             oci::remove_empty_cgroups();
         }
         Ok(pods)

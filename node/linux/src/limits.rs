@@ -126,3 +126,5 @@ pub const VOLUME_PLUGIN_ANSWER_MAX: usize = 1 << 20;
 pub const CSI_SEARCH_EVERY: Duration = Duration::from_secs(1);
 pub const CSI_REGISTRATION_WAIT: Duration = Duration::from_secs(10);
 pub const CSI_REGISTRATION_PAUSE_MAX: Duration = Duration::from_secs(120);
+/// How long `modprobe` may take to load a kernel module.
+pub const MODPROBE_TIMEOUT: Duration = Duration::from_secs(10);

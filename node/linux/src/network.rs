@@ -7,6 +7,7 @@ pub mod kernel;
 mod links;
 mod netns;
 mod ping;
+pub mod policy;
 mod routing_table;
 mod source_checks;
 mod vxlan;

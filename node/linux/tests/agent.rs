@@ -59,6 +59,7 @@ fn agent(
         services: Arc::new(Userspace::new()),
         routes: Arc::new(NoRoutes),
         names: Arc::new(NoDns),
+        policies: None,
         volumes: Arc::new(Directory::new(fixture.dir())),
         drivers: Vec::new(),
         plugins: Default::default(),

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const GATEWAY: &str = "10.244.201.1";
-const BROADCAST: [u8; 6] = [0xff; 6];
+pub(crate) const BROADCAST: [u8; 6] = [0xff; 6];
 /// A bridge passes frames for this address to the host without applying its rules.
 const LINK_LOCAL: [u8; 6] = [0x01, 0x80, 0xc2, 0, 0, 0x0e];
-const IPV4: [u8; 2] = [0x08, 0x00];
+pub(crate) const IPV4: [u8; 2] = [0x08, 0x00];
 const ARP: [u8; 2] = [0x08, 0x06];
-const IPV6: [u8; 2] = [0x86, 0xdd];
+pub(crate) const IPV6: [u8; 2] = [0x86, 0xdd];
 
 /// Collects the texts of datagrams.
 pub(crate) struct Receiver(UdpSocket);
@@ -29,6 +29,19 @@ impl Receiver {
         let socket = UdpSocket::bind(("0.0.0.0", Self::PORT)).expect("a port");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Self(socket)
+    }
+
+    /// Also receives IPv6 datagrams, and returns whether the machine has IPv6.
+    pub(crate) fn with_ipv6() -> (Self, bool) {
+        let disabled = std::fs::read_to_string("/proc/sys/net/ipv6/conf/eth0/disable_ipv6");
+        if !disabled.is_ok_and(|value| value.trim() == "0") {
+            return (Self::new(), false);
+        }
+        let socket = UdpSocket::bind(("::", Self::PORT)).expect("a port");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        // Unlike an IPv4 socket, it receives only the groups that it has joined itself.
+        socket.join_multicast_v4(&[224, 0, 0, 1].into(), &Ipv4Addr::UNSPECIFIED).expect("joins");
+        (Self(socket), true)
     }
 
     /// The texts that arrive before the text `end`.
@@ -58,7 +71,7 @@ fn octets(ip: &str) -> [u8; 4] {
 }
 
 /// The checksum of RFC 1071, for an even number of bytes.
-fn checksum(bytes: &[u8]) -> [u8; 2] {
+pub(crate) fn checksum(bytes: &[u8]) -> [u8; 2] {
     let sum: u32 = bytes.chunks(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
 }
@@ -74,13 +87,13 @@ fn router_advertisement() -> Vec<u8> {
 }
 
 /// The link `eth0` of the current namespace.
-fn eth0() -> nix::sys::socket::LinkAddr {
+pub(crate) fn eth0() -> nix::sys::socket::LinkAddr {
     let all = nix::ifaddrs::getifaddrs().expect("the addresses");
     let mut own = all.filter(|one| one.interface_name == "eth0");
     own.find_map(|one| one.address?.as_link_addr().copied()).expect("the link")
 }
 
-fn send_frame(to: [u8; 6], from: [u8; 6], kind: [u8; 2], payload: &[u8]) {
+pub(crate) fn send_frame(to: [u8; 6], from: [u8; 6], kind: [u8; 2], payload: &[u8]) {
     let raw = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, None);
     let frame = [&to[..], &from, &kind, payload].concat();
     sendto(raw.expect("a socket").as_raw_fd(), &frame, &eth0(), MsgFlags::empty()).expect("sends");

@@ -19,6 +19,9 @@ mod nested_volumes;
 mod network;
 #[path = "../../tests/plugin_contract.rs"]
 mod plugin_contract;
+mod policies;
+#[path = "../../tests/policy_contract.rs"]
+mod policy_contract;
 mod registry;
 mod routes;
 #[path = "../../tests/routes_contract.rs"]

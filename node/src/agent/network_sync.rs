@@ -1,14 +1,18 @@
-//! Keeps the node's network up to date: Service rules, routes to other nodes, and DNS records. Each
-//! part is applied as a whole, one update at a time, and retried with back-off.
+//! Keeps the node's network up to date: Service rules, routes to other nodes, DNS records and
+//! NetworkPolicies. Each part is applied as a whole, one update at a time, and retried with
+//! back-off.
 use super::events::{Event, EventRecorder};
 use super::object_cache::{ObjectCache, ObjectKey};
+use super::pod_state::PodState;
+use super::policy_sync::{AppliedPolicies, PolicySync};
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY, ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY,
-    SERVICE_SETTLE,
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, POLICIES_EVERY, ROUTES_EVERY, ROUTES_SETTLE_MAX,
+    SERVICE_PORTS_EVERY, SERVICE_SETTLE,
 };
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
+use crate::network::policy::PolicyFilter;
 use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, Routes};
 use crate::service_proxy::protected::ClusterAddresses;
 use crate::service_proxy::table::{Host, ServiceTable, service_table};
@@ -35,6 +39,7 @@ pub(crate) struct NetworkInterfaces {
     pub(crate) services: Arc<dyn ServiceProxy>,
     pub(crate) routes: Arc<dyn Routes>,
     pub(crate) names: Arc<dyn ClusterDns>,
+    pub(crate) policies: Option<Arc<dyn PolicyFilter>>,
 }
 
 /// The result of an update that was applied.
@@ -43,6 +48,7 @@ pub(crate) enum Applied {
     Warning(Option<String>),
     /// The ports that the Service proxy could not open.
     Unserved(Vec<UnservedPort>),
+    Policies(AppliedPolicies),
 }
 
 pub(crate) struct NetworkSync {
@@ -50,7 +56,8 @@ pub(crate) struct NetworkSync {
     node: String,
     host_ip: Option<Ipv4Addr>,
     /// In the order of `NetworkPart::ALL`.
-    schedules: [UpdateSchedule; 3],
+    schedules: [UpdateSchedule; 4],
+    pub(super) policies: PolicySync,
     /// The other nodes on the same machine. Service rules depend on these and on no other route.
     neighbours: Vec<Route>,
     unserved: Vec<UnservedPort>,
@@ -61,6 +68,11 @@ pub(crate) struct NetworkSync {
 impl NetworkSync {
     pub(crate) fn new(interfaces: NetworkInterfaces, node: &str, host_ip: &str) -> Self {
         Self {
+            policies: PolicySync::new(
+                interfaces.policies.clone(),
+                interfaces.network.as_deref(),
+                &*interfaces.services,
+            ),
             interfaces,
             node: node.to_owned(),
             host_ip: host_ip.parse().ok(),
@@ -86,6 +98,13 @@ impl NetworkSync {
         self.schedules[NetworkPart::Routes as usize].plan(now + delay);
     }
 
+    /// Schedules an update of the policies after a pod of this node has changed.
+    pub(crate) fn schedule_for_pod(&mut self, cache: &ObjectCache, now: Millis) {
+        if self.policies.is_active(cache) {
+            self.schedule(&[NetworkPart::Policies], now);
+        }
+    }
+
     pub(crate) fn next_update(&self) -> Option<Millis> {
         self.schedules.iter().filter_map(UpdateSchedule::next_due).min()
     }
@@ -97,12 +116,13 @@ impl NetworkSync {
 
     /// Takes the part's inputs from the cache, and returns the call that applies them. `range` is
     /// the node's podCIDR.
-    pub(crate) fn update(
+    pub(crate) fn update<'a>(
         &mut self,
         part: NetworkPart,
         cache: &ObjectCache,
         range: Option<Cidr>,
         domain: &str,
+        pods: impl Iterator<Item = &'a PodState>,
     ) -> BoxFuture<'static, Result<Applied, String>> {
         let list = |resource| -> Vec<Value> { cache.list(resource).cloned().collect() };
         let interfaces = self.interfaces.clone();
@@ -110,6 +130,10 @@ impl NetworkSync {
         match part {
             NetworkPart::Routes => self.update_routes(cache, range),
             NetworkPart::Services => self.update_services(cache, range),
+            NetworkPart::Policies => {
+                let update = self.policies.update(cache, range, pods);
+                Box::pin(async move { update.await.map(Applied::Policies) })
+            }
             NetworkPart::Dns if dns_is_off => Box::pin(async move {
                 interfaces
                     .names
@@ -210,10 +234,15 @@ impl NetworkSync {
         let result = result.map(|applied| match applied {
             Applied::Warning(warning) => warning,
             Applied::Unserved(ports) => self.retry_unserved(ports, now),
+            Applied::Policies(applied) => self.policies.record_success(applied),
         });
+        if part == NetworkPart::Policies && result.is_err() {
+            self.policies.record_failure();
+        }
+        let is_unused = part == NetworkPart::Policies && !self.policies.has_rules();
         let schedule = &mut self.schedules[part as usize];
         let changed = schedule.end(result, now);
-        if let Some(period) = part.resync_period() {
+        if !is_unused && let Some(period) = part.resync_period() {
             schedule.plan(now + period);
         }
         let part = part.name();
@@ -304,10 +333,11 @@ pub(crate) enum NetworkPart {
     Routes,
     Services,
     Dns,
+    Policies,
 }
 
 impl NetworkPart {
-    pub(crate) const ALL: [Self; 3] = [Self::Routes, Self::Services, Self::Dns];
+    pub(crate) const ALL: [Self; 4] = [Self::Routes, Self::Services, Self::Dns, Self::Policies];
 
     /// The Node condition that is true while this part cannot be applied. Services have none.
     pub(crate) fn condition(self) -> Option<&'static str> {
@@ -316,6 +346,7 @@ impl NetworkPart {
             // Kubernetes' own condition, whose taint keeps new pods off the node.
             Self::Routes => Some("NetworkUnavailable"),
             Self::Dns => Some("DNSUnavailable"),
+            Self::Policies => Some("NetworkPolicyUnavailable"),
         }
     }
 
@@ -325,6 +356,7 @@ impl NetworkPart {
             Self::Services => "Services are reachable",
             Self::Routes => "pods of other nodes are reachable",
             Self::Dns => "the DNS configuration is applied",
+            Self::Policies => "no NetworkPolicy of this node waits to be applied",
         }
     }
 
@@ -334,6 +366,7 @@ impl NetworkPart {
             Self::Services => "ServicesImpaired",
             Self::Routes => "NetworkImpaired",
             Self::Dns => "DNSImpaired",
+            Self::Policies => "NetworkPolicyImpaired",
         }
     }
 
@@ -344,6 +377,7 @@ impl NetworkPart {
             Self::Routes => Some(ROUTES_EVERY),
             Self::Services => Some(SERVICE_PORTS_EVERY),
             Self::Dns => None,
+            Self::Policies => Some(POLICIES_EVERY),
         }
     }
 
@@ -352,6 +386,7 @@ impl NetworkPart {
             Self::Services => "services",
             Self::Routes => "routes",
             Self::Dns => "dns",
+            Self::Policies => "policies",
         }
     }
 }

@@ -4,11 +4,14 @@ use crate::network::SERVICE_NAME_LABEL;
 use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
+use api::network_policy::{PEER_NAMESPACES, PEER_PODS};
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::NetworkPolicy;
 use api::typed::node_v1::RuntimeClass;
+use link::message::{Feature, Features};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +20,9 @@ use std::sync::Arc;
 
 /// The resource name under which the leader sends the routes to other nodes.
 pub(crate) const ROUTES: &str = "routes";
+/// The resources from which the node computes the rules of NetworkPolicies.
+pub(crate) const POLICY_RESOURCES: [&str; 3] =
+    [NetworkPolicy::RESOURCE, PEER_PODS, PEER_NAMESPACES];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ObjectKey {
@@ -66,10 +72,14 @@ struct RouteMetadata {
 }
 
 impl ObjectCache {
-    /// With `full`, the leader sends all objects again. Otherwise it sends only changes.
-    pub(crate) fn begin_session(&mut self, full: bool) {
-        self.unconfirmed =
-            if full { self.texts.keys().cloned().collect() } else { BTreeSet::new() };
+    /// With `full`, the leader sends all objects again. Otherwise it sends only changes, and all
+    /// that policies need. Under a leader that knows no policies, the node keeps those that it has.
+    pub(crate) fn begin_session(&mut self, full: bool, features: &Features) {
+        let is_sent_again = |key: &&ObjectKey| match POLICY_RESOURCES.contains(&&*key.resource) {
+            true => features.contains(Feature::NetworkPolicies),
+            false => full,
+        };
+        self.unconfirmed = self.texts.keys().filter(is_sent_again).cloned().collect();
     }
 
     /// Adds or replaces an object or a route.
@@ -157,6 +167,24 @@ impl ObjectCache {
         objects.take_while(move |(key, _)| key.resource == resource).map(|(_, object)| &**object)
     }
 
+    /// Like [`Self::get`], for use in another task.
+    pub(crate) fn get_shared(&self, key: &ObjectKey) -> Option<Arc<Value>> {
+        self.objects.get(key).cloned()
+    }
+
+    /// The objects of one namespace or of all, for use in another task.
+    pub(crate) fn list_shared(
+        &self,
+        resource: &str,
+        namespace: Option<&str>,
+    ) -> impl Iterator<Item = Arc<Value>> {
+        let start = ObjectKey::new(resource, namespace.unwrap_or_default(), "");
+        let objects = self.objects.range(start..).take_while(move |(key, _)| {
+            key.resource == resource && namespace.is_none_or(|namespace| key.namespace == namespace)
+        });
+        objects.map(|(_, object)| object.clone())
+    }
+
     /// The routes to all other nodes, ordered by name.
     pub(crate) fn routes(&self) -> impl ExactSizeIterator<Item = Route> {
         self.routes.iter().map(|(node, &(range, address))| Route {
@@ -222,7 +250,7 @@ mod tests {
         let pod =
             |name: &str, from: &str| json!({"metadata": {"name": name}, "from": from}).to_string();
         let mut cache = ObjectCache::default();
-        cache.begin_session(true);
+        cache.begin_session(true, &Features::supported());
         let sent = cache.insert("pods".into(), &pod("a", "leader")).expect("the object is valid");
         let restored =
             cache.restore(["a", "b"].map(|name| ("pods".into(), pod(name, "file").into())).into());
@@ -230,6 +258,16 @@ mod tests {
         assert_eq!(cache.advance(1), restored);
         assert_eq!(cache.get(&sent).expect("it stays")["from"], "leader");
         assert_eq!(cache.texts().collect::<Vec<_>>(), [(&sent, &pod("a", "leader").into())]);
+    }
+
+    #[test]
+    fn only_a_leader_that_knows_policies_can_remove_them() {
+        let mut cache = ObjectCache::default();
+        let key = cache.insert(NetworkPolicy::RESOURCE.into(), "{}").expect("the object is valid");
+        cache.begin_session(true, &Features::default());
+        assert_eq!(cache.advance(1), []);
+        cache.begin_session(false, &Features::supported());
+        assert_eq!(cache.advance(2), [key]);
     }
 
     #[test]
@@ -241,7 +279,7 @@ mod tests {
             cache.insert(resource.into(), &object.to_string()).expect("the object is valid")
         };
         let mut cache = ObjectCache::default();
-        cache.begin_session(true);
+        cache.begin_session(true, &Features::supported());
         let old = [("configmaps", "m"), ("pods", "a"), (ROUTES, "n2")]
             .map(|(of, name)| insert(&mut cache, of, name));
         assert_eq!(old[1..], [ObjectKey::new("pods", "d", "a"), ObjectKey::new(ROUTES, "", "n2")]);
@@ -249,9 +287,9 @@ mod tests {
         assert!(cache.advance(5).is_empty());
         assert_eq!(cache.sources("d").config_maps.keys().collect::<Vec<_>>(), ["m"]);
         assert!(cache.sources("e").config_maps.is_empty());
-        cache.begin_session(false);
+        cache.begin_session(false, &Features::supported());
         assert!(cache.advance(6).is_empty(), "only changes were sent");
-        cache.begin_session(true);
+        cache.begin_session(true, &Features::supported());
         let new = insert(&mut cache, "pods", "b");
         insert(&mut cache, ROUTES, "n3");
         assert_eq!(cache.advance(9), old);

@@ -4,6 +4,7 @@ use super::context::NodeContext;
 use super::events::Event;
 use super::object_cache::ObjectKey;
 use super::pod_state::PodState;
+use super::policy_sync::PolicySync;
 use super::volume_requests::{self, Unavailable, VolumeRequests};
 use super::{claims, pod_worker};
 use crate::limits::ATTACH_WAIT_SILENT;
@@ -116,7 +117,13 @@ impl PodManager {
     }
 
     /// Plans the pod's next actions and starts them.
-    pub(super) fn start_actions(&mut self, pod: &Arc<Pod>, context: &mut NodeContext, now: Millis) {
+    pub(super) fn start_actions(
+        &mut self,
+        pod: &Arc<Pod>,
+        policies: &mut PolicySync,
+        context: &mut NodeContext,
+        now: Millis,
+    ) {
         let uid = &pod.metadata.uid;
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.observed.has_plugin_volumes = context.interfaces.plugins.has_pod(uid);
@@ -132,6 +139,12 @@ impl PodManager {
             plan.actions.retain(|action| *action != Action::Volumes);
         }
         pod_worker::request_tokens(state, context);
+
+        // Containers wait for the rules of NetworkPolicies. Their update triggers another sync.
+        let is_start = |action: &Action| matches!(action, Action::Start { .. });
+        if plan.actions.iter().any(is_start) && !policies.may_start(state, &context.cache) {
+            plan.actions.retain(|action| !is_start(action));
+        }
 
         for action in &plan.actions {
             state.begin(action, now);

@@ -6,7 +6,7 @@ pub(crate) mod renewal;
 
 use link::error::LinkError;
 use link::frame::FrameError;
-use link::message::{Features, FromNode, ToNode};
+use link::message::{Feature, Features, FromNode, ToNode};
 use link::session::{Receiver, Sender, Session};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -74,6 +74,13 @@ async fn exchange_messages(
             return Err(FrameError::Malformed(problem.into()).into());
         }
     };
+
+    if !features.contains(Feature::NetworkPolicies) {
+        tracing::warn!(
+            "the leader is too old to send NetworkPolicies, so this node enforces only those that \
+             it already has; upgrade the members"
+        );
+    }
 
     // Drop messages that were queued for the previous session. The sync loop sends its reports
     // again.

@@ -11,7 +11,7 @@ use super::events::Event;
 use super::loop_event::{LoopEvent, Tasks};
 use super::machine::Machine;
 use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync, dns_config_key};
-use super::object_cache::{ObjectCache, ObjectKey, ROUTES};
+use super::object_cache::{ObjectCache, ObjectKey, POLICY_RESOURCES, ROUTES};
 use super::orphans::Orphans;
 use super::outbox::Outbox;
 use super::pod_manager::PodManager;
@@ -25,7 +25,7 @@ use super::status_manager::StatusManager;
 use super::usage::UsageReporter;
 use super::volume_manager::{self, VolumeManager};
 use super::volumes_in_use::VolumesInUse;
-use super::{health, pod_worker};
+use super::{health, network_worker, pod_worker};
 use crate::limits::RELIST_EVERY;
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::state_file::StateFile;
@@ -176,7 +176,7 @@ impl SyncLoop {
         if self.has_objects() {
             let follow_up = self.state_file.sync(&self.pods, &mut self.context, now);
             self.follow_up(follow_up);
-            self.update_network(now);
+            network_worker::start_updates(&mut self.network, &self.pods, &self.context, now);
         }
         if self.context.cache_synced
             && self.orphans.begin_search(now)
@@ -248,8 +248,8 @@ impl SyncLoop {
     fn handle_message(&mut self, message: ToNode) {
         let cache = &mut self.context.cache;
         match message {
-            ToNode::Welcome { full, cluster_domain, .. } => {
-                cache.begin_session(full);
+            ToNode::Welcome { full, cluster_domain, features, .. } => {
+                cache.begin_session(full, &features);
                 self.context.defaults.domain = cluster_domain;
                 self.new_session = true;
                 self.statuses.begin_session();
@@ -316,6 +316,7 @@ impl SyncLoop {
         let (context, now) = (&self.context, rt::wall());
         match key.resource.as_str() {
             Pod::RESOURCE => {
+                self.network.schedule_for_pod(&context.cache, now);
                 let Some((state, outdated)) = self.pods.apply_change(key, context) else { return };
                 if outdated {
                     volume_manager::invalidate(state, context);
@@ -344,6 +345,9 @@ impl SyncLoop {
                 }
                 volume_manager::handle_source_change(key, &mut self.pods, context);
             }
+            resource if POLICY_RESOURCES.contains(&resource) => {
+                self.network.schedule(&[NetworkPart::Policies], now);
+            }
             _ => {}
         }
     }
@@ -369,7 +373,7 @@ impl SyncLoop {
     fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, RuntimeError>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         let now = rt::wall();
-        if pod_worker::finish_listing(state, listing, &self.context, now) {
+        if network_worker::finish_listing(&mut self.network, state, listing, &self.context, now) {
             self.sync_pod(uid, now);
         }
         if self.pods.get(uid).is_some_and(|state| state.listing.is_requested()) {
@@ -389,7 +393,12 @@ impl SyncLoop {
                     self.state_file.saves.record_end(uid);
                 }
                 if state.is_admitted() || pod.metadata.deletion_timestamp.is_some() {
-                    self.pods.start_actions(&pod, &mut self.context, now);
+                    self.pods.start_actions(
+                        &pod,
+                        &mut self.network.policies,
+                        &mut self.context,
+                        now,
+                    );
                     self.with_pod(uid, |state, context| volume_manager::refresh(state, context));
                 }
             }
@@ -422,22 +431,12 @@ impl SyncLoop {
         self.request_sync(uid);
     }
 
-    fn update_network(&mut self, now: Millis) {
-        let NodeContext { cache, defaults, tasks, .. } = &self.context;
-        while let Some(part) = self.network.begin_due(now) {
-            let range = self.context.pod_range();
-            let update = self.network.update(part, cache, range, &defaults.domain);
-            tasks.spawn(part.name(), async move { LoopEvent::NetworkUpdated(part, update.await) });
-        }
-    }
-
     fn handle_network_result(&mut self, part: NetworkPart, result: Result<Applied, String>) {
-        let changed = self.network.finish(part, result, rt::wall());
-        if changed && self.context.outbox.connected {
-            if part.condition().is_some() {
-                self.registration.update_now();
-            }
-            self.context.outbox.record_network_events(&self.network, part, &self.context.cache);
+        if self.network.finish(part, result, rt::wall()) {
+            network_worker::report(&self.network, part, &mut self.registration, &mut self.context);
+        }
+        if part == NetworkPart::Policies {
+            network_worker::sync_waiting_pods(&mut self.network, &mut self.pods, &mut self.context);
         }
     }
 

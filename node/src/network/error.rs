@@ -22,6 +22,11 @@ pub enum NetworkError {
          bridges, set pod-source-checks to \"off\" in the ConfigMap kube-system/parts"
     )]
     SourceChecks(#[source] NftError),
+    #[error(
+        "NetworkPolicies cannot filter the packets between pods: {0}; load the kernel module \
+         br_netfilter, or set network-policy to \"off\" in the ConfigMap kube-system/parts"
+    )]
+    BridgeNetfilter(#[source] SystemError),
     #[error(transparent)]
     Cni(#[from] CniError),
     #[error(transparent)]

@@ -49,6 +49,11 @@ pub trait ServiceProxy: Send + Sync {
     fn shares_machine_with(&self, _node: &str) -> bool {
         false
     }
+    /// Whether endpoints see the node as the client, so that NetworkPolicies cannot tell clients
+    /// apart.
+    fn hides_clients(&self) -> bool {
+        false
+    }
 
     fn name(&self) -> &'static str;
 }

@@ -10,7 +10,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         match name {
             "" | "TCP" => Some(Self::Tcp),
             "UDP" => Some(Self::Udp),

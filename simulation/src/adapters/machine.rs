@@ -20,6 +20,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+/// In this namespace, a NetworkPolicy selects every pod from before the pod's creation.
+pub const ISOLATED_NAMESPACE: &str = "isolated";
+
 /// The latencies and failure rates of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FailureRates {
@@ -40,7 +43,7 @@ impl FailureRates {
 }
 
 /// The period in which a container really ran.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ContainerRun {
     pub machine: Node,
     pub uid: String,
@@ -48,6 +51,8 @@ pub struct ContainerRun {
     pub from: Nanos,
     /// `None` while it is running.
     pub to: Option<Nanos>,
+    /// Its pod is in [`ISOLATED_NAMESPACE`], and was not isolated when the container started.
+    pub lacked_isolation: bool,
 }
 
 /// A shared handle to a machine.
@@ -66,6 +71,8 @@ pub(crate) struct MachineState {
     pub(crate) images: BTreeSet<String>,
     /// Each running pull holds a clone.
     pub(crate) pull: Arc<()>,
+    /// The addresses that agents have isolated in their last update since the boot.
+    pub(crate) isolated: BTreeSet<String>,
     sandboxes: BTreeMap<String, Sandbox>,
     made: u64,
     changed: Option<UnboundedSender<String>>,
@@ -104,6 +111,7 @@ impl Machine {
             installs: 0,
             images: BTreeSet::new(),
             pull: Arc::default(),
+            isolated: BTreeSet::new(),
             sandboxes: BTreeMap::new(),
             made: 0,
             changed: None,
@@ -160,6 +168,7 @@ impl Machine {
         let (world, host) = {
             let mut state = self.lock();
             state.boots += 1;
+            state.isolated.clear();
             state.changed = None;
             let ids: Vec<String> = state.sandboxes.keys().cloned().collect();
             for id in ids {
@@ -311,6 +320,8 @@ impl Machine {
             container: name,
             from: now,
             to: None,
+            lacked_isolation: sandbox.spec.namespace == ISOLATED_NAMESPACE
+                && !sandbox.ips.iter().all(|address| state.isolated.contains(address)),
         });
         state.world.note_at(
             machine,

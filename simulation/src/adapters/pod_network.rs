@@ -117,6 +117,10 @@ impl PodNetwork for SimulatedPodNetwork {
         })
     }
 
+    fn can_check_sources(&self) -> bool {
+        true
+    }
+
     fn purge(&self) -> NetworkFuture<'_, ()> {
         Box::pin(async move { self.reinstall() })
     }

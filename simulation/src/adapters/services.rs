@@ -165,7 +165,7 @@ impl<T: Clone> Applied<T> {
         Ok(None)
     }
 
-    fn set(&self, applied: Option<T>) -> Result<(), SystemError> {
+    pub(super) fn set(&self, applied: Option<T>) -> Result<(), SystemError> {
         let mut state = self.lock();
         state.failed = state.broken;
         if state.broken {

@@ -1,4 +1,4 @@
-//! Faults of a node's Service proxy, routes and DNS server.
+//! Faults of a node's Service proxy, routes, DNS server and filter of NetworkPolicies.
 use super::fault::{Fault, draw_agent};
 
 /// The port that `port-taken` occupies. The workload `load-balancers` asks for it.
@@ -6,7 +6,7 @@ pub(crate) const TAKEN_PORT: u16 = 7_000;
 
 pub(super) const NO_UPDATES: Fault = Fault {
     name: "no-network-updates",
-    description: "a node cannot update its Service rules, routes or DNS records",
+    description: "a node cannot update its Service rules, routes, DNS records or NetworkPolicies",
     rate: 100,
     lasts: (500, 25_000),
     amount_max: 0,
@@ -18,8 +18,8 @@ pub(super) const NO_UPDATES: Fault = Fault {
 
 pub(super) const FLUSH_RULES: Fault = Fault {
     name: "flush-rules",
-    description: "another program deletes a node's Service rules and routes, when the fault begins \
-        and when it ends",
+    description: "another program deletes a node's Service rules, routes and NetworkPolicies, when \
+        the fault begins and when it ends",
     rate: 100,
     lasts: (50, 2_000),
     amount_max: 0,

@@ -3,6 +3,7 @@
 mod dns;
 mod ingress;
 mod load_balancers;
+mod policies;
 mod routes;
 mod services;
 mod volumes;
@@ -76,7 +77,8 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     )?;
     ingress::check_ingress(&view, &harness.ingress.running())?;
     routes::check_routes(&view, &harness.routes())?;
-    dns::check_dns(&view, &harness.names())
+    dns::check_dns(&view, &harness.names())?;
+    policies::check_policies(&view, &harness.policies())
 }
 
 /// Checks that all members are healthy and equal, and that the Raft membership consists of exactly
@@ -102,7 +104,7 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
     for (agent, host) in harness.hosts.iter() {
         let name = harness.node_name(*agent);
         let node = view.get("nodes", "", &name).map(|node| node.value()).unwrap_or_default();
-        let reported = ["NetworkUnavailable", "DNSUnavailable"]
+        let reported = ["NetworkUnavailable", "DNSUnavailable", "NetworkPolicyUnavailable"]
             .iter()
             .any(|kind| conditions::is_true(&node, kind));
         let tainted = list(&node, "/spec/taints")
@@ -113,6 +115,7 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
             || host.services.rules.awaits_retry()
             || host.routes.awaits_retry()
             || host.names.awaits_retry()
+            || host.policies.awaits_retry()
         {
             return Err(format!("node {name} has not recovered from a failed network update"));
         }

@@ -110,6 +110,7 @@ impl FaultTarget for Harness {
             // Rules, routes and the name server do not survive a reboot.
             host.services.reinstall();
             host.routes.reinstall();
+            host.policies.reinstall();
             host.names.reinstall();
         }
     }
@@ -136,6 +137,7 @@ impl FaultTarget for Harness {
             host.network.reinstall();
             host.services.reinstall();
             host.routes.reinstall();
+            host.policies.reinstall();
             host.names.reinstall();
             host.volumes.reinstall();
             host.plugin.reinstall();
@@ -170,6 +172,7 @@ impl FaultTarget for Harness {
         if let Some(host) = self.hosts.get(&agent) {
             host.services.rules.set_broken(broken);
             host.routes.set_broken(broken);
+            host.policies.set_broken(broken);
             host.names.set_broken(broken);
         }
     }
@@ -178,6 +181,7 @@ impl FaultTarget for Harness {
         if let Some(host) = self.hosts.get(&agent) {
             host.services.rules.reinstall();
             host.routes.reinstall();
+            host.policies.reinstall();
         }
     }
 

@@ -38,6 +38,7 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let life = |machine, from, to| ContainerRun {
+            lacked_isolation: false,
             machine: Node(machine),
             uid: "u".into(),
             container: "c".into(),

@@ -68,6 +68,7 @@ mod tests {
                 });
             }
             evidence.lives = vec![ContainerRun {
+                lacked_isolation: false,
                 machine: Node(1),
                 uid: uid.clone(),
                 container: "c".into(),

@@ -53,6 +53,7 @@ mod tests {
             pod
         };
         let life = |machine, uid: &str, from, to| ContainerRun {
+            lacked_isolation: false,
             machine: Node(machine),
             uid: uid.into(),
             container: "c".into(),

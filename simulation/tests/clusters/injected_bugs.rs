@@ -27,6 +27,7 @@ cases! { its_scenario_finds:
     vote_not_saved = Bug::VoteNotSaved,
     command_applied_twice = Bug::CommandAppliedTwice,
     read_index_skipped = Bug::ReadIndexSkipped,
+    pod_starts_before_policies = Bug::PodStartsBeforePolicies,
     volume_detached_in_use = Bug::VolumeDetachedInUse,
 }
 

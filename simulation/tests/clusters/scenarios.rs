@@ -26,6 +26,7 @@ file_cases! { two_seeds_pass:
     many_lists,
     metrics,
     namespaces,
+    network_policies,
     preemption,
     quic,
     quotas,

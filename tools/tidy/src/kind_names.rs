@@ -38,6 +38,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/flow_control.rs", "FlowSchema", "a keyword in data/flow.txt"),
     ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an \
         object"),
+    ("api/src/network_policy.rs", "Ingress", "a direction of traffic, not the kind"),
     ("api/src/parts.rs", "ConfigMap", "recognises the one object that selects the parts"),
     ("api/src/rbac/bootstrap_policy.rs", "ClusterRole ClusterRoleBinding Event Role RoleBinding \
         ServiceAccount",
@@ -103,6 +104,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),
+    ("control/src/nodes/policies.rs", "Namespace NetworkPolicy Pod",
+        "selects the objects that a node needs to enforce policies"),
     ("control/src/nodes/report.rs", "Event Node Pod",
         "limits the objects that a node may write over its session"),
     ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
@@ -161,6 +164,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/sync_loop.rs", "CSIDriver ConfigMap EndpointSlice Node PersistentVolume Pod \
         Secret Service ServiceCIDR VolumeAttachment",
         "dispatches the objects that the node receives"),
+    ("node/src/agent/object_cache.rs", "NetworkPolicy", "lists the resources that each session \
+        sends again"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),

@@ -18,7 +18,7 @@ const KINDS: &[(&str, &str)] = &[
     ("core_v1", "Secret Service ServiceAccount"),
     ("discovery_v1", "EndpointSlice"),
     ("flowcontrol_v1", "FlowSchema"),
-    ("networking_v1", "Ingress IngressClass IPAddress ServiceCIDR"),
+    ("networking_v1", "Ingress IngressClass IPAddress NetworkPolicy ServiceCIDR"),
     ("node_v1", "RuntimeClass"),
     ("policy_v1", "PodDisruptionBudget"),
     ("rbac_v1", "ClusterRole ClusterRoleBinding Role RoleBinding"),

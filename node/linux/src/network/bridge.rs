@@ -371,6 +371,10 @@ impl PodNetwork for Bridge {
         })
     }
 
+    fn can_check_sources(&self) -> bool {
+        true
+    }
+
     fn set_source_checks(&self, enabled: bool) {
         self.checks_sources.store(enabled, Ordering::Relaxed);
     }

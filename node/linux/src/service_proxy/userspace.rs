@@ -81,6 +81,10 @@ impl ServiceProxy for Userspace {
         super::presence::is_announced(node)
     }
 
+    fn hides_clients(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &'static str {
         "userspace"
     }

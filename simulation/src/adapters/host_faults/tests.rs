@@ -2,6 +2,7 @@
 //! times are virtual.
 mod network;
 mod offline;
+mod policies;
 mod usage;
 mod volumes;
 

@@ -4,7 +4,7 @@ use crate::faults::{PlannedFault, TAKEN_PORT};
 use crate::harness::convergence::check_addresses;
 use serde_json::json;
 
-fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {
+pub(super) fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {
     let step = PlannedFault::read(&format!("at 0s for 1s {kind} n1")).expect("a fault");
     (step.fault.begin)(&cluster.harness, &step);
     step
@@ -17,7 +17,7 @@ fn serves_load_balancer(cluster: &TestCluster) -> bool {
         .any(|port| !port.balancer_addresses.is_empty())
 }
 
-fn has_event(cluster: &TestCluster, reason: &str) -> bool {
+pub(super) fn has_event(cluster: &TestCluster, reason: &str) -> bool {
     let view = cluster.harness.view().expect("the cluster has a leader");
     view.list("events", None).any(|event| event.value()["reason"] == reason)
 }

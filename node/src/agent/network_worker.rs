@@ -1,0 +1,74 @@
+//! Starts the updates of the node's network, and passes their results to the other parts of the
+//! sync loop.
+use super::context::NodeContext;
+use super::events::Event;
+use super::loop_event::LoopEvent;
+use super::network_sync::{NetworkPart, NetworkSync};
+use super::pod_manager::PodManager;
+use super::pod_state::PodState;
+use super::registration::Registration;
+use super::{pod_worker, policy_sync};
+use crate::runtime::{RuntimeError, SandboxView};
+use model::revision::Millis;
+
+/// Runs each update that is due in its own task.
+pub(super) fn start_updates(
+    network: &mut NetworkSync,
+    pods: &PodManager,
+    context: &NodeContext,
+    now: Millis,
+) {
+    let NodeContext { cache, defaults, tasks, .. } = context;
+    while let Some(part) = network.begin_due(now) {
+        let update =
+            network.update(part, cache, context.pod_range(), &defaults.domain, pods.iter());
+        tasks.spawn(part.name(), async move { LoopEvent::NetworkUpdated(part, update.await) });
+    }
+}
+
+/// Like [`pod_worker::finish_listing`], and updates the policies if the pod's address has changed.
+pub(super) fn finish_listing(
+    network: &mut NetworkSync,
+    state: &mut PodState,
+    listing: Result<Vec<SandboxView>, RuntimeError>,
+    context: &NodeContext,
+    now: Millis,
+) -> bool {
+    let address = policy_sync::address(state);
+    let is_listed = pod_worker::finish_listing(state, listing, context, now);
+    if policy_sync::address(state) != address {
+        network.schedule_for_pod(&context.cache, now);
+    }
+    is_listed
+}
+
+/// Reports that the problem of a part has changed.
+pub(super) fn report(
+    network: &NetworkSync,
+    part: NetworkPart,
+    registration: &mut Registration,
+    context: &mut NodeContext,
+) {
+    if context.outbox.connected {
+        if part.condition().is_some() {
+            registration.update_now();
+        }
+        context.outbox.record_network_events(network, part, &context.cache);
+    }
+}
+
+/// Syncs the pods that have waited for an update of the policies, and records its failure on them.
+pub(super) fn sync_waiting_pods(
+    network: &mut NetworkSync,
+    pods: &mut PodManager,
+    context: &mut NodeContext,
+) {
+    for uid in network.policies.take_waiting() {
+        let Some(state) = pods.get_mut(&uid) else { continue };
+        if let Some(problem) = network.problem(NetworkPart::Policies).filter(|one| one.failed) {
+            let event = Event::warning("NetworkPolicyNotApplied", "", problem.message.clone());
+            context.outbox.record_pod_event(state, &event);
+        }
+        pod_worker::request_sync(state, context);
+    }
+}

@@ -1,0 +1,110 @@
+//! The connections that the pods of one node may have, by address. Pure.
+use crate::network::address::Cidr;
+use crate::service_proxy::table::Protocol;
+use api::network_policy::Direction;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+/// The port on which pods reach the node's name server.
+pub const DNS_PORT: u16 = 53;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PolicyTable {
+    /// The node's podCIDR.
+    pub pod_range: Option<Cidr>,
+    /// The isolated pods, each with the policies that allow it some connections.
+    pub isolated: BTreeMap<(Direction, Ipv4Addr), Vec<String>>,
+    /// The rules of each policy, by `namespace/name`.
+    pub rules: BTreeMap<(Direction, String), Vec<Rule>>,
+    /// The sets of addresses that the rules share.
+    pub peers: Vec<Ranges>,
+}
+
+/// Allows some connections of an isolated pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// The addresses of the other end, as an index of [`PolicyTable::peers`]. `None` allows all.
+    pub peers: Option<usize>,
+    pub ports: Ports,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ports {
+    All,
+    Numbered(Protocol, Ranges),
+    /// Each destination has its own number for a named port.
+    Named(BTreeSet<(Ipv4Addr, Protocol, u16)>),
+    /// The node's name server at this address. Its queries may be redirected to another port.
+    NameServer(Ipv4Addr, Protocol),
+}
+
+/// Addresses or ports, as ordered ranges that do not touch. Each has a first and a last number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ranges(Vec<(u32, u32)>);
+
+/// A new connection, after Services have translated its destination.
+#[derive(Clone, Copy, Debug)]
+pub struct Connection {
+    pub from: Ipv4Addr,
+    pub to: Ipv4Addr,
+    pub protocol: Protocol,
+    pub port: u16,
+}
+
+impl PolicyTable {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.isolated.is_empty()
+    }
+
+    /// Whether the node forwards the connection. Each filter must decide in the same way.
+    #[must_use]
+    pub fn allows(&self, connection: Connection) -> bool {
+        let Connection { from, to, .. } = connection;
+        let passes = |direction, pod, peer: Ipv4Addr| {
+            let Some(policies) = self.isolated.get(&(direction, pod)) else { return true };
+            let mut rules =
+                policies.iter().flat_map(|name| &self.rules[&(direction, name.clone())]);
+            rules.any(|rule| {
+                rule.peers.is_none_or(|index| self.peers[index].contains(peer.to_bits()))
+                    && rule.ports.matches(connection)
+            })
+        };
+        from == to || (passes(Direction::Egress, from, to) && passes(Direction::Ingress, to, from))
+    }
+}
+
+impl Ports {
+    fn matches(&self, Connection { to, protocol, port, .. }: Connection) -> bool {
+        match self {
+            Self::All => true,
+            Self::Numbered(of, ports) => *of == protocol && ports.contains(port.into()),
+            Self::Named(ports) => ports.contains(&(to, protocol, port)),
+            Self::NameServer(address, of) => (*address, *of, DNS_PORT) == (to, protocol, port),
+        }
+    }
+}
+
+impl Ranges {
+    pub(super) fn new(mut ranges: Vec<(u32, u32)>) -> Self {
+        ranges.sort_unstable();
+        ranges.dedup_by(|next, kept| {
+            let touches = next.0 <= kept.1.saturating_add(1);
+            if touches {
+                kept.1 = kept.1.max(next.1);
+            }
+            touches
+        });
+        Self(ranges)
+    }
+
+    #[must_use]
+    pub fn as_slice(&self) -> &[(u32, u32)] {
+        &self.0
+    }
+
+    pub(super) fn contains(&self, number: u32) -> bool {
+        let index = self.0.partition_point(|(_, last)| *last < number);
+        self.0.get(index).is_some_and(|(first, _)| *first <= number)
+    }
+}

@@ -1,0 +1,194 @@
+//! Checks NetworkPolicies: the table of each machine decides as a plain evaluator does, which reads
+//! the objects of the whole cluster for each connection.
+use api::parts::{self, Choice, Part};
+use api::selector::LabelSelector;
+use api::unstructured::list;
+use node::network::address::Cidr;
+use node::network::policy::{Connection, Direction, PolicyTable, Ports};
+use node::service_proxy::table::Protocol;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use store::view::View;
+
+const POLICIES: &str = "networkpolicies.networking.k8s.io";
+
+/// Reports the first connection that the machine of a registered node decides wrongly.
+pub(super) fn check_policies(
+    view: &View,
+    machines: &BTreeMap<String, Option<PolicyTable>>,
+) -> Result<(), String> {
+    let values = |resource| view.list(resource, None).map(|object| object.value());
+    let mut cluster = Cluster::default();
+    let enabled = Part::NetworkPolicy.choice(view.get_key(&parts::key())) == Choice::Builtin;
+    if enabled && view.count(POLICIES, None) > 0 {
+        let running = values("pods").filter(|pod| pod["status"]["phase"] == "Running");
+        let pods = running.filter(|pod| pod["spec"]["hostNetwork"] != true);
+        cluster = Cluster {
+            policies: values(POLICIES).collect(),
+            pods: pods
+                .filter_map(|pod| Some((text(&pod["status"]["podIP"]).parse().ok()?, pod)))
+                .collect(),
+            namespaces: values("namespaces").collect(),
+        };
+    }
+
+    for (node, table) in machines.iter().filter(|(name, _)| view.get("nodes", "", name).is_some()) {
+        cluster.compare(node, table.as_ref().unwrap_or(&PolicyTable::default()))?;
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Cluster {
+    policies: Vec<Value>,
+    pods: BTreeMap<Ipv4Addr, Value>,
+    namespaces: Vec<Value>,
+}
+
+impl Cluster {
+    fn compare(&self, node: &str, table: &PolicyTable) -> Result<(), String> {
+        let mut isolated = BTreeSet::new();
+        for (address, pod) in self.pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"] == node) {
+            for direction in [Direction::Ingress, Direction::Egress] {
+                if self.selecting(direction, pod).next().is_some() {
+                    isolated.insert((direction, *address));
+                }
+            }
+        }
+        if !table.isolated.keys().eq(&isolated) {
+            let found = table.isolated.keys();
+            return Err(format!("node {node} isolates {found:?}, expected {isolated:?}"));
+        }
+
+        let peers = if isolated.is_empty() { BTreeSet::new() } else { self.addresses(table) };
+        for connection in connections(&isolated, &peers) {
+            let Connection { from, to, .. } = connection;
+            let passes = |direction, pod| {
+                !isolated.contains(&(direction, pod)) || self.allows(direction, connection)
+            };
+            let expected =
+                from == to || (passes(Direction::Egress, from) && passes(Direction::Ingress, to));
+            if table.allows(connection) != expected {
+                let verb = if expected { "drops" } else { "allows" };
+                return Err(format!("node {node} {verb} {connection:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The addresses of all pods, of another host, and at the bounds of the table's sets.
+    fn addresses(&self, table: &PolicyTable) -> BTreeSet<Ipv4Addr> {
+        let ranges = table.peers.iter().flat_map(|peers| peers.as_slice());
+        let bounds = ranges.flat_map(|&(a, b)| [a.wrapping_sub(1), a, b, b.wrapping_add(1)]);
+        let mut addresses: BTreeSet<Ipv4Addr> = bounds.map(Ipv4Addr::from_bits).collect();
+        for rule in table.rules.values().flatten() {
+            if let Ports::Named(ports) = &rule.ports {
+                addresses.extend(ports.iter().map(|(address, ..)| address));
+            }
+        }
+        addresses.extend(self.pods.keys());
+        addresses.insert(Ipv4Addr::new(192, 0, 2, 7));
+        addresses
+    }
+
+    fn selecting(&self, direction: Direction, pod: &Value) -> impl Iterator<Item = &Value> {
+        let name = if direction == Direction::Ingress { "Ingress" } else { "Egress" };
+        self.policies.iter().filter(move |policy| {
+            policy["metadata"]["namespace"] == pod["metadata"]["namespace"]
+                && list(policy, "/spec/policyTypes").iter().any(|one| one == name)
+                && selects(&policy["spec"]["podSelector"], pod)
+        })
+    }
+
+    /// Whether a policy of the isolated end allows the connection.
+    fn allows(&self, direction: Direction, connection: Connection) -> bool {
+        let (pod, peer, rules, peers) = match direction {
+            Direction::Ingress => (connection.to, connection.from, "/spec/ingress", "/from"),
+            Direction::Egress => (connection.from, connection.to, "/spec/egress", "/to"),
+        };
+        self.selecting(direction, &self.pods[&pod]).any(|policy| {
+            list(policy, rules).iter().any(|rule| {
+                let (peers, ports) = (list(rule, peers), list(rule, "/ports"));
+                (ports.is_empty() || ports.iter().any(|port| self.is_port(port, connection)))
+                    && (peers.is_empty() || peers.iter().any(|one| self.is_peer(policy, one, peer)))
+            })
+        })
+    }
+
+    fn is_peer(&self, policy: &Value, peer: &Value, address: Ipv4Addr) -> bool {
+        if let Some(block) = peer.get("ipBlock") {
+            return holds(&block["cidr"], address)
+                && !list(block, "/except").iter().any(|range| holds(range, address));
+        }
+
+        let Some(pod) = self.pods.get(&address) else { return false };
+        let name = &pod["metadata"]["namespace"];
+        let in_namespace = match peer.get("namespaceSelector") {
+            None => *name == policy["metadata"]["namespace"],
+            Some(selector) => {
+                let mut all = self.namespaces.iter();
+                all.any(|one| one["metadata"]["name"] == *name && selects(selector, one))
+            }
+        };
+        in_namespace && peer.get("podSelector").is_none_or(|selector| selects(selector, pod))
+    }
+
+    fn is_port(&self, port: &Value, connection: Connection) -> bool {
+        let number = u64::from(connection.port);
+        let matches = match &port["port"] {
+            Value::Null => true,
+            Value::String(name) => {
+                let pod = self.pods.get(&connection.to).into_iter();
+                let containers = pod.flat_map(|pod| list(pod, "/spec/containers"));
+                containers.flat_map(|container| list(container, "/ports")).any(|one| {
+                    one["name"] == *name
+                        && one["containerPort"] == number
+                        && one["protocol"] == port["protocol"]
+                })
+            }
+            first => {
+                let last = port.get("endPort").unwrap_or(first);
+                first.as_u64() <= Some(number) && Some(number) <= last.as_u64()
+            }
+        };
+        matches && text(&port["protocol"]).eq_ignore_ascii_case(connection.protocol.text())
+    }
+}
+
+/// Each connection of an isolated pod in that direction, on the ports that the workload uses.
+fn connections(
+    isolated: &BTreeSet<(Direction, Ipv4Addr)>,
+    peers: &BTreeSet<Ipv4Addr>,
+) -> Vec<Connection> {
+    let mut connections = Vec::new();
+    for &(direction, pod) in isolated {
+        for &peer in peers {
+            let (from, to) =
+                if direction == Direction::Ingress { (peer, pod) } else { (pod, peer) };
+            for protocol in [Protocol::Tcp, Protocol::Udp] {
+                connections.extend((80..=83).map(|port| Connection { from, to, protocol, port }));
+            }
+        }
+    }
+    connections
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn selects(selector: &Value, object: &Value) -> bool {
+    let selector = LabelSelector::of(selector).expect("the API server has validated the selector");
+    selector.matches_map(&object["metadata"]["labels"])
+}
+
+fn holds(range: &Value, address: Ipv4Addr) -> bool {
+    let parsed = text(range).split_once('/').and_then(|(network, length)| {
+        Some(Cidr::around(network.parse().ok()?, length.parse().ok()?))
+    });
+    parsed.is_some_and(|range| range.holds(address))
+}
+
+#[cfg(test)]
+mod tests;
