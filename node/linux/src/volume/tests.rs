@@ -416,7 +416,7 @@ fn a_sub_path_cannot_leave_its_volume() {
         |target: &Path, name: &str| symlink(target, fixture.of("e").join(name)).expect("links");
     link(Path::new("new/dir"), "inner");
     link(&outside, "absolute");
-    link(Path::new("../../../outside"), "back");
+    link(Path::new("../../../../../../outside"), "back");
     link(Path::new("nowhere"), "dangling");
     same(&mounts("e", "inner", "").expect("a link inside"), &fixture.of("e/new/dir"));
     let table = [
