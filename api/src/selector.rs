@@ -10,7 +10,7 @@ use serde_json::Value;
 ///
 /// A selector can have tens of thousands of requirements and meet every pod, so matching costs
 /// O(labels) and a logarithm, whatever the selector's size.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LabelSelector {
     /// The requirements that need their label. Like `excluded`, they are sorted by key, and there
     /// is at most one for each key and operator.
@@ -21,7 +21,7 @@ pub struct LabelSelector {
     nothing: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Requirement {
     pub key: Box<str>,
     pub operator: Operator,
