@@ -553,6 +553,13 @@ impl Harness {
         });
     }
 
+    /// Whether the member with the faulty disk reports a damaged log.
+    pub(crate) fn reports_injected_damage(&self) -> bool {
+        let corruptible = self.lock().corruptible;
+        let member = corruptible.and_then(|node| self.member(node));
+        member.is_some_and(|member| matches!(member.status().health, Health::Damaged(_)))
+    }
+
     /// Acts as the operator. Agents of deleted Nodes join again. The member with the faulty disk is
     /// replaced if it reports a damaged log, and restarted if it is otherwise unhealthy.
     pub(crate) fn restart_failed(&self) {

@@ -222,7 +222,7 @@ async fn run_phases(
     // The clients' own timeouts bound this wait.
     let _ = done.await;
     let worker = WorkloadClient::new(SETUP_CLIENT, harness, scenario, counts, watches);
-    let (wrote, converged) = if scenario.size.members_only() {
+    let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
     } else {
         recover_cluster(harness, worker, nodes).await
@@ -232,6 +232,14 @@ async fn run_phases(
     } else {
         Vec::new()
     };
+    // Retention reads old files from time to time, so it can find bit rot only now.
+    if converged.is_ok() && harness.reports_injected_damage() {
+        let replaced = || {
+            harness.restart_failed();
+            convergence::check_members(harness)
+        };
+        converged = until(CONVERGE_MAX, replaced).await;
+    }
     harness.record_divergence();
     RecoveryResult {
         recovery: observe_recovery(harness, wrote),

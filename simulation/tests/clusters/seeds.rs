@@ -7,6 +7,7 @@ file_cases! { the_seed_passes:
     seed_3_node_sync_never_finishes,
     seed_19_lagging_node_loses_its_session,
     seed_20_object_outlives_its_namespace,
+    seed_34_damage_is_found_in_an_idle_cluster,
     seed_45_node_registers_repeatedly,
     seed_49_registration_busy_loop,
     seed_121_append_exceeds_its_timeout,
