@@ -272,7 +272,7 @@ fn peer(object: &Object) -> Value {
     let metadata = json!({"namespace": &**namespace, "name": &**name, "labels": labels});
     let Some(address) = address(object) else { return json!({"metadata": metadata}) };
 
-    let pod = if object.has_text(b"containerPort") { object.value() } else { Value::Null };
+    let pod = object.value();
     let ports: Vec<&Value> =
         network_policy::named_ports(Pod::new(&pod)).map(|port| port.json()).collect();
     json!({
