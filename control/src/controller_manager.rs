@@ -2,6 +2,7 @@
 //!
 //! It turns watch events into queued keys, asks for a decision on each key, and submits the
 //! resulting commands. The controllers choose all keys, writes and timers.
+pub(crate) mod autoscaler_metrics;
 pub mod reconciler;
 mod slow_lanes;
 pub mod timings;

@@ -3,9 +3,9 @@
 mod admin_kubeconfig;
 mod audit;
 mod authentication;
-mod autoscaler_metrics;
 mod bootstrap;
 mod checkpoints;
+pub mod cloud;
 pub mod config;
 pub mod controller_manager;
 mod csr_signer;

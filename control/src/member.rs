@@ -91,6 +91,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             checkpoints: Some(checkpoints),
             sessions: Arc::new(endpoint.clone()),
             tuning: Tuning { keep: config.keep, ..Tuning::default() },
+            cloud: None,
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
             load_generator: config.load_generator,

@@ -2,9 +2,11 @@
 //! controllers and node sessions. Production and simulation both use this code. It opens no files
 //! or sockets.
 use crate::authentication;
-use crate::autoscaler_metrics::AutoscalerMetrics;
+
 use crate::bootstrap::ClusterBootstrap;
+use crate::cloud::provider::CloudProvider;
 use crate::controller_manager;
+use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
 use crate::controller_manager::reconciler::Reconciler;
 use crate::csr_signer::CsrSigner;
 use crate::directory::MemberIdentity;
@@ -47,6 +49,8 @@ pub struct MemberParts {
     pub audit: Option<AuditConfig>,
     /// Additional token authenticators.
     pub others: Vec<Arc<dyn Authenticator>>,
+    /// The cloud provider, which the member calls while it is the leader.
+    pub cloud: Option<Arc<dyn CloudProvider>>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
 }
@@ -79,6 +83,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             tuning,
             audit,
             others,
+            cloud: _,
             load_generator,
         } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);

@@ -391,6 +391,7 @@ impl Harness {
             sessions,
             tuning: self.tuning(node),
             audit: None,
+            cloud: None,
             others: Vec::new(),
             load_generator: false,
         };

@@ -78,7 +78,7 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 7] = [
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
     ("rtnetlink", &["node/linux"]),
-    ("tonic", &["node", "node/linux"]),
+    ("tonic", &["control", "node", "node/linux"]),
     ("dashmap", &["apiserver"]),
     ("loom", &["store"]),
 ];

@@ -1,0 +1,4 @@
+//! The cloud provider: zones, machines and load balancers (upstream: cloud-controller-manager and
+//! cluster-autoscaler).
+pub mod messages;
+pub mod provider;
