@@ -92,6 +92,7 @@ clean:         ## remove the pods and data of `make up`, and the build output
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \
 	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && \
 	  $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
-	  rm -rf --one-file-system members nodes kubeconfig env up.lock [mn][0-9]*.log && \
+	  rm -rf --one-file-system members nodes cloud kubeconfig env up.lock && \
+	  rm -f cloud.log [mn][0-9]*.log && \
 	  rmdir --ignore-fail-on-non-empty "$$PWD"; fi
 	@cargo clean

@@ -1,6 +1,7 @@
 //! The subcommands of `rutter`. Each module has its flags and a function that runs it.
 pub(crate) mod asof;
 pub(crate) mod bench;
+pub(crate) mod cloud;
 pub(crate) mod control;
 pub(crate) mod image;
 pub(crate) mod ingress;

@@ -1,6 +1,7 @@
 //! Groups of flags that several subcommands share.
 pub(crate) mod audit;
 pub(crate) mod authentication;
+pub(crate) mod cloud;
 pub(crate) mod cluster;
 pub(crate) mod images;
 pub(crate) mod join_token;

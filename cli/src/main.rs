@@ -70,6 +70,9 @@ enum Command {
     /// Adds, removes, replaces or lists members.
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Runs and operates the local cloud, which has zones, machines and load balancers.
+    #[command(subcommand)]
+    Cloud(commands::cloud::CloudCommand),
     /// Removes the pods, networks and mounts that stopped nodes left on this machine.
     Purge(purge::Purge),
     /// Runs benchmarks.
@@ -194,6 +197,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Token(token) => token::run(token, cli.output).await,
         Command::Member(command) => member::run(command, cli.output).await,
+        Command::Cloud(command) => commands::cloud::run(command, cli.output).await,
         Command::Purge(purge) => purge::run(purge, cli.output).await,
         Command::Bench(bench) => bench::run(bench, cli.output).await,
     }

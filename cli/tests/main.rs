@@ -5,6 +5,7 @@ mod bench;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/client.rs"]
 mod client;
+mod cloud;
 mod cluster;
 mod command_line;
 mod crash;

@@ -25,6 +25,8 @@ pub struct Config {
     pub issuers: Option<PathBuf>,
     /// The kubeconfig of a token authentication webhook.
     pub webhook: Option<PathBuf>,
+    /// The cloud provider.
+    pub cloud: Option<crate::cloud::grpc::CloudEndpoint>,
     /// The parts that the member turns off for the whole cluster when it starts.
     pub disable: Vec<api::parts::Part>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.

@@ -34,6 +34,9 @@ pub enum ControlError {
     /// An authentication configuration file is unreadable or invalid.
     #[error("{0}")]
     Trust(String),
+    /// The TLS files for the cloud provider are unreadable or invalid.
+    #[error("--cloud: {0}")]
+    Cloud(crate::cloud::provider::CloudError),
     /// The cluster has removed this member.
     #[error("member {name} was removed from cluster {cluster}")]
     Removed { name: String, cluster: String },

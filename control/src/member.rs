@@ -2,6 +2,8 @@
 //! and passes them to `wiring`.
 use crate::admin_kubeconfig::AdminKubeconfig;
 use crate::checkpoints::Checkpoints;
+use crate::cloud::grpc::GrpcCloud;
+use crate::cloud::provider::CloudProvider;
 use crate::config::{Config, StartMode};
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::error::ControlError;
@@ -91,7 +93,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             checkpoints: Some(checkpoints),
             sessions: Arc::new(endpoint.clone()),
             tuning: Tuning { keep: config.keep, ..Tuning::default() },
-            cloud: None,
+            cloud: open_cloud(config)?,
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
             load_generator: config.load_generator,
@@ -328,6 +330,11 @@ async fn first_start(
     };
     directory.save(&begun.0, &begun.1)?;
     Ok(begun)
+}
+
+fn open_cloud(config: &Config) -> Result<Option<Arc<dyn CloudProvider>>, ControlError> {
+    let Some(endpoint) = config.cloud.clone() else { return Ok(None) };
+    Ok(Some(Arc::new(GrpcCloud::new(endpoint).map_err(ControlError::Cloud)?)))
 }
 
 fn open_log(

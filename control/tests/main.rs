@@ -1,4 +1,5 @@
 //! The crate's integration tests, in one executable so that they are linked only once.
+mod cloud_grpc;
 mod decide;
 mod node_restriction;
 mod nodes;

@@ -24,6 +24,7 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         audit: None,
         issuers: None,
         webhook: None,
+        cloud: None,
         disable: Vec::new(),
         load_generator: false,
         begin,

@@ -2,6 +2,7 @@
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::cloud::CloudFlags;
 use crate::flags::join_token::{TOKEN_VARIABLE, TokenFlag};
 use crate::flags::parts::PartFlags;
 use crate::flags::retention::RetentionFlags;
@@ -41,6 +42,8 @@ pub(crate) struct Control {
     #[command(flatten)]
     parts: PartFlags,
     #[command(flatten)]
+    cloud: CloudFlags,
+    #[command(flatten)]
     retention: RetentionFlags,
     #[command(flatten)]
     audit: AuditFlags,
@@ -69,6 +72,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         audit: Some(flags.audit.file(&flags.dir)),
         issuers: flags.authentication.authentication_config.clone(),
         webhook: flags.authentication.authentication_token_webhook_config_file.clone(),
+        cloud: flags.cloud.endpoint()?,
         disable: flags.parts.disable.clone(),
         load_generator: flags.load_generator,
         begin,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Purge {
-    /// The directory of a stopped `rutter up`, or of a stopped `rutter node`.
+    /// The directory of a stopped `rutter up`, `rutter node` or `rutter cloud local`.
     #[arg(long, default_value = crate::flags::cluster::DEFAULT_DIR)]
     dir: PathBuf,
 }

@@ -1,6 +1,7 @@
 //! `rutter up`: runs a whole cluster on this machine. It starts and supervises members and nodes as
 //! child processes and writes a kubeconfig. All state is in the directory, so the same command
 //! resumes the cluster.
+mod cloud;
 mod kubeconfig;
 pub(crate) mod layout;
 mod load_balancer;
@@ -12,9 +13,11 @@ mod supervisor;
 mod systemd;
 
 use crate::client::ApiClient;
+use crate::commands::cloud::state::CloudDir;
 use crate::failure::{Failure, Output};
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::cloud::GroupFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
 use crate::flags::images::ImageFlags;
 use crate::flags::parts::PartFlags;
@@ -25,7 +28,6 @@ use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::HandlerFlag;
-use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -41,9 +43,16 @@ pub(crate) struct Up {
     /// Number of control plane members: 1, 3 or 5.
     #[arg(long, default_value_t = 3, value_parser = members_count)]
     pub(crate) members: u16,
-    /// Number of worker nodes.
+    /// Number of worker nodes. The default is 2 with --cloud.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=50))]
+    #[arg(default_value_if("cloud", "local", "2"))]
     pub(crate) nodes: u16,
+    /// Run a cloud provider on this machine: the nodes are in two zones, each load balancer has its
+    /// own address, and nodes are added for pods that fit nowhere.
+    #[arg(long, value_name = "PROVIDER", value_parser = ["local"])]
+    cloud: Option<String>,
+    #[command(flatten)]
+    groups: GroupFlags,
     /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
     /// otherwise process.
     #[arg(long, value_parser = runtime)]
@@ -94,13 +103,7 @@ pub(crate) fn runtime(text: &str) -> Result<String, String> {
 }
 
 pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
-    if up.nodes > 1 && up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri=")) {
-        let error = format!(
-            "{} nodes cannot share a CRI runtime: each would remove the pods of the others",
-            up.nodes
-        );
-        return Err(Failure::new(error, "omit --nodes or --runtime"));
-    }
+    check_flags(up)?;
     check_default_dir(&up.dir)?;
     let dir = absolute(&up.dir)?;
     let _lock = lock(&dir)?;
@@ -125,22 +128,44 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         retention: up.retention.clone(),
         audit: up.audit.absolute()?,
         authentication: up.authentication.clone(),
+        cloud_socket: up.cloud.is_some().then(|| CloudDir(dir.clone()).socket()),
         load_generator: false,
     };
+    let start_provider = || cloud::start(&dir, up.groups, up.runtime.as_deref(), node_flags(up));
+    let provider = up.cloud.is_some().then(start_provider).transpose()?;
     let target = members::start(&layout, &up.parts.disable, &mut children, &report).await?;
     let environment = write_environment(&kubeconfig::write(&layout)?)?;
     let members = (1..=up.members)
         .map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number)))
         .collect();
     rt::spawn("load balancer", load_balancer::serve(listener, members));
-    for number in 1..=up.nodes {
-        let token = operator::token(&target, "node").await?;
-        children.push(ChildProcess::start(node_process(&layout, up, number, &token))?);
+    let mut nodes = up.nodes;
+    if let Some(provider) = provider {
+        children.push(provider);
+        nodes = cloud::add_machines(&dir, &target, up.nodes).await?;
+    } else {
+        for number in 1..=up.nodes {
+            let token = operator::token(&target, "node").await?;
+            children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
+        }
     }
-    await_nodes(&target, up.nodes, &mut children, &report).await?;
-    report("up", next_steps(&environment, up));
+    await_nodes(&target, nodes, &mut children, &report).await?;
+    report("up", next_steps(&environment, up, nodes));
     systemd::notify_ready();
     supervisor::supervise(children, &layout, &report).await
+}
+
+fn check_flags(up: &Up) -> Result<(), Failure> {
+    let is_cri = up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri="));
+    if is_cri && (up.nodes > 1 || up.cloud.is_some()) {
+        let error = "nodes cannot share a CRI runtime: each would remove the pods of the others";
+        return Err(Failure::new(error, "omit --runtime, or --nodes and --cloud"));
+    }
+    if up.cloud.is_none() && CloudDir(up.dir.clone()).is_created() {
+        let error = format!("the nodes in {} are machines of the local cloud", up.dir.display());
+        return Err(Failure::new(error, "add --cloud local, or choose another --dir"));
+    }
+    Ok(())
 }
 
 /// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to
@@ -164,28 +189,37 @@ fn quoted(path: &Path) -> String {
     if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-fn next_steps(environment: &Path, up: &Up) -> String {
+fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
     let plain = up
         .runtime
         .as_deref()
         .map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
-    let how = if plain && up.nodes > 0 {
+    let how = if plain && (up.nodes > 0 || up.cloud.is_some()) {
         "Pods are plain processes of this machine (run it as root for containers): no isolation, \
          one network, no cluster IPs.\n"
     } else {
         ""
     };
+    let (zones, columns, kind, status) = match up.cloud {
+        Some(_) => (
+            " in a local cloud",
+            " -L topology.kubernetes.io/zone",
+            " --type=LoadBalancer --port=8000",
+            "cloud list",
+        ),
+        None => ("", "", " --port=80", "status"),
+    };
     let counted =
         |count: u16, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
     format!(
-        "The cluster is up: {}, {}. In another terminal:\n\n  \
-         . {}\n  kubectl get nodes\n  \
+        "The cluster is up: {}, {}{zones}. In another terminal:\n\n  \
+         . {}\n  kubectl get nodes{columns}\n  \
          kubectl create deployment hello --image=rutter.dev/hello --port=8080\n  \
-         kubectl expose deployment hello --port=80 --target-port=8080\n  rutter status\n\n\
+         kubectl expose deployment hello{kind} --target-port=8080\n  rutter {status}\n\n\
          {how}Ctrl-C stops the cluster and leaves its pods running; the same command resumes it. \
          `rutter purge --dir {}` removes the pods with their networks and mounts.",
         counted(up.members, "member"),
-        counted(up.nodes, "node"),
+        counted(nodes, "node"),
         quoted(environment),
         quoted(&up.dir)
     )
@@ -203,23 +237,16 @@ fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
     dir.canonicalize().map_err(bad)
 }
 
-fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSpec {
-    let name = format!("n{number}");
-    let home = layout.dir.join("nodes").join(&name);
+fn node_process(layout: &Layout, up: &Up, number: u16, token: String) -> ProcessSpec {
     let join: Vec<String> = (1..=up.members).map(|member| layout.link(member)).collect();
-    let mut arguments: Vec<String> = vec![
-        "node".into(),
-        "--name".into(),
-        name.clone(),
-        "--dir".into(),
-        home.display().to_string(),
-    ];
-    arguments.extend(["--join".into(), join.join(","), "--with-parent".into()]);
-    // All nodes are on this machine.
-    arguments.extend(["--pod-routes".into(), "none".into()]);
-    arguments.extend(["--kubelet-dir".into(), PRIVATE_KUBELET_DIR.into()]);
-    arguments.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
-    arguments.extend(up.images.arguments());
+    let mut flags = node_flags(up);
+    flags.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
+    ProcessSpec::node(&layout.dir, &format!("n{number}"), &join.join(","), &flags, token)
+}
+
+/// The flags that all nodes get, except for the runtime.
+fn node_flags(up: &Up) -> Vec<String> {
+    let mut arguments = up.images.arguments();
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
     }
@@ -229,12 +256,7 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     for handler in &up.runtime_handlers {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);
     }
-    ProcessSpec {
-        log: layout.dir.join(format!("{name}.log")),
-        name,
-        arguments,
-        token: Some(token.to_owned()),
-    }
+    arguments
 }
 
 /// Waits until all nodes are Ready. Fails as soon as a child exits.
@@ -258,7 +280,7 @@ async fn await_nodes(
         if rt::now().since(started) > READY_WAIT {
             return Err(Failure::new(
                 format!("only {reported} of {nodes} nodes became ready in time"),
-                "see the nodes' logs in the cluster's directory",
+                "see the nodes' logs in the cluster's directory, or with --cloud in its nodes/",
             ));
         }
         rt::sleep(POLL).await;

@@ -16,5 +16,5 @@ pub mod runtime;
 pub mod service_proxy;
 pub mod shim;
 pub mod state_file;
-mod tree;
+pub mod tree;
 pub mod volume;

@@ -10,7 +10,10 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 /// Removes a file, or a directory of any depth. A missing one counts as removed.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// If an entry cannot be removed.
+pub fn remove(path: &Path) -> io::Result<()> {
     ignore_missing(fs::symlink_metadata(path).and_then(|meta| {
         if !meta.is_dir() {
             return fs::remove_file(path);

@@ -1,7 +1,13 @@
 //! Static facts about the host: cores, memory, kernel, address and resolver (kubelet:
 //! `MachineInfo`).
+use crate::image::architecture;
+use crate::limits::PODS_MAX;
 use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
+use std::collections::BTreeMap;
+
+/// Bytes of memory that are reserved for the system and not allocatable to pods.
+const MEMORY_RESERVED: u64 = 128 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
@@ -19,4 +25,40 @@ pub struct Machine {
     pub resolver: Dns,
     /// The sysctls beyond the safe ones that the operator lets pods set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+}
+
+impl Machine {
+    /// The labels that an agent with this runtime sets, except for its host name.
+    #[must_use]
+    pub fn labels(runtime: &str) -> BTreeMap<String, String> {
+        let labels = [
+            ("kubernetes.io/os", "linux"),
+            ("kubernetes.io/arch", architecture()),
+            ("beta.kubernetes.io/os", "linux"),
+            ("beta.kubernetes.io/arch", architecture()),
+            ("rutter.dev/runtime", runtime),
+        ];
+        labels.map(|(key, value)| (key.into(), value.into())).into()
+    }
+
+    /// The Node's `status.allocatable`.
+    #[must_use]
+    pub fn allocatable(&self) -> BTreeMap<String, String> {
+        self.amounts(self.memory_bytes.saturating_sub(MEMORY_RESERVED))
+    }
+
+    /// The Node's `status.capacity`.
+    pub(crate) fn capacity(&self) -> BTreeMap<String, String> {
+        self.amounts(self.memory_bytes)
+    }
+
+    fn amounts(&self, memory_bytes: u64) -> BTreeMap<String, String> {
+        let amounts = [
+            ("cpu", self.cores.to_string()),
+            ("memory", format!("{}Ki", memory_bytes / 1_024)),
+            ("pods", PODS_MAX.to_string()),
+            ("ephemeral-storage", format!("{}Ki", self.disk_bytes / 1_024)),
+        ];
+        amounts.map(|(resource, amount)| (resource.into(), amount)).into()
+    }
 }

@@ -3,16 +3,13 @@ use super::machine::Machine;
 use super::network_sync::{NetworkPart, NetworkProblem};
 use super::pressure::Pressure;
 use crate::image::architecture;
-use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX, PODS_MAX};
+use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX};
 use crate::runtime::{ImageInfo, RuntimeInfo};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, NodeStatus};
 use api::volume_binding::local_path::STORAGE_DIRECTORY;
 use model::revision::Millis;
 use serde_json::{Value, json};
-
-/// Bytes of memory that are reserved for the system and not allocatable to pods.
-const MEMORY_RESERVED: u64 = 128 << 20;
 
 /// Kubernetes' scheduler places pods that need a feature only on nodes that declare it.
 const DECLARED_FEATURES: [&str; 2] =
@@ -36,22 +33,11 @@ pub(crate) struct NodeFacts<'a> {
 #[must_use]
 pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> Value {
     let NodeFacts { name, machine, runtime, images, .. } = *facts;
-    let amounts = |memory: u64| {
-        json!({
-            "cpu": machine.cores.to_string(), "memory": format!("{}Ki", memory / 1_024),
-            "pods": PODS_MAX.to_string(),
-            "ephemeral-storage": format!("{}Ki", machine.disk_bytes / 1_024),
-        })
-    };
-
     let known = || before.map(|node| node.status().images().json().clone()).filter(Value::is_array);
     let images = images.map(list_images).or_else(known).unwrap_or_else(|| json!([]));
     let arch = architecture();
-    let labels = json!({
-        "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": arch,
-        "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": arch,
-        "rutter.dev/runtime": runtime.name,
-    });
+    let mut labels = Machine::labels(&runtime.name);
+    labels.insert("kubernetes.io/hostname".into(), name.into());
     let annotations = json!({
         "rutter.dev/lacks": runtime.limitations.join("; "), STORAGE_DIRECTORY: machine.storage_dir,
     });
@@ -67,8 +53,8 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
         "apiVersion": Node::API_VERSION, "kind": Node::KIND,
         "metadata": {"name": name, "labels": labels, "annotations": annotations},
         "status": {
-            "capacity": amounts(machine.memory_bytes),
-            "allocatable": amounts(machine.memory_bytes.saturating_sub(MEMORY_RESERVED)),
+            "capacity": machine.capacity(),
+            "allocatable": machine.allocatable(),
             "conditions": conditions(facts, before, now),
             "addresses": [
                 {"type": "InternalIP", "address": machine.ip},

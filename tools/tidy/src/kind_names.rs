@@ -164,6 +164,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/sync_loop.rs", "CSIDriver ConfigMap EndpointSlice Node PersistentVolume Pod \
         Secret Service ServiceCIDR VolumeAttachment",
         "dispatches the objects that the node receives"),
+    ("node/src/agent/machine.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("node/src/agent/object_cache.rs", "NetworkPolicy", "lists the resources that each session \
         sends again"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",

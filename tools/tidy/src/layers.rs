@@ -21,7 +21,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("node/ingress", "model api rt https"),
     ("node/linux", "model api rt https link node"),
     ("apiserver", "model api rt https store consensus"),
-    ("control", "model api rt store link consensus apiserver scheduler controllers"),
+    ("control", "model api rt https store link consensus apiserver scheduler controllers"),
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
@@ -78,7 +78,7 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 7] = [
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
     ("rtnetlink", &["node/linux"]),
-    ("tonic", &["control", "node", "node/linux"]),
+    ("tonic", &["node", "node/linux"]),
     ("dashmap", &["apiserver"]),
     ("loom", &["store"]),
 ];

@@ -30,6 +30,7 @@ impl Cluster {
             retention: crate::flags::retention::RetentionFlags::default(),
             audit: crate::flags::audit::AuditFlags::default(),
             authentication: crate::flags::authentication::AuthenticationFlags::default(),
+            cloud_socket: None,
             load_generator: true,
         };
         std::fs::create_dir_all(dir).map_err(|error| {

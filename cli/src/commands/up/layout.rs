@@ -25,6 +25,8 @@ pub(crate) struct Layout {
     pub(crate) retention: RetentionFlags,
     pub(crate) audit: AuditFlags,
     pub(crate) authentication: AuthenticationFlags,
+    /// Where the cloud provider listens.
+    pub(crate) cloud_socket: Option<PathBuf>,
     /// Whether the members serve the load generator of `rutter bench`.
     pub(crate) load_generator: bool,
 }
@@ -89,6 +91,8 @@ impl Layout {
         arguments.extend(self.retention.arguments());
         arguments.extend(self.audit.arguments(&self.member_dir(number)));
         arguments.extend(self.authentication.arguments());
+        let cloud = self.cloud_socket.as_ref();
+        arguments.extend(cloud.map(|socket| format!("--cloud=unix:{}", socket.display())));
         arguments.extend(self.load_generator.then(|| "--load-generator".into()));
         let mut token = None;
         match mode {

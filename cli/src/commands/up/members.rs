@@ -145,6 +145,7 @@ mod tests {
             retention: RetentionFlags::default(),
             audit: crate::flags::audit::AuditFlags::default(),
             authentication: crate::flags::authentication::AuthenticationFlags::default(),
+            cloud_socket: None,
             load_generator: false,
         }
     }

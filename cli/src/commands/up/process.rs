@@ -1,6 +1,7 @@
 //! A child process of `rutter up`, with its own log file, restart backoff and graceful stop.
 use crate::failure::Failure;
 use crate::flags::join_token::TOKEN_VARIABLE;
+use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::LazyLock;
@@ -22,6 +23,26 @@ pub(crate) struct ProcessSpec {
     pub(crate) arguments: Vec<String>,
     /// A join token. Others can read a process's arguments, but not its environment.
     pub(crate) token: Option<String>,
+}
+
+impl ProcessSpec {
+    /// A node in `dir/nodes` that shares this machine with all others. `join` lists the members.
+    pub(crate) fn node(
+        dir: &Path,
+        name: &str,
+        join: &str,
+        flags: &[String],
+        token: String,
+    ) -> Self {
+        let home = dir.join("nodes").join(name).display().to_string();
+        let words = ["node", "--name", name, "--dir", &home, "--join", join, "--with-parent"];
+        let mut arguments = words.map(str::to_owned).to_vec();
+        arguments.extend(["--pod-routes".into(), "none".into()]);
+        arguments.extend(["--kubelet-dir".into(), PRIVATE_KUBELET_DIR.into()]);
+        arguments.extend_from_slice(flags);
+        let log = dir.join(format!("{name}.log"));
+        Self { name: name.into(), log, arguments, token: Some(token) }
+    }
 }
 
 /// A started child.
