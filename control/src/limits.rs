@@ -85,7 +85,7 @@ pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// The delay between attempts to join, to bootstrap, and to sign certificates.
 pub const SETUP_RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// The size of a message to or from a cloud provider. 5,000 instances may have 800 bytes each.
-pub const CLOUD_MESSAGE_BYTES_MAX: usize = 4 << 20;
+pub const CLOUD_GRPC_BYTES_MAX: usize = 4 << 20;
 /// The length of the text of a cloud provider's error.
 pub const CLOUD_STATUS_CHARS_MAX: usize = 500;
 /// The minimum size of a log segment, whatever the retention limit is.

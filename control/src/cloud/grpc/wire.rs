@@ -3,7 +3,7 @@
 //! tonic is not used: it panics on a malformed `grpc-status-details-bin`, and reports a proxy's
 //! HTTP status with the codes that promise that a call had no effect.
 use crate::cloud::provider::CloudError;
-use crate::limits::{CLOUD_MESSAGE_BYTES_MAX, CLOUD_STATUS_CHARS_MAX};
+use crate::limits::{CLOUD_GRPC_BYTES_MAX, CLOUD_STATUS_CHARS_MAX};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Collected, Limited};
 use hyper::HeaderMap;
@@ -32,7 +32,7 @@ pub(super) fn encode(message: &impl Message) -> Bytes {
 
 /// Reads a body with its trailers.
 pub(super) async fn read(body: Incoming) -> Result<Collected<Bytes>, CloudError> {
-    let read = Limited::new(body, CLOUD_MESSAGE_BYTES_MAX).collect().await;
+    let read = Limited::new(body, CLOUD_GRPC_BYTES_MAX).collect().await;
     read.map_err(|error| failed("cannot read the message", &*error))
 }
 
