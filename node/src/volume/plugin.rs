@@ -24,12 +24,7 @@ pub trait VolumePlugin: Send + Sync {
     /// Makes the volume available to the node, if the location has a staging path.
     fn stage<'a>(&'a self, at: &'a Location, request: &'a VolumeRequest) -> DriverFuture<'a, ()>;
     /// Makes the volume available at the target path.
-    fn publish<'a>(
-        &'a self,
-        at: &'a Location,
-        request: &'a VolumeRequest,
-        users: Users,
-    ) -> DriverFuture<'a, ()>;
+    fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()>;
     /// Undoes `publish`, also one that has failed or was never called.
     fn unpublish<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()>;
     /// Undoes `stage` in the same way.
@@ -49,6 +44,14 @@ pub trait VolumePlugin: Send + Sync {
     fn csi_drivers(&self) -> Option<watch::Receiver<Vec<CsiNodeDriver>>> {
         None
     }
+}
+
+/// One volume at the target path of one pod.
+#[derive(Clone, Copy, Debug)]
+pub struct Publication<'a> {
+    pub at: &'a Location,
+    pub request: &'a VolumeRequest,
+    pub users: Users,
 }
 
 /// Whether a running pod may have the volume already. Its program may rely on the files' modes.

@@ -4,7 +4,7 @@
 //! A record is on the disk before the first call that may mount, and until the last call that
 //! unmounts has succeeded. So a restarted agent knows each volume that may be mounted.
 use super::DriverError;
-use super::plugin::{Location, Users, VolumePlugin, VolumeRequest};
+use super::plugin::{Location, Publication, Users, VolumePlugin, VolumeRequest};
 use crate::state_file::StateFile;
 use api::kinds::core::persistent_volume::source_name;
 use link::message::CsiNodeDriver;
@@ -123,7 +123,8 @@ impl PluginVolumes {
         if at.staging.is_some() && !shared {
             plugin.stage(&at, request).await?;
         }
-        plugin.publish(&at, request, if shared { Users::Running } else { Users::None }).await?;
+        let users = if shared { Users::Running } else { Users::None };
+        plugin.publish(Publication { at: &at, request, users }).await?;
         record.boot = Some(self.boot.clone());
         self.save(&record).await?;
         Ok(at.target)
@@ -167,7 +168,7 @@ impl PluginVolumes {
     /// If the driver fails. The volume stays mounted.
     pub async fn republish(&self, request: &VolumeRequest) -> Result<(), DriverError> {
         let Some((plugin, at, _guard)) = self.lock_published(request).await else { return Ok(()) };
-        plugin.publish(&at, request, Users::Running).await
+        plugin.publish(Publication { at: &at, request, users: Users::Running }).await
     }
 
     /// Grows the volume to its capacity, and returns whether it did.

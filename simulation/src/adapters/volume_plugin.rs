@@ -5,7 +5,7 @@ use super::state_file::SimulatedStateFile;
 use super::volumes::VolumeFault;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
-use node::volume::plugin::{Location, Users, VolumePlugin, VolumeRequest};
+use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use node::volume::plugin_volumes::PluginVolumes;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -148,12 +148,8 @@ impl VolumePlugin for SimulatedPlugin {
         })
     }
 
-    fn publish<'a>(
-        &'a self,
-        at: &'a Location,
-        _: &'a VolumeRequest,
-        _: Users,
-    ) -> DriverFuture<'a, ()> {
+    fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()> {
+        let Publication { at, .. } = publication;
         self.call(at, "publish", |state| {
             assert!(state.staged.contains(&at.handle), "{} is published unstaged", at.handle);
             state.targets.insert(at.target.clone());

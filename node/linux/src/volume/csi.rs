@@ -15,7 +15,7 @@ use link::message::CsiNodeDriver;
 use messages as csi;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
-use node::volume::plugin::{Location, Users, VolumePlugin, VolumeRequest};
+use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use registry::{CsiRegistry, Driver, NODE_SERVICE};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,86 +58,6 @@ impl CsiPlugin {
         path.to_string_lossy().into_owned()
     }
 
-    async fn find(&self, request: &VolumeRequest) -> Result<Location, DriverError> {
-        let (source, uid) = (request.spec().csi(), &request.pod.metadata.uid);
-        let (driver, capabilities) = self.connect(source.driver()).await?;
-        let (name, plugin) =
-            (path_component(request.name())?, self.layout.plugins().join("kubernetes.io/csi"));
-        let (staging, target): (PathBuf, PathBuf) = if request.is_block() {
-            let devices = plugin.join("volumeDevices");
-            let published = devices.join("publish").join(name).join(path_component(uid)?);
-            (devices.join("staging").join(name), published)
-        } else {
-            let volume = plugin.join(&driver.info.name).join(sha256_hex(&[source.volume_handle()]));
-            let of_pod = self.layout.volume(uid, "kubernetes.io~csi", name)?;
-            (volume.join("globalmount"), of_pod.join("mount"))
-        };
-        let stages = !request.inline && capabilities.contains(&csi::STAGE_UNSTAGE_VOLUME);
-        Ok(Location {
-            driver: driver.info.name,
-            handle: source.volume_handle().to_owned(),
-            staging: stages.then_some(staging),
-            target,
-        })
-    }
-
-    async fn stage_volume(
-        &self,
-        at: &Location,
-        request: &VolumeRequest,
-    ) -> Result<(), DriverError> {
-        let (driver, capabilities) = self.connect(&at.driver).await?;
-        if let Some(staging) =
-            at.staging.as_deref().filter(|path| !mount::is_listed(path).unwrap_or(false))
-        {
-            layout::create(staging)?;
-            write_volume_data(staging, at, request)?;
-        }
-        let message = csi::NodeStageVolumeRequest {
-            volume_id: at.handle.clone(),
-            publish_context: requests::publish_context(request),
-            staging_target_path: self.path_for(&driver, at.staging.as_deref()),
-            volume_capability: Some(requests::capability(request, &capabilities)),
-            secrets: requests::secrets(&request.stage_secrets),
-            volume_context: requests::attributes(request),
-        };
-        call(&driver, "NodeStageVolume", message).await.map(|csi::NoFields {}| ())
-    }
-
-    async fn publish_volume(
-        &self,
-        at: &Location,
-        request: &VolumeRequest,
-        users: Users,
-    ) -> Result<(), DriverError> {
-        let (driver, capabilities) = self.connect(&at.driver).await?;
-        // The driver creates the target itself.
-        layout::create(at.target.parent().unwrap_or(&at.target))?;
-        write_volume_data(&at.target, at, request)?;
-
-        let (volume_context, secrets) = requests::for_pod(request);
-        let message = csi::NodePublishVolumeRequest {
-            volume_id: at.handle.clone(),
-            publish_context: requests::publish_context(request),
-            staging_target_path: self.path_for(&driver, at.staging.as_deref()),
-            target_path: self.path_for(&driver, Some(&at.target)),
-            volume_capability: Some(requests::capability(request, &capabilities)),
-            readonly: request.read_only,
-            secrets,
-            volume_context,
-        };
-        let csi::NoFields {} = call(&driver, "NodePublishVolume", message).await?;
-        if at.target.symlink_metadata().is_err() {
-            let message = "it has created nothing at the target path; its container needs the \
-                           kubelet directory with mountPropagation Bidirectional";
-            return Err(DriverError::call(&at.driver, "NodePublishVolume", message));
-        }
-        if requests::applies_group(request, &capabilities) {
-            fs_group::apply(&at.target, &request.pod, users).at(&at.target)?;
-        }
-        Ok(())
-    }
-
     /// Calls `NodeUnpublishVolume` or `NodeUnstageVolume`, and removes `path`.
     async fn undo(
         &self,
@@ -176,51 +96,6 @@ impl CsiPlugin {
         self.layout.remove_empty(path);
         Ok(())
     }
-
-    async fn check_volume(&self, at: &Location) -> Result<(), DriverError> {
-        let (driver, capabilities) = self.connect(&at.driver).await?;
-        if ![csi::GET_VOLUME_STATS, csi::VOLUME_CONDITION]
-            .iter()
-            .all(|one| capabilities.contains(one))
-        {
-            return Ok(());
-        }
-        let message = csi::PathRequest {
-            volume_id: at.handle.clone(),
-            path: self.path_for(&driver, Some(&at.target)),
-            staging_target_path: self.path_for(&driver, at.staging.as_deref()),
-        };
-        let stats: csi::NodeGetVolumeStatsResponse =
-            call(&driver, "NodeGetVolumeStats", message).await?;
-        match stats.volume_condition.filter(|condition| condition.abnormal) {
-            Some(condition) => {
-                Err(DriverError::call(&at.driver, "the health check", &condition.message))
-            }
-            None => Ok(()),
-        }
-    }
-
-    async fn expand_volume(
-        &self,
-        at: &Location,
-        request: &VolumeRequest,
-    ) -> Result<(), DriverError> {
-        let (driver, capabilities) = self.connect(&at.driver).await?;
-        if !capabilities.contains(&csi::EXPAND_VOLUME) {
-            return Ok(());
-        }
-        let capacity = request.spec().capacity().get("storage").and_then(|size| size.quantity());
-        let required_bytes = capacity.map_or(0, |size| size.thousandths() / 1_000);
-        let message = csi::NodeExpandVolumeRequest {
-            volume_id: at.handle.clone(),
-            volume_path: self.path_for(&driver, Some(&at.target)),
-            capacity_range: Some(csi::CapacityRange { required_bytes }),
-            staging_target_path: self.path_for(&driver, at.staging.as_deref()),
-            volume_capability: Some(requests::capability(request, &capabilities)),
-            secrets: requests::secrets(&request.expand_secrets),
-        };
-        call(&driver, "NodeExpandVolume", message).await.map(|csi::NoFields {}| ())
-    }
 }
 
 async fn call<M, R>(driver: &Driver, method: &'static str, message: M) -> Result<R, DriverError>
@@ -256,20 +131,82 @@ impl VolumePlugin for CsiPlugin {
     }
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
-        Box::pin(self.find(request))
+        Box::pin(async move {
+            let (source, uid) = (request.spec().csi(), &request.pod.metadata.uid);
+            let (driver, capabilities) = self.connect(source.driver()).await?;
+            let (name, plugin) =
+                (path_component(request.name())?, self.layout.plugins().join("kubernetes.io/csi"));
+            let (staging, target): (PathBuf, PathBuf) = if request.is_block() {
+                let devices = plugin.join("volumeDevices");
+                let published = devices.join("publish").join(name).join(path_component(uid)?);
+                (devices.join("staging").join(name), published)
+            } else {
+                let volume =
+                    plugin.join(&driver.info.name).join(sha256_hex(&[source.volume_handle()]));
+                let of_pod = self.layout.volume(uid, "kubernetes.io~csi", name)?;
+                (volume.join("globalmount"), of_pod.join("mount"))
+            };
+            let stages = !request.inline && capabilities.contains(&csi::STAGE_UNSTAGE_VOLUME);
+            Ok(Location {
+                driver: driver.info.name,
+                handle: source.volume_handle().to_owned(),
+                staging: stages.then_some(staging),
+                target,
+            })
+        })
     }
 
     fn stage<'a>(&'a self, at: &'a Location, request: &'a VolumeRequest) -> DriverFuture<'a, ()> {
-        Box::pin(self.stage_volume(at, request))
+        Box::pin(async move {
+            let (driver, capabilities) = self.connect(&at.driver).await?;
+            if let Some(staging) =
+                at.staging.as_deref().filter(|path| !mount::is_listed(path).unwrap_or(false))
+            {
+                layout::create(staging)?;
+                write_volume_data(staging, at, request)?;
+            }
+            let message = csi::NodeStageVolumeRequest {
+                volume_id: at.handle.clone(),
+                publish_context: requests::publish_context(request),
+                staging_target_path: self.path_for(&driver, at.staging.as_deref()),
+                volume_capability: Some(requests::capability(request, &capabilities)),
+                secrets: requests::secrets(&request.stage_secrets),
+                volume_context: requests::attributes(request),
+            };
+            call(&driver, "NodeStageVolume", message).await.map(|csi::NoFields {}| ())
+        })
     }
 
-    fn publish<'a>(
-        &'a self,
-        at: &'a Location,
-        request: &'a VolumeRequest,
-        users: Users,
-    ) -> DriverFuture<'a, ()> {
-        Box::pin(self.publish_volume(at, request, users))
+    fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()> {
+        let Publication { at, request, users } = publication;
+        Box::pin(async move {
+            let (driver, capabilities) = self.connect(&at.driver).await?;
+            // The driver creates the target itself.
+            layout::create(at.target.parent().unwrap_or(&at.target))?;
+            write_volume_data(&at.target, at, request)?;
+
+            let (volume_context, secrets) = requests::for_pod(request);
+            let message = csi::NodePublishVolumeRequest {
+                volume_id: at.handle.clone(),
+                publish_context: requests::publish_context(request),
+                staging_target_path: self.path_for(&driver, at.staging.as_deref()),
+                target_path: self.path_for(&driver, Some(&at.target)),
+                volume_capability: Some(requests::capability(request, &capabilities)),
+                readonly: request.read_only,
+                secrets,
+                volume_context,
+            };
+            let csi::NoFields {} = call(&driver, "NodePublishVolume", message).await?;
+            if at.target.symlink_metadata().is_err() {
+                let message = "it has created nothing at the target path; its container needs the \
+                           kubelet directory with mountPropagation Bidirectional";
+                return Err(DriverError::call(&at.driver, "NodePublishVolume", message));
+            }
+            if requests::applies_group(request, &capabilities) {
+                fs_group::apply(&at.target, &request.pod, users).at(&at.target)?;
+            }
+            Ok(())
+        })
     }
 
     fn unpublish<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {
@@ -284,11 +221,49 @@ impl VolumePlugin for CsiPlugin {
     }
 
     fn check<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {
-        Box::pin(self.check_volume(at))
+        Box::pin(async move {
+            let (driver, capabilities) = self.connect(&at.driver).await?;
+            if ![csi::GET_VOLUME_STATS, csi::VOLUME_CONDITION]
+                .iter()
+                .all(|one| capabilities.contains(one))
+            {
+                return Ok(());
+            }
+            let message = csi::PathRequest {
+                volume_id: at.handle.clone(),
+                path: self.path_for(&driver, Some(&at.target)),
+                staging_target_path: self.path_for(&driver, at.staging.as_deref()),
+            };
+            let stats: csi::NodeGetVolumeStatsResponse =
+                call(&driver, "NodeGetVolumeStats", message).await?;
+            match stats.volume_condition.filter(|condition| condition.abnormal) {
+                Some(condition) => {
+                    Err(DriverError::call(&at.driver, "the health check", &condition.message))
+                }
+                None => Ok(()),
+            }
+        })
     }
 
     fn expand<'a>(&'a self, at: &'a Location, request: &'a VolumeRequest) -> DriverFuture<'a, ()> {
-        Box::pin(self.expand_volume(at, request))
+        Box::pin(async move {
+            let (driver, capabilities) = self.connect(&at.driver).await?;
+            if !capabilities.contains(&csi::EXPAND_VOLUME) {
+                return Ok(());
+            }
+            let capacity =
+                request.spec().capacity().get("storage").and_then(|size| size.quantity());
+            let required_bytes = capacity.map_or(0, |size| size.thousandths() / 1_000);
+            let message = csi::NodeExpandVolumeRequest {
+                volume_id: at.handle.clone(),
+                volume_path: self.path_for(&driver, Some(&at.target)),
+                capacity_range: Some(csi::CapacityRange { required_bytes }),
+                staging_target_path: self.path_for(&driver, at.staging.as_deref()),
+                volume_capability: Some(requests::capability(request, &capabilities)),
+                secrets: requests::secrets(&request.expand_secrets),
+            };
+            call(&driver, "NodeExpandVolume", message).await.map(|csi::NoFields {}| ())
+        })
     }
 
     fn csi_drivers(&self) -> Option<watch::Receiver<Vec<CsiNodeDriver>>> {

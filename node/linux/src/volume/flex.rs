@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use nix::mount::MsFlags;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
-use node::volume::plugin::{Location, Users, VolumePlugin, VolumeRequest};
+use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -84,81 +84,6 @@ impl FlexPlugin {
         Ok(self.call(driver, "init", &[]).await?.unwrap_or_default().capabilities)
     }
 
-    async fn find(&self, request: &VolumeRequest) -> Result<Location, DriverError> {
-        let (driver, uid) = (request.spec().flex_volume().driver(), &request.pod.metadata.uid);
-        let unsupported = |feature| DriverError::Unsupported { driver: driver.into(), feature };
-        if request.is_block() {
-            return Err(unsupported("volumeMode Block"));
-        }
-        if !request.spec().mount_options().is_empty() {
-            return Err(unsupported("mountOptions"));
-        }
-
-        let attaches = self.capabilities(driver).await?.attach != Some(false);
-        // A pod must not get another volume's device by choosing its name. No object's name has an
-        // underscore.
-        let name = request.name();
-        let handle = if request.inline { format!("{uid}_{name}") } else { name.into() };
-        let mounts = self.layout.plugins().join("kubernetes.io/flexvolume");
-        let mounts = mounts.join(driver.replace('/', "~")).join("mounts");
-        Ok(Location {
-            driver: driver.into(),
-            staging: attaches.then_some(mounts.join(path_component(&handle)?)),
-            target: self.layout.volume(uid, &driver.replace('/', "~"), name)?,
-            handle,
-        })
-    }
-
-    async fn attach(&self, at: &Location, request: &VolumeRequest) -> Result<(), DriverError> {
-        let Some(staging) = &at.staging else { return Ok(()) };
-        self.layout.share()?;
-        if mount::is_listed(staging)? {
-            return Ok(());
-        }
-
-        let options = serde_json::json!(options(at, request)).to_string();
-        let attached = self.call(&at.driver, "attach", &[&options, &self.node]).await?;
-        let device = attached.unwrap_or_default().device;
-        let ready = self.call(&at.driver, "waitforattach", &[&device, &options]).await?;
-        let device = ready.map_or(device, |answer| answer.device);
-
-        layout::create(staging)?;
-        let arguments = [&*staging.to_string_lossy(), &device, &options];
-        match self.call(&at.driver, "mountdevice", &arguments).await? {
-            None if !device.is_empty() => {
-                let feature = "mountdevice, which a driver that returns a device needs";
-                Err(DriverError::Unsupported { driver: at.driver.clone(), feature })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    async fn mount(
-        &self,
-        at: &Location,
-        request: &VolumeRequest,
-        users: Users,
-    ) -> Result<(), DriverError> {
-        self.layout.share()?;
-        if !mount::is_listed(&at.target)? {
-            layout::create(&at.target)?;
-            let options = serde_json::json!(mount_options(at, request)).to_string();
-            let arguments = [&*at.target.to_string_lossy(), &options];
-            if self.call(&at.driver, "mount", &arguments).await?.is_none() {
-                bind_staged(at)?;
-            }
-        }
-        if request.read_only && mount::is_listed(&at.target)? {
-            mount::make_read_only(&at.target)?;
-        }
-
-        let has_group = !request.read_only && request.pod.spec.security_context.fs_group.is_some();
-        if has_group && self.capabilities(&at.driver).await?.fs_group != Some(false) {
-            fs_group::apply(&at.target, &request.pod, users).at(&at.target)?;
-        }
-        Ok(())
-    }
-
     /// Drivers fail for a path that is not mounted, as after a reboot or a failed mount.
     async fn unmount(
         &self,
@@ -229,20 +154,81 @@ impl VolumePlugin for FlexPlugin {
     }
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
-        Box::pin(self.find(request))
+        Box::pin(async move {
+            let (driver, uid) = (request.spec().flex_volume().driver(), &request.pod.metadata.uid);
+            let unsupported = |feature| DriverError::Unsupported { driver: driver.into(), feature };
+            if request.is_block() {
+                return Err(unsupported("volumeMode Block"));
+            }
+            if !request.spec().mount_options().is_empty() {
+                return Err(unsupported("mountOptions"));
+            }
+
+            let attaches = self.capabilities(driver).await?.attach != Some(false);
+            // A pod must not get another volume's device by choosing its name. No object's name
+            // has an underscore.
+            let name = request.name();
+            let handle = if request.inline { format!("{uid}_{name}") } else { name.into() };
+            let mounts = self.layout.plugins().join("kubernetes.io/flexvolume");
+            let mounts = mounts.join(driver.replace('/', "~")).join("mounts");
+            Ok(Location {
+                driver: driver.into(),
+                staging: attaches.then_some(mounts.join(path_component(&handle)?)),
+                target: self.layout.volume(uid, &driver.replace('/', "~"), name)?,
+                handle,
+            })
+        })
     }
 
     fn stage<'a>(&'a self, at: &'a Location, request: &'a VolumeRequest) -> DriverFuture<'a, ()> {
-        Box::pin(self.attach(at, request))
+        Box::pin(async move {
+            let Some(staging) = &at.staging else { return Ok(()) };
+            self.layout.share()?;
+            if mount::is_listed(staging)? {
+                return Ok(());
+            }
+
+            let options = serde_json::json!(options(at, request)).to_string();
+            let attached = self.call(&at.driver, "attach", &[&options, &self.node]).await?;
+            let device = attached.unwrap_or_default().device;
+            let ready = self.call(&at.driver, "waitforattach", &[&device, &options]).await?;
+            let device = ready.map_or(device, |answer| answer.device);
+
+            layout::create(staging)?;
+            let arguments = [&*staging.to_string_lossy(), &device, &options];
+            match self.call(&at.driver, "mountdevice", &arguments).await? {
+                None if !device.is_empty() => {
+                    let feature = "mountdevice, which a driver that returns a device needs";
+                    Err(DriverError::Unsupported { driver: at.driver.clone(), feature })
+                }
+                _ => Ok(()),
+            }
+        })
     }
 
-    fn publish<'a>(
-        &'a self,
-        at: &'a Location,
-        request: &'a VolumeRequest,
-        users: Users,
-    ) -> DriverFuture<'a, ()> {
-        Box::pin(self.mount(at, request, users))
+    fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()> {
+        let Publication { at, request, users } = publication;
+        Box::pin(async move {
+            self.layout.share()?;
+            if !mount::is_listed(&at.target)? {
+                layout::create(&at.target)?;
+                let options = serde_json::json!(mount_options(at, request)).to_string();
+                let arguments = [&*at.target.to_string_lossy(), &options];
+                if self.call(&at.driver, "mount", &arguments).await?.is_none() {
+                    bind_staged(at)?;
+                }
+            }
+            if request.read_only && mount::is_listed(&at.target)? {
+                mount::make_read_only(&at.target)?;
+            }
+
+            let has_group =
+                !request.read_only && request.pod.spec.security_context.fs_group.is_some();
+            if has_group && self.capabilities(&at.driver).await?.fs_group != Some(false) {
+                fs_group::apply(&at.target, &request.pod, users).at(&at.target)?;
+            }
+            Ok(())
+        })
     }
 
     fn unpublish<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {

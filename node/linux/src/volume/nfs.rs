@@ -5,7 +5,7 @@ use super::{mount, program};
 use crate::limits::VOLUME_PLUGIN_WAIT;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
-use node::volume::plugin::{Location, Users, VolumePlugin, VolumeRequest};
+use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
 
@@ -21,29 +21,6 @@ impl NfsPlugin {
     #[must_use]
     pub fn new(layout: &Layout, program: PathBuf) -> Self {
         Self { layout: layout.clone(), program }
-    }
-
-    async fn mount(&self, at: &Location, request: &VolumeRequest) -> Result<(), DriverError> {
-        self.layout.share()?;
-        if mount::is_listed(&at.target)? {
-            return Ok(());
-        }
-        layout::create(&at.target)?;
-
-        let options = request.spec().mount_options().iter();
-        let options: Vec<&str> = options.chain(request.read_only.then_some("ro")).collect();
-        let mut command = tokio::process::Command::new(&self.program);
-        command.args(["-t", NAME]);
-        if !options.is_empty() {
-            command.arg("-o").arg(options.join(","));
-        }
-        command.arg(export(request)).arg(&at.target);
-        let message = match program::run(command, VOLUME_PLUGIN_WAIT).await {
-            Ok(output) if output.status.success() => return Ok(()),
-            Ok(output) => format!("{}: {}{}", output.status, output.stdout, output.stderr),
-            Err(error) => error.to_string(),
-        };
-        Err(DriverError::call(NAME, "mount", &message))
     }
 }
 
@@ -88,13 +65,30 @@ impl VolumePlugin for NfsPlugin {
         Box::pin(async { Ok(()) })
     }
 
-    fn publish<'a>(
-        &'a self,
-        at: &'a Location,
-        request: &'a VolumeRequest,
-        _: Users,
-    ) -> DriverFuture<'a, ()> {
-        Box::pin(self.mount(at, request))
+    fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()> {
+        let Publication { at, request, .. } = publication;
+        Box::pin(async move {
+            self.layout.share()?;
+            if mount::is_listed(&at.target)? {
+                return Ok(());
+            }
+            layout::create(&at.target)?;
+
+            let options = request.spec().mount_options().iter();
+            let options: Vec<&str> = options.chain(request.read_only.then_some("ro")).collect();
+            let mut command = tokio::process::Command::new(&self.program);
+            command.args(["-t", NAME]);
+            if !options.is_empty() {
+                command.arg("-o").arg(options.join(","));
+            }
+            command.arg(export(request)).arg(&at.target);
+            let message = match program::run(command, VOLUME_PLUGIN_WAIT).await {
+                Ok(output) if output.status.success() => return Ok(()),
+                Ok(output) => format!("{}: {}{}", output.status, output.stdout, output.stderr),
+                Err(error) => error.to_string(),
+            };
+            Err(DriverError::call(NAME, "mount", &message))
+        })
     }
 
     fn unpublish<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {
