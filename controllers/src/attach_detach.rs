@@ -5,6 +5,9 @@
 //! Node lists it in both `volumesAttached`, which this controller writes, and `volumesInUse`, which
 //! the node writes. A detachment is conditional on a Node that does not list it as in use. Unlike
 //! Kubernetes, Rutter does not detach by force after a time.
+//!
+//! Also unlike Kubernetes, a volume for one writer gets a VolumeAttachment even if it needs no
+//! attaching: an `nfs` volume, or one whose CSIDriver has `attachRequired: false`.
 mod keys;
 
 use crate::framework::controller::Controller;
@@ -18,7 +21,7 @@ use crate::pod_gc::out_of_service;
 use api::event_recorder::{KubernetesEvent, reference};
 use api::kinds::core::persistent_volume::{bound_claim, is_for_one_node};
 use api::kinds::core::pod::references::volume_claims;
-use api::kinds::storage::volume_attachment::{Attachable, FLEX_ATTACHER, VOLUME_FIELD, sha256_hex};
+use api::kinds::storage::volume_attachment::{Attachable, RESERVATION, VOLUME_FIELD, sha256_hex};
 use api::typed::PodPhase;
 use api::typed::core_v1::{Node, PersistentVolume, Pod};
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
@@ -53,10 +56,7 @@ type Consumers<'a> = BTreeMap<&'a str, Vec<&'a Object>>;
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let view = context.view;
     let volume = view.get_key(key).cloned().map(Volume::new);
-    let storage = volume
-        .as_ref()
-        .and_then(|volume| Attachable::of(PersistentVolume::new(&volume.value)))
-        .filter(|storage| needs_attachment(view, storage));
+    let storage = volume.as_ref().and_then(|volume| storage_of(view, volume));
     let wanted = volume.as_ref().zip(storage.as_ref());
     let mut waiting = wanted.map(|(volume, _)| consumers(view, volume)).unwrap_or_default();
 
@@ -86,9 +86,10 @@ fn node_of(attachment: &Object) -> &str {
     attachment.facet.field("spec.nodeName").unwrap_or_default()
 }
 
-fn needs_attachment(view: &View, storage: &Attachable<'_>) -> bool {
-    let driver = view.get(CSIDriver::RESOURCE, "", storage.attacher).map(|driver| driver.value());
-    driver.is_none_or(|driver| CSIDriver::new(&driver).spec().attach_required() != Some(false))
+fn storage_of<'a>(view: &View, volume: &'a Volume) -> Option<Attachable<'a>> {
+    let volume = PersistentVolume::new(&volume.value);
+    let driver = view.get(CSIDriver::RESOURCE, "", volume.spec().csi().driver());
+    Attachable::of(volume, CSIDriver::new(&driver.map(|one| one.value()).unwrap_or_default()))
 }
 
 /// A terminating pod needs no attachment: `volumesInUse` keeps the one that it has mounted.
@@ -135,17 +136,13 @@ fn attach(
         let same_name = view.get(VolumeAttachment::RESOURCE, "", &storage.attachment_name(node));
         let mut all = view.list(VolumeAttachment::RESOURCE, None);
         let obstacle = match same_name {
-            None if exclusive => all.find(|other| other.facet.label(STORAGE) == Some(label)),
+            // The node has another attachment of the storage after `attachRequired` has changed.
+            None if exclusive => all
+                .find(|other| other.facet.label(STORAGE) == Some(label) && node_of(other) != node),
             same_name => same_name,
         };
         if let Some(obstacle) = obstacle {
-            let message = format!(
-                "Multi-Attach error for volume {name:?} Volume is already exclusively attached to \
-                 one node and can't be attached to another; it waits for the VolumeAttachment {} \
-                 of node {}",
-                obstacle.key.name,
-                node_of(obstacle),
-            );
+            let message = multi_attach_error(name, storage, obstacle);
             decision.push(pod_events(context, &pods, Some(&message), name), "attached elsewhere");
             if obstacle.facet.field(VOLUME_FIELD) != Some(name) {
                 decision.wake(Millis(context.now.0.saturating_add(ATTACH_RETRY_MILLIS)));
@@ -163,7 +160,7 @@ fn attach(
                 "attacher": storage.attacher, "nodeName": node,
                 "source": {"persistentVolumeName": name},
             },
-            "status": {"attached": storage.attacher == FLEX_ATTACHER},
+            "status": {"attached": !storage.has_external_attacher()},
         });
         let mut writes = vec![create(VolumeAttachment::RESOURCE, &attachment)?];
         if exclusive {
@@ -178,6 +175,20 @@ fn attach(
         }
     }
     Ok(())
+}
+
+fn multi_attach_error(volume: &str, storage: &Attachable<'_>, obstacle: &Object) -> String {
+    let hint = match storage.attacher {
+        RESERVATION => "; if nodes may share the volume, add ReadWriteMany to its accessModes",
+        _ => "",
+    };
+    format!(
+        "Multi-Attach error for volume {volume:?} Volume is already exclusively attached to one \
+         node and can't be attached to another; it waits for the VolumeAttachment {} of node \
+         {}{hint}",
+        obstacle.key.name,
+        node_of(obstacle),
+    )
 }
 
 /// Shows the attacher's result in the Node, or its error in Events.

@@ -39,6 +39,15 @@ fn add_volume(cluster: &mut Cluster, name: &str, mode: &str) {
     cluster.run_controllers();
 }
 
+fn add_driver_without_attacher(cluster: &mut Cluster) {
+    let driver = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver",
+        "metadata": {"name": "example.com"}, "spec": {"attachRequired": false},
+    });
+    cluster.create("csidrivers.storage.k8s.io", driver);
+    cluster.run_controllers();
+}
+
 fn add_pod(cluster: &mut Cluster, name: &str, node: &str, claim: &str) {
     let mut pod = crate::cluster::pod(name, json!({}));
     pod["spec"]["nodeName"] = node.into();
@@ -162,11 +171,41 @@ fn a_shared_volume_is_attached_to_each_node_unless_its_driver_needs_no_attachmen
     });
     assert!(has_event(&cluster, "driver example.com: no such disk"));
 
-    let driver = json!({
-        "apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver",
-        "metadata": {"name": "example.com"}, "spec": {"attachRequired": false},
-    });
-    cluster.create("csidrivers.storage.k8s.io", driver);
-    cluster.run_controllers();
+    add_driver_without_attacher(&mut cluster);
     assert!(attached_nodes(&cluster).is_empty());
+}
+
+#[test]
+fn a_volume_for_one_writer_that_needs_no_attaching_is_reserved_for_one_node() {
+    for source in ["csi", "nfs"] {
+        let (mut cluster, nodes) = cluster("ReadWriteOnce");
+        add_driver_without_attacher(&mut cluster);
+        if source == "nfs" {
+            change(&mut cluster, "persistentvolumes", "data", |volume| {
+                volume["spec"].as_object_mut().expect("a spec").remove("csi");
+                volume["spec"]["nfs"] = json!({"server": "files.example", "path": "/"});
+            });
+        }
+        add_pod(&mut cluster, "old", &nodes[0], "data");
+        add_pod(&mut cluster, "new", &nodes[1], "data");
+        assert_eq!(cluster.list(ATTACHMENTS, "")[0]["spec"]["attacher"], "reservation.rutter.dev");
+        assert!(has_event(&cluster, "add ReadWriteMany"));
+
+        change(&mut cluster, "nodes", &nodes[0], |node| {
+            node["status"]["volumesInUse"] = json!([node["status"]["volumesAttached"][0]["name"]]);
+        });
+        change(&mut cluster, "pods", "old", |pod| pod["status"]["phase"] = "Succeeded".into());
+        assert_eq!(attached_nodes(&cluster), nodes[..1], "{source}");
+        change(&mut cluster, "nodes", &nodes[0], |node| node["status"]["volumesInUse"] = json!([]));
+        assert_eq!(attached_nodes(&cluster), nodes[1..], "{source}");
+    }
+}
+
+#[test]
+fn a_mounted_volume_stays_with_its_node_when_its_driver_stops_attaching() {
+    let (mut cluster, nodes) = contested();
+    add_driver_without_attacher(&mut cluster);
+    assert_eq!(attached_nodes(&cluster), nodes[..1]);
+    add_pod(&mut cluster, "beside", &nodes[0], "data");
+    assert_eq!(attached_nodes(&cluster), [nodes[0].clone(), nodes[0].clone()]);
 }

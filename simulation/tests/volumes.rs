@@ -47,7 +47,7 @@ impl Host for SimulatedPlugin {
     }
 
     fn staged(&self) -> Option<usize> {
-        Some(self.staged().len())
+        Some(self.mounted().len())
     }
 
     fn lose_replies(&self, lose: bool) {
@@ -61,6 +61,8 @@ impl Host for SimulatedPlugin {
 
 #[tokio::test]
 async fn the_simulated_volume_plugin_passes_the_contract_test() {
-    let spec = |_: &str| serde_json::json!({"flexVolume": {"driver": "example.com/simulated"}});
-    plugin_contract::check(&SimulatedPlugin::default(), spec).await;
+    for source in ["flexVolume", "nfs"] {
+        let spec = |_: &str| serde_json::json!({source: {}});
+        plugin_contract::check(&SimulatedPlugin::default(), spec).await;
+    }
 }

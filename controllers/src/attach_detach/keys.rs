@@ -63,7 +63,8 @@ pub(super) fn all(view: &View) -> Vec<Key> {
 
 fn is_attachable(volume: &Object) -> bool {
     let spec = PersistentVolume::FIELD.spec();
-    raw::get(&volume.bytes, &spec.csi()).or(raw::get(&volume.bytes, &spec.flex_volume())).is_some()
+    let has = |source: &[&str]| raw::get(&volume.bytes, source).is_some();
+    has(&spec.csi()) || has(&spec.flex_volume()) || has(&spec.nfs())
 }
 
 fn of_attachment(attachment: &Object) -> Option<Key> {

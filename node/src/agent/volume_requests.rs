@@ -60,8 +60,7 @@ pub(super) fn complete(
     if let Some(reference) = flex.secret_ref().present().filter(|_| inline) {
         check_flex_secret(cache, pod, reference.name(), flex.driver())?;
     }
-    let attaches = !inline && CSIDriver::new(&csi_driver).spec().attach_required() != Some(false);
-    let storage = Attachable::of(typed).filter(|_| attaches);
+    let storage = if inline { None } else { Attachable::of(typed, CSIDriver::new(&csi_driver)) };
     Ok(VolumeRequest {
         pod: pod.clone(),
         inline,
@@ -169,16 +168,20 @@ fn attachment(
     storage: &Attachable<'_>,
 ) -> Result<AttachedStorage, Unavailable> {
     let name = storage.attachment_name(node);
-    let Some(object) = cache.get(&ObjectKey::new(VolumeAttachment::RESOURCE, "", &name)) else {
+    let missing = || {
         let message = "the volume is not attached to this node; the pod's other events say why";
-        return Err(Unavailable::Waiting(message.into()));
+        Unavailable::Waiting(message.into())
     };
-    let object = VolumeAttachment::new(object);
+    let object = cache.get(&ObjectKey::new(VolumeAttachment::RESOURCE, "", &name));
+    let object = VolumeAttachment::new(object.ok_or_else(missing)?);
     let mut listed = cache.node(node).into_iter().flat_map(|node| node.status().volumes_attached());
     if object.status().attached() != Some(true)
         || object.metadata().deletion_timestamp().is_set()
         || !listed.any(|listed| listed.name() == storage.unique_name)
     {
+        if !storage.has_external_attacher() {
+            return Err(missing());
+        }
         return Err(Unavailable::Waiting(format!(
             "the VolumeAttachment {name} is not attached; check the attacher of driver {}, or set \
              attachRequired to false in its CSIDriver if it has none",
@@ -241,10 +244,25 @@ mod tests {
     }
 
     #[test]
+    fn a_volume_that_needs_no_attaching_waits_only_if_it_is_for_one_writer() {
+        let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
+        let spec = json!({"attachRequired": false, "volumeLifecycleModes": ["Persistent"]});
+        let driver = [(CSIDriver::RESOURCE, json!({"metadata": {"name": "x"}, "spec": spec}))];
+        for (kind, source) in [("csi", json!({"driver": "x"})), ("nfs", json!({"server": "s"}))] {
+            for mode in ["ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany"] {
+                let source = json!({"spec": {kind: source, "accessModes": [mode]}});
+                let made = request(&driver, volume.clone(), &source);
+                assert_eq!(made.is_ok(), mode.ends_with("Many"), "{kind} {mode}: {made:?}");
+            }
+        }
+    }
+
+    #[test]
     fn a_claimed_volume_waits_until_its_attachment_and_the_node_show_it_as_attached() {
         let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
         let mut source = json!({"spec": {"csi": {"driver": "x", "volumeHandle": "h"}}});
-        let storage = Attachable::of(PersistentVolume::new(&source)).expect("a CSI volume");
+        let storage = Attachable::of(PersistentVolume::new(&source), CSIDriver::new(&Value::Null));
+        let storage = storage.expect("a CSI volume");
         let status = json!({"volumesAttached": [{"name": storage.unique_name}]});
         let node = ("nodes", json!({"metadata": {"name": "n"}, "status": status}));
         let attachment = |attached: bool| {

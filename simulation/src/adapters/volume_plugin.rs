@@ -1,8 +1,9 @@
-//! The simulated `VolumePlugin` of one machine: a flex driver whose storage any machine can mount,
-//! even several at once. The invariant `volume_one_writer` checks that they never do.
+//! The simulated `VolumePlugin` of one machine: flex, CSI and NFS, whose storage any machine can
+//! mount, even several at once. The invariant `volume_one_writer` checks that they never do.
 use super::host_faults::POLL_EVERY;
 use super::state_file::SimulatedStateFile;
 use super::volumes::VolumeFault;
+use api::kinds::core::persistent_volume::is_for_one_node;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
 use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
@@ -15,7 +16,10 @@ use std::time::Duration;
 /// The time of a call before and after its effect. An agent may die in between.
 const CALL_TAKES: Duration = Duration::from_millis(30);
 
-/// A machine has staged or unstaged a volume.
+/// The sources that the plug-in serves. As on a real machine, NFS does not stage.
+pub(crate) const SOURCES: [&str; 3] = ["flexVolume", "csi", "nfs"];
+
+/// A machine has mounted a volume for one writer, or has unmounted a volume.
 #[derive(Clone, Debug)]
 pub struct MountEvent {
     pub node: String,
@@ -29,6 +33,8 @@ pub type MountLog = Arc<Mutex<Vec<MountEvent>>>;
 /// A shared handle to one machine's plug-in.
 #[derive(Clone, Default)]
 pub struct SimulatedPlugin {
+    /// One of [`SOURCES`] in the handles that an agent gets.
+    source: &'static str,
     node: String,
     log: MountLog,
     state: Arc<Mutex<PluginState>>,
@@ -37,10 +43,17 @@ pub struct SimulatedPlugin {
 
 #[derive(Default)]
 struct PluginState {
-    staged: BTreeSet<String>,
+    /// The volumes that are staged, or published without staging.
+    mounted: BTreeSet<String>,
     targets: BTreeSet<PathBuf>,
     fault: Option<VolumeFault>,
     boots: u32,
+}
+
+impl PluginState {
+    fn has_target(&self, at: &Location) -> bool {
+        self.targets.iter().any(|target| target.ends_with(&at.handle))
+    }
 }
 
 impl SimulatedPlugin {
@@ -51,7 +64,8 @@ impl SimulatedPlugin {
     /// What a new agent of this machine gets.
     pub async fn open(&self) -> PluginVolumes {
         let (boot, records) = (self.lock().boots.to_string(), Arc::new(self.records.clone()));
-        let opened = PluginVolumes::open(vec![Arc::new(self.clone())], records, &boot).await;
+        let plugins = SOURCES.map(|source| Arc::new(Self { source, ..self.clone() }) as Arc<_>);
+        let opened = PluginVolumes::open(plugins.into(), records, &boot).await;
         opened.expect("no fault damages the records")
     }
 
@@ -65,7 +79,7 @@ impl SimulatedPlugin {
         let mut state = self.lock();
         state.boots += 1;
         state.targets.clear();
-        for volume in std::mem::take(&mut state.staged) {
+        for volume in std::mem::take(&mut state.mounted) {
             self.record(volume, false);
         }
     }
@@ -75,10 +89,10 @@ impl SimulatedPlugin {
         self.records.lock().content = None;
     }
 
-    /// The staged volumes.
+    /// The volumes that the machine has mounted.
     #[must_use]
-    pub fn staged(&self) -> Vec<String> {
-        self.lock().staged.iter().cloned().collect()
+    pub fn mounted(&self) -> Vec<String> {
+        self.lock().mounted.iter().cloned().collect()
     }
 
     #[must_use]
@@ -97,6 +111,19 @@ impl SimulatedPlugin {
     fn record(&self, volume: String, mounted: bool) {
         let event = MountEvent { node: self.node.clone(), volume, mounted };
         self.log.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+    }
+
+    fn mount(&self, state: &mut PluginState, at: &Location, request: &VolumeRequest) {
+        let has_one_writer = !request.inline && is_for_one_node(&request.volume);
+        if state.mounted.insert(at.handle.clone()) && has_one_writer {
+            self.record(at.handle.clone(), true);
+        }
+    }
+
+    fn unmount(&self, state: &mut PluginState, at: &Location) {
+        if state.mounted.remove(&at.handle) {
+            self.record(at.handle.clone(), false);
+        }
     }
 
     fn call<'a>(
@@ -127,46 +154,49 @@ impl SimulatedPlugin {
 
 impl VolumePlugin for SimulatedPlugin {
     fn source(&self) -> &'static str {
-        "flexVolume"
+        self.source
     }
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
+        let (uid, name) = (&request.pod.metadata.uid, request.name());
+        let handle = if request.inline { format!("{uid}_{name}") } else { name.into() };
         let location = Location {
-            driver: request.spec().flex_volume().driver().into(),
-            handle: request.name().into(),
-            staging: Some(request.name().into()),
-            target: Path::new(&request.pod.metadata.uid).join(request.name()),
+            driver: self.source.into(),
+            staging: (self.source != "nfs").then(|| name.into()),
+            target: Path::new(uid).join(&handle),
+            handle,
         };
         Box::pin(async { Ok(location) })
     }
 
-    fn stage<'a>(&'a self, at: &'a Location, _: &'a VolumeRequest) -> DriverFuture<'a, ()> {
-        self.call(at, "stage", |state| {
-            if state.staged.insert(at.handle.clone()) {
-                self.record(at.handle.clone(), true);
-            }
-        })
+    fn stage<'a>(&'a self, at: &'a Location, request: &'a VolumeRequest) -> DriverFuture<'a, ()> {
+        self.call(at, "stage", |state| self.mount(state, at, request))
     }
 
     fn publish<'a>(&'a self, publication: Publication<'a>) -> DriverFuture<'a, ()> {
-        let Publication { at, .. } = publication;
+        let Publication { at, request, .. } = publication;
         self.call(at, "publish", |state| {
-            assert!(state.staged.contains(&at.handle), "{} is published unstaged", at.handle);
+            if at.staging.is_none() {
+                self.mount(state, at, request);
+            }
+            assert!(state.mounted.contains(&at.handle), "{} is published unstaged", at.handle);
             state.targets.insert(at.target.clone());
         })
     }
 
     fn unpublish<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {
-        self.call(at, "unpublish", |state| _ = state.targets.remove(&at.target))
+        self.call(at, "unpublish", |state| {
+            state.targets.remove(&at.target);
+            if at.staging.is_none() && !state.has_target(at) {
+                self.unmount(state, at);
+            }
+        })
     }
 
     fn unstage<'a>(&'a self, at: &'a Location) -> DriverFuture<'a, ()> {
         self.call(at, "unstage", |state| {
-            let is_published = state.targets.iter().any(|target| target.ends_with(&at.handle));
-            assert!(!is_published, "{} is unstaged while a pod has it", at.handle);
-            if state.staged.remove(&at.handle) {
-                self.record(at.handle.clone(), false);
-            }
+            assert!(!state.has_target(at), "{} is unstaged while a pod has it", at.handle);
+            self.unmount(state, at);
         })
     }
 }

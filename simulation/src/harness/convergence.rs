@@ -64,9 +64,9 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
     check_addresses(harness)?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
-    let staged =
-        harness.hosts.iter().map(|(id, host)| (harness.node_name(*id), host.plugin.staged()));
-    volumes::check_attachments(&view, &staged.collect(), exempt)?;
+    let mounted =
+        harness.hosts.iter().map(|(id, host)| (harness.node_name(*id), host.plugin.mounted()));
+    volumes::check_attachments(&view, &mounted.collect(), exempt)?;
     services::check_services(&view, &harness.services())?;
     load_balancers::check_load_balancers(&view, &harness.services())?;
     check_network_updates(harness, &view)?;

@@ -1,6 +1,8 @@
-//! A client that moves a pod with a flex volume for one writer between the nodes. It often deletes
-//! the pod by force, so that the next one exists while the old one still has the volume.
+//! A client that moves a pod with a volume for one writer between the nodes. It often deletes the
+//! pod by force, so that the next one exists while the old one still has the volume. The seed
+//! chooses the volume's source: flex, NFS, or a CSI driver without an attacher.
 use super::worker::{Workload, WorkloadClient};
+use crate::adapters::volume_plugin::SOURCES;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -14,7 +16,8 @@ pub(super) const WORKLOAD: Workload = Workload {
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
-/// The name of the pod, the claim and the volume.
+const DRIVERS: &str = "/apis/storage.k8s.io/v1/csidrivers";
+/// The name of the pod, the claim, the volume and its driver.
 const NAME: &str = "mover";
 /// The longest time that a pod gets to mount the volume.
 const PAUSE_MILLIS_MAX: u64 = 2_500;
@@ -29,10 +32,20 @@ async fn act(worker: &mut WorkloadClient) {
 
 /// Creates the claim only when the volume is known to exist.
 async fn create_claim(worker: &mut WorkloadClient) {
+    let kind = *worker.random.pick(&SOURCES);
+    let source = match kind {
+        "nfs" => json!({"server": NAME, "path": "/"}),
+        "csi" => {
+            let driver = json!({"metadata": {"name": NAME}, "spec": {"attachRequired": false}});
+            let Some((201 | 409, _)) = worker.ask("POST", DRIVERS, driver).await else { return };
+            json!({"driver": NAME, "volumeHandle": NAME})
+        }
+        _ => json!({"driver": NAME}),
+    };
+
     let (modes, size) = (["ReadWriteOnce"], json!({"storage": "1Gi"}));
     let spec = json!({
-        "accessModes": modes, "capacity": size, "storageClassName": NAME,
-        "flexVolume": {"driver": "example.com/simulated"},
+        "accessModes": modes, "capacity": size, "storageClassName": NAME, kind: source,
     });
     let volume = json!({"metadata": {"name": NAME}, "spec": spec});
     if let Some((201 | 409, _)) = worker.ask("POST", VOLUMES, volume).await {

@@ -28,10 +28,19 @@ cases! { its_scenario_finds:
     command_applied_twice = Bug::CommandAppliedTwice,
     read_index_skipped = Bug::ReadIndexSkipped,
     pod_starts_before_policies = Bug::PodStartsBeforePolicies,
-    volume_detached_in_use = Bug::VolumeDetachedInUse,
+}
+
+#[test]
+fn a_volume_that_is_detached_in_use_gets_two_writers() {
+    assert_eq!(violated_invariant(Bug::VolumeDetachedInUse), "volume_one_writer");
 }
 
 fn its_scenario_finds(bug: Bug) {
+    violated_invariant(bug);
+}
+
+/// Finds a seed that fails with the bug, and passes without it.
+fn violated_invariant(bug: Bug) -> String {
     let (settings, start) = (scenario_for(bug), rt::now());
     let found =
         find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));
@@ -44,6 +53,7 @@ fn its_scenario_finds(bug: Bug) {
     );
     let without_bug = find(None, &settings, found.seed, 1, 1);
     assert!(without_bug.is_none(), "the seed also fails without {bug:?}: {without_bug:?}");
+    found.violation.invariant.to_string()
 }
 
 #[test]

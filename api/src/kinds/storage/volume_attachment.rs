@@ -1,4 +1,5 @@
 //! VolumeAttachment: asks a driver to attach a volume to a node.
+use crate::kinds::core::persistent_volume::is_for_one_node;
 use crate::kinds::core::pod;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::storage::storage_class;
@@ -6,6 +7,7 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::typed::core_v1::PersistentVolume;
+use crate::typed::storage_v1::CSIDriver;
 use crate::validation::checks::{
     IMMUTABLE, child_path, entries, invalid_each, number, optional_name, require_text, text,
     validate_driver_name,
@@ -33,37 +35,57 @@ pub const STRATEGY: Strategy = Strategy {
 /// The facet's field for the name of the PersistentVolume.
 pub const VOLUME_FIELD: &str = "spec.source.persistentVolumeName";
 /// The attacher of all flex volumes. No program serves it: the node calls the driver.
-pub const FLEX_ATTACHER: &str = "flexvolume.rutter.dev";
+const FLEX_ATTACHER: &str = "flexvolume.rutter.dev";
+/// The attacher of volumes that need no attaching. Their VolumeAttachment only reserves a volume
+/// for one node, and no driver's sidecar acts on it.
+pub const RESERVATION: &str = "reservation.rutter.dev";
 
-/// The storage behind a PersistentVolume that can be attached to a node.
+/// The storage behind a PersistentVolume that a node mounts only with a VolumeAttachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attachable<'a> {
-    /// The name of the CSI driver, or [`FLEX_ATTACHER`].
+    /// The name of the CSI driver, or one of Rutter's own attachers.
     pub attacher: &'a str,
-    handle: &'a str,
+    handle: String,
     /// The name in a Node's `volumesInUse` and `volumesAttached`.
     pub unique_name: String,
 }
 
 impl<'a> Attachable<'a> {
-    /// `None` unless the source is `csi` or `flexVolume`.
+    /// `None` if nodes mount the volume without a VolumeAttachment. `driver` is the CSIDriver of a
+    /// CSI volume, and may be absent.
     #[must_use]
-    pub fn of(volume: PersistentVolume<'a>) -> Option<Self> {
-        if let Some(csi) = volume.spec().csi().present() {
+    pub fn of(volume: PersistentVolume<'a>, driver: CSIDriver<'_>) -> Option<Self> {
+        let (spec, name) = (volume.spec(), volume.metadata().name());
+        if let Some(flex) = spec.flex_volume().present() {
+            let unique_name = format!("flexvolume-{}/{name}", flex.driver());
+            return Some(Self { attacher: FLEX_ATTACHER, handle: name.into(), unique_name });
+        }
+
+        let unique_name = if let Some(csi) = spec.csi().present() {
             let (attacher, handle) = (csi.driver(), csi.volume_handle());
             let unique_name = format!("kubernetes.io/csi/{attacher}^{handle}");
-            return Some(Self { attacher, handle, unique_name });
-        }
-        let driver = volume.spec().flex_volume().present()?.driver();
-        let handle = volume.metadata().name();
-        let unique_name = format!("flexvolume-{driver}/{handle}");
-        Some(Self { attacher: FLEX_ATTACHER, handle, unique_name })
+            if driver.spec().attach_required() != Some(false) {
+                return Some(Self { attacher, handle: handle.into(), unique_name });
+            }
+            unique_name
+        } else {
+            // Unrelated volumes often name the same export, and use different directories in it.
+            spec.nfs().present().map(|_| format!("kubernetes.io/nfs/{name}"))?
+        };
+        let reserved = Self { attacher: RESERVATION, handle: unique_name.clone(), unique_name };
+        is_for_one_node(volume.json()).then_some(reserved)
+    }
+
+    /// Whether a VolumeAttachment waits for the driver's attacher.
+    #[must_use]
+    pub fn has_external_attacher(&self) -> bool {
+        ![FLEX_ATTACHER, RESERVATION].contains(&self.attacher)
     }
 
     /// The name of the VolumeAttachment for `node`. Some drivers compute it too.
     #[must_use]
     pub fn attachment_name(&self, node: &str) -> String {
-        format!("csi-{}", sha256_hex(&[self.handle, self.attacher, node]))
+        format!("csi-{}", sha256_hex(&[&self.handle, self.attacher, node]))
     }
 }
 
@@ -149,7 +171,8 @@ mod tests {
     #[test]
     fn an_attachment_is_named_after_handle_driver_and_node() {
         let volume = json!({"spec": {"csi": {"volumeHandle": "a", "driver": "b"}}});
-        let volume = Attachable::of(PersistentVolume::new(&volume)).expect("a CSI volume");
+        let volume = Attachable::of(PersistentVolume::new(&volume), CSIDriver::new(&Value::Null));
+        let volume = volume.expect("a CSI volume");
         assert_eq!(
             volume.attachment_name("c"),
             "csi-ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"

@@ -1,6 +1,7 @@
 //! Checks that no storage leaks: released volumes are reclaimed, each directory has its volume, and
 //! no volume stays published for a deleted pod.
 use super::workloads::{awaits_reclaim, is_terminated};
+use crate::adapters::volume_plugin::SOURCES;
 use crate::adapters::volumes::SimulatedVolumes;
 use api::kinds::core::persistent_volume::source_name;
 use api::kinds::core::pod::references::volume_claims;
@@ -40,18 +41,18 @@ pub(super) fn check_volumes(
     Ok(())
 }
 
-/// Checks that each node has exactly the flex volumes of its pods: `staged`, attached, and listed
-/// in its status.
+/// Checks that each node has exactly the plug-in's volumes of its pods: `mounted`, attached, and
+/// listed in its status.
 pub(super) fn check_attachments(
     view: &View,
-    staged: &BTreeMap<String, Vec<String>>,
+    mounted: &BTreeMap<String, Vec<String>>,
     exempt: &BTreeSet<Uid>,
 ) -> Result<(), String> {
     // The objects of a backup may have drivers that the simulator lacks.
     if !exempt.is_empty() {
         return Ok(());
     }
-    for (node, staged) in staged {
+    for (node, mounted) in mounted {
         let pods = view.list_by_field("pods", "spec.nodeName", node);
         let mut needed = BTreeSet::new();
         for pod in pods.filter(|pod| may_use_claims(pod) && !is_terminated(pod)) {
@@ -60,8 +61,8 @@ pub(super) fn check_attachments(
                 let claim = view.get(CLAIMS, &pod.key.namespace, &claim.name)?;
                 view.get(VOLUMES, "", claim.facet.field("spec.volumeName")?)
             });
-            let flex = volumes.filter(|volume| source_name(&volume.value()) == "flexVolume");
-            needed.extend(flex.map(|volume| &*volume.key.name));
+            let served = volumes.filter(|volume| SOURCES.contains(&source_name(&volume.value())));
+            needed.extend(served.map(|volume| &*volume.key.name));
         }
 
         let attached =
@@ -69,9 +70,9 @@ pub(super) fn check_attachments(
         let object = view.get("nodes", "", node).map(|node| node.value()).unwrap_or_default();
         let status = Node::new(&object).status();
         let counts = [attached, status.volumes_attached().len(), status.volumes_in_use().len()];
-        if !staged.iter().eq(&needed) || counts != [needed.len(); 3] {
+        if !mounted.iter().eq(&needed) || counts != [needed.len(); 3] {
             return Err(format!(
-                "node {node} needs the volumes {needed:?}, but has staged {staged:?}; its \
+                "node {node} needs the volumes {needed:?}, but has mounted {mounted:?}; its \
                  attachments, volumesAttached and volumesInUse number {counts:?}"
             ));
         }
@@ -87,10 +88,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_volume_that_stays_staged_is_found() {
-        let staged = BTreeMap::from([("n1".to_owned(), vec!["v".to_owned()])]);
-        let found = check_attachments(&View::default(), &staged, &BTreeSet::new());
-        assert!(found.is_err_and(|found| found.contains("has staged")));
+    fn a_volume_that_stays_mounted_is_found() {
+        let mounted = BTreeMap::from([("n1".to_owned(), vec!["v".to_owned()])]);
+        let found = check_attachments(&View::default(), &mounted, &BTreeSet::new());
+        assert!(found.is_err_and(|found| found.contains("has mounted")));
     }
 
     #[test]
