@@ -129,6 +129,7 @@ impl PodManager {
         let uid = &pod.metadata.uid;
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.observed.has_plugin_volumes = context.interfaces.plugins.has_pod(uid);
+        state.notice_used_volumes(pod);
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {
             state.sync_at = state.sync_at.min(wake_at);
@@ -210,7 +211,11 @@ impl PodManager {
         let inline =
             inline.filter_map(|volume| Some((volume, Ok(volume_requests::inline(pod, volume)?))));
 
-        let requests = claimed.chain(inline).map(|(volume, source)| {
+        // As with a kubelet, a volume is not mounted unless a container uses it.
+        let needed = claimed
+            .chain(inline)
+            .filter(|(volume, source)| source.is_err() || pod.spec.uses_volume(volume));
+        let requests = needed.map(|(volume, source)| {
             let mut request = source
                 .map_err(Unavailable::Refused)
                 .and_then(|source| volume_requests::complete(cache, node, (pod, volume), source));

@@ -69,6 +69,8 @@ pub(crate) struct PodState {
     pub(crate) volume_health: VolumeHealth,
     /// The unique names of the attached volumes that the pod is about to mount.
     pub(crate) attached: BTreeSet<String>,
+    /// The number of published volumes that containers used when the last setup began.
+    volumes_used: usize,
     /// Since when the pod has waited for an attachment.
     pub(crate) waiting_since: Option<Millis>,
     /// A measurement of the pod's disk usage is running.
@@ -104,6 +106,7 @@ impl PodState {
             volumes_stale: false,
             volume_health: VolumeHealth::default(),
             attached: BTreeSet::new(),
+            volumes_used: 0,
             waiting_since: None,
             measuring: false,
         }
@@ -260,6 +263,18 @@ impl PodState {
     pub(crate) fn has_volumes(&self) -> bool {
         self.observed.volumes_ready
             || self.pod.as_ref().is_ok_and(|pod| pod.status().phase() == PodPhase::Running)
+    }
+
+    /// Asks for another setup if a new ephemeral container is the first to use a published volume.
+    pub(crate) fn notice_used_volumes(&mut self, pod: &Pod) {
+        if self.observed.is_busy(&ActionKey::Volumes) {
+            return;
+        }
+        let published = pod.spec.volumes.iter().filter(|volume| volume.is_published());
+        let used = published.filter(|volume| pod.spec.uses_volume(volume)).count();
+        if std::mem::replace(&mut self.volumes_used, used) != used {
+            self.observed.volumes_ready = false;
+        }
     }
 
     /// The attached volumes that a setup, now or later, may mount without a record of them.

@@ -577,6 +577,15 @@ impl PodSpec {
     pub fn all_containers(&self) -> impl Iterator<Item = &Container> {
         self.init_containers.iter().chain(&self.containers).chain(&self.ephemeral_containers)
     }
+
+    /// Whether a container has the volume as a mount or as a device.
+    #[must_use]
+    pub fn uses_volume(&self, volume: &Volume) -> bool {
+        self.all_containers().any(|container| {
+            container.volume_mounts.iter().any(|mount| mount.name == volume.name)
+                || container.volume_devices.iter().any(|device| device.name == volume.name)
+        })
+    }
 }
 
 impl Pod {

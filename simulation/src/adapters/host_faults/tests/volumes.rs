@@ -8,6 +8,10 @@ use serde_json::{Value, json};
 
 const N1: Node = Node(AGENTS + 1);
 
+fn mounts() -> Value {
+    json!([{"name": "data", "mountPath": "/data"}])
+}
+
 impl TestCluster {
     async fn create_claim(&mut self, name: &str, mode: &str) {
         let spec = json!({"accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}});
@@ -21,9 +25,13 @@ impl TestCluster {
 
     /// Creates a pod that bypasses the scheduler, and gives it time to start.
     async fn use_claim(&mut self, pod: &str, claim: &str, node: &str) {
+        self.create_pod_with_claim(pod, claim, node, mounts()).await;
+    }
+
+    async fn create_pod_with_claim(&mut self, pod: &str, claim: &str, node: &str, mounts: Value) {
         let spec = json!({
             "nodeName": node,
-            "containers": [{"name": "c", "image": "i"}],
+            "containers": [{"name": "c", "image": "i", "volumeMounts": mounts}],
             "terminationGracePeriodSeconds": 1,
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}],
         });
@@ -68,6 +76,24 @@ fn data_survives_a_reboot_and_the_node_enforces_affinity_and_access_mode() {
         let found: Vec<usize> =
             cluster.harness.volumes()["n1"].uses().iter().map(|used| used.found.len()).collect();
         assert_eq!(found, [0, 1, 2]);
+    });
+}
+
+#[test]
+fn a_volume_is_published_only_when_a_container_uses_it() {
+    simulate(|mut cluster| async move {
+        cluster.create_claim("c", "ReadWriteOnce").await;
+        cluster.create_pod_with_claim("p", "c", "n1", json!([])).await;
+        assert!(cluster.is_running("p") && cluster.harness.volumes()["n1"].uses().is_empty());
+
+        let debugger = json!({"name": "debugger", "image": "i", "volumeMounts": mounts()});
+        let path = "/api/v1/namespaces/default/pods/p/ephemeralcontainers";
+        cluster
+            .client
+            .ask("PATCH", path, json!({"spec": {"ephemeralContainers": [debugger]}}))
+            .await;
+        sleep(3).await;
+        assert_eq!(cluster.harness.volumes()["n1"].uses().len(), 1);
     });
 }
 
