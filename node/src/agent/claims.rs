@@ -68,7 +68,8 @@ pub(crate) fn resolve(
              pod's node",
         )
     } else if claim.spec().access_modes().first() == Some("ReadWriteOncePod") && in_use() {
-        refuse("has the access mode ReadWriteOncePod and is already in use by another pod")
+        Err("volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+            .into())
     } else {
         Ok(volume.json().clone())
     }

@@ -60,7 +60,11 @@ fn data_survives_a_reboot_and_the_node_enforces_affinity_and_access_mode() {
         for (pod, node) in [("first", "n1"), ("second", "n1"), ("elsewhere", "n2")] {
             cluster.use_claim(pod, "c", node).await;
         }
-        cluster.assert_event("second", "FailedMount", "already in use by another pod");
+        cluster.assert_event(
+            "second",
+            "FailedMount",
+            "uses the ReadWriteOncePod access mode and is",
+        );
         cluster.assert_event("elsewhere", "FailedMount", "nodeAffinity excludes this node");
         cluster.harness.down(N1, true);
         cluster.harness.reboot(N1);
