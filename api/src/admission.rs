@@ -2,6 +2,7 @@
 //!
 //! A plug-in is a function of the request, the object and one view. It reads no clock and changes
 //! only the object. Plug-ins that depend on the user are in the API server.
+pub mod cloud_node;
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;

@@ -4,6 +4,7 @@ pub mod admission;
 pub mod as_of;
 pub mod audit;
 pub mod authorization;
+pub mod cloud;
 pub mod codec;
 pub mod event_recorder;
 pub mod flow_control;

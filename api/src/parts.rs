@@ -37,6 +37,8 @@ pub enum Part {
     NetworkPolicy,
     Metrics,
     Autoscaler,
+    /// Rutter's own cloud provider, if the members have one.
+    Cloud,
     /// The file in which each agent keeps its objects, for a start without the control plane.
     StateFile,
 }
@@ -63,7 +65,7 @@ pub fn is_key(key: &Key) -> bool {
 }
 
 impl Part {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Dns,
         Self::Storage,
         Self::LoadBalancer,
@@ -71,6 +73,7 @@ impl Part {
         Self::NetworkPolicy,
         Self::Metrics,
         Self::Autoscaler,
+        Self::Cloud,
         Self::StateFile,
     ];
 
@@ -85,6 +88,7 @@ impl Part {
             Self::NetworkPolicy => "network-policy",
             Self::Metrics => "metrics",
             Self::Autoscaler => "autoscaler",
+            Self::Cloud => "cloud",
             Self::StateFile => "state-file",
         }
     }

@@ -10,7 +10,7 @@ use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
 use api::admission::request::{AdmissionRequest, Operation, Plugin};
 use api::admission::{
-    default_ingress_class, default_storage_class, default_toleration_seconds,
+    cloud_node, default_ingress_class, default_storage_class, default_toleration_seconds,
     deny_service_external_ips, limit_ranger, persistent_volume_claim_resize, pod_security,
     pod_topology_labels, priority, runtime_class, service_account,
     storage_object_in_use_protection, taint_nodes_by_condition,
@@ -30,6 +30,7 @@ const ORDER: &[&Plugin] = &[
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
     &taint_nodes_by_condition::PLUGIN,
+    &cloud_node::PLUGIN,
     &pod_security::PLUGIN,
     &priority::PLUGIN,
     &default_toleration_seconds::PLUGIN,

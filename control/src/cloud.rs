@@ -1,5 +1,250 @@
-//! The cloud provider: zones, machines and load balancers (upstream: cloud-controller-manager and
-//! cluster-autoscaler).
+//! The leader's side of the cloud provider: zones, machines and load balancers (upstream:
+//! cloud-controller-manager and cluster-autoscaler).
+//!
+//! The log says what is wanted. This task makes the calls, and writes what it observes into the
+//! log, where the controllers of `controllers::cloud` read it. It keeps nothing that a new leader
+//! cannot learn again.
+mod calls;
+mod description;
 pub mod grpc;
+mod instances;
+mod load_balancers;
 pub mod messages;
+mod observer;
 pub mod provider;
+mod scaling;
+
+use crate::controller_manager::MEMBER_ACTOR;
+use crate::limits::{
+    CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, NODE_PROVISION_MAX, SETUP_RETRY_PAUSE,
+};
+use crate::operator::join_tokens;
+use crate::stop::Stop;
+use crate::submit::{self, Actor};
+use api::user::{MASTERS, UserInfo};
+use apiserver::http::request::{Content, Request};
+use apiserver::server::ApiServer;
+use calls::{Answer, Call, CallError, Calls};
+use consensus::Member;
+use futures::FutureExt as _;
+use link::authority::Authority;
+use link::token::Role;
+use messages::NewInstance;
+use model::command::{Command, CommandId, Outcome};
+use model::decision::{Decision, ProposedCommand};
+use model::object::Object;
+use model::revision::Revision;
+use observer::Observer;
+use provider::{CloudError, CloudProvider};
+use scaling::Scaler;
+use serde_json::json;
+use std::sync::Arc;
+use store::context::Context;
+use store::view::View;
+
+/// The agents of this task's commands in the log.
+pub const OBSERVER_AGENT: &str = "cloud-provider";
+pub const SCALER_AGENT: &str = controllers::cloud::drain::COMPONENT;
+
+/// Calls the provider while the member is the leader.
+#[derive(Clone)]
+pub(crate) struct CloudManager {
+    pub(crate) member: Member,
+    pub(crate) api: ApiServer,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) provider: Arc<dyn CloudProvider>,
+    /// The cluster's ID.
+    pub(crate) cluster: Arc<str>,
+}
+
+impl CloudManager {
+    /// Records that the cluster has a provider, which need not answer yet. From then on new Nodes
+    /// wait for their zone. Retries until a majority has committed that.
+    pub(crate) async fn announce(&self) {
+        loop {
+            if let Ok(view) = self.member.linearizable().await {
+                let Some(write) = description::announce(&view) else { return };
+                let by = Actor { actor: MEMBER_ACTOR, agent: OBSERVER_AGENT };
+                let note = "a member was started with --cloud";
+                // The next read shows whether it has worked.
+                let _ = submit::command(&self.member, by, view.revision(), note, vec![write]).await;
+            }
+            rt::sleep(SETUP_RETRY_PAUSE).await;
+        }
+    }
+
+    /// Runs until `stop`, and is active only on the leader, while the part `cloud` is on.
+    pub(crate) async fn run(self, stop: Stop) {
+        while stop.unless(rt::sleep(CLOUD_POLL)).await.is_some() {
+            if let Some(term) = self.member.leading() {
+                if description::announce(&self.member.view()).is_some() {
+                    stop.unless(self.announce()).await;
+                }
+                stop.unless(rt::race(self.observe(term), self.scale(term))).await;
+            }
+        }
+    }
+
+    fn is_active(&self, term: u64) -> bool {
+        self.member.leading() == Some(term) && api::cloud::settings(&*self.member.view()).is_some()
+    }
+
+    /// Makes the calls that the log asks for, and records their results.
+    async fn observe(&self, term: u64) {
+        let (mut observer, mut calls) = (Observer::default(), Calls::default());
+        let (mut wanted, mut is_outdated) = (Vec::new(), true);
+        while self.is_active(term) {
+            is_outdated |= observer.follow(&self.member.view());
+            // The view must be newer than the lists. Otherwise something that a newer leader has
+            // asked for would look like a leftover, and be deleted.
+            if is_outdated && let Ok(view) = self.member.linearizable().await {
+                observer.follow(&view);
+                let decision;
+                (wanted, decision) = observer.plan(context(&view));
+                is_outdated = !self.submit(term, OBSERVER_AGENT, &view, decision).await;
+            }
+
+            let due = observer.due_calls(&self.member.view(), rt::now());
+            calls.start(wanted.iter().chain(&due), |call| self.clone().call(call).boxed());
+            let mut events = Decision::default();
+            let finished = calls.finished(CLOUD_POLL).await;
+            let view = self.member.view();
+            for finished in finished {
+                // A call that has succeeded must not start again if the next plan fails.
+                wanted.retain(|call| call.subject() != finished.call.subject());
+                observer.record(context(&view), finished, &mut events);
+                is_outdated = true;
+            }
+            self.submit(term, OBSERVER_AGENT, &view, events).await;
+        }
+    }
+
+    /// Adds nodes for pods that fit nowhere, and starts to drain idle ones.
+    async fn scale(&self, term: u64) {
+        let mut scaler = Scaler::default();
+        while self.is_active(term) {
+            let (view, now) = (self.member.view(), rt::now());
+            if scaler.follow(&view, now) {
+                let (read, mut taken) = (view.clone(), std::mem::take(&mut scaler));
+                let decide = move || (taken.decide(context(&read), now), taken);
+                if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
+                    scaler = taken;
+                    self.submit(term, SCALER_AGENT, &view, decision).await;
+                }
+            }
+            rt::sleep(CLOUD_POLL).await;
+        }
+    }
+
+    /// Returns whether all commands took effect.
+    async fn submit(&self, term: u64, agent: &str, view: &View, decision: Decision) -> bool {
+        let is_whole = decision.commands.len() <= CLOUD_COMMANDS_MAX;
+        let one = |ProposedCommand { writes, note }| {
+            let command = Command {
+                id: CommandId(rt::unique()),
+                actor: MEMBER_ACTOR.into(),
+                agent: agent.into(),
+                cause: Revision(0),
+                read: view.revision(),
+                note: note.into(),
+                writes,
+            };
+            self.member.submit_as_leader(term, command)
+        };
+        let commands = decision.commands.into_iter().take(CLOUD_COMMANDS_MAX);
+        let outcomes = futures::future::join_all(commands.map(one)).await;
+        is_whole && outcomes.iter().all(|outcome| matches!(outcome, Ok(Outcome::Done { .. })))
+    }
+
+    async fn call(self, call: Call) -> Result<Answer, CallError> {
+        let late = || CloudError::Failed(format!("no reply within {CLOUD_CALL_TIMEOUT:?}"));
+        rt::timeout(CLOUD_CALL_TIMEOUT, self.call_without_limit(call)).await.ok_or_else(late)?
+    }
+
+    async fn call_without_limit(&self, call: Call) -> Result<Answer, CallError> {
+        let (provider, cluster) = (&self.provider, &*self.cluster);
+        Ok(match call {
+            Call::Describe => {
+                let cloud = provider.describe(cluster).await?;
+                description::check(&cloud)?;
+                Answer::Cloud(cloud)
+            }
+            Call::ListInstances => Answer::Instances(provider.list_instances(cluster).await?),
+            Call::CreateInstance { node, group } => {
+                let new = self.new_instance(&node, group).await?;
+                let instance = provider.create_instance(cluster, new).await?;
+                instances::check(&instance, &node)?;
+                Answer::Instance(instance)
+            }
+            Call::DeleteInstance { id, .. } => {
+                provider.delete_instance(cluster, &id).await?;
+                Answer::Done
+            }
+            Call::ListLoadBalancers => {
+                Answer::LoadBalancers(provider.list_load_balancers(cluster).await?)
+            }
+            Call::EnsureLoadBalancer { spec, .. } => {
+                let found = provider.ensure_load_balancer(cluster, (*spec).clone()).await?;
+                load_balancers::check(&found, &spec)?;
+                Answer::LoadBalancer(found)
+            }
+            Call::DeleteLoadBalancer { uid, .. } => {
+                provider.delete_load_balancer(cluster, &uid).await?;
+                Answer::Done
+            }
+            Call::Evict { pod, .. } => {
+                self.evict(&pod).await?;
+                Answer::Done
+            }
+        })
+    }
+
+    async fn new_instance(&self, node: &str, group: String) -> Result<NewInstance, CallError> {
+        let by = Actor { actor: MEMBER_ACTOR, agent: SCALER_AGENT };
+        let valid_millis = NODE_PROVISION_MAX.as_secs() * 1_000;
+        let token =
+            join_tokens::create(&self.member, by, &self.authority, Role::Node, valid_millis, None);
+        let token = token.await.map_err(|status| CallError::Api(status.message.clone()))?;
+        let members = self.member.members().into_iter().map(|entry| entry.info.link).collect();
+        Ok(NewInstance { node_name: node.into(), group, members, token: token.to_string() })
+    }
+
+    /// Evicts through the API, so that budgets apply exactly as for `kubectl drain`.
+    async fn evict(&self, pod: &Object) -> Result<(), CallError> {
+        let (namespace, name) = (&*pod.key.namespace, &*pod.key.name);
+        let eviction = json!({
+            "apiVersion": "policy/v1", "kind": "Eviction",
+            "metadata": {"namespace": namespace, "name": name},
+            "deleteOptions": {"preconditions": {"uid": pod.uid.to_string()}},
+        });
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
+        let mut request = Request {
+            method: "POST".parse().expect("POST is a method"),
+            uri: path.parse().expect("the names of pods are DNS names"),
+            headers: Default::default(),
+            body: eviction.to_string().into(),
+            user: Some(UserInfo::new(&format!("system:controller:{SCALER_AGENT}"), &[MASTERS])),
+            from: None,
+        };
+        let media_type = "application/json".parse().expect("a media type is a header value");
+        request.headers.insert("content-type", media_type);
+
+        let response = self.api.handle(request).await;
+        // With 404 and 409 the pod has gone already.
+        match (response.code.as_u16(), response.content) {
+            (200..300 | 404 | 409, _) => Ok(()),
+            (code, Content::Whole(body)) => {
+                let status = serde_json::from_slice(&body).unwrap_or_default();
+                Err(CallError::Api(format!(
+                    "{} ({code})",
+                    api::unstructured::text(&status, "/message")
+                )))
+            }
+            (code, _) => Err(CallError::Api(format!("status {code}"))),
+        }
+    }
+}
+
+fn context(view: &View) -> Context<'_> {
+    Context { view, now: view.time().max(rt::wall()) }
+}

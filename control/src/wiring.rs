@@ -4,6 +4,7 @@
 use crate::authentication;
 
 use crate::bootstrap::ClusterBootstrap;
+use crate::cloud::CloudManager;
 use crate::cloud::provider::CloudProvider;
 use crate::controller_manager;
 use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
@@ -62,6 +63,8 @@ pub struct WiredMember {
     pub operator: Operator,
     pub authority: Arc<Authority>,
     metrics: Arc<dyn MetricsSource>,
+    /// The provider, and the cluster's ID.
+    cloud: Option<(Arc<dyn CloudProvider>, Arc<str>)>,
     pub stop: Stop,
     pub tasks: Vec<rt::JoinHandle<()>>,
 }
@@ -83,7 +86,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             tuning,
             audit,
             others,
-            cloud: _,
+            cloud,
             load_generator,
         } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
@@ -143,6 +146,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             operator,
             authority,
             metrics,
+            cloud: cloud.map(|provider| (provider, identity.cluster.into())),
             stop,
             tasks,
         })
@@ -157,11 +161,22 @@ impl WiredMember {
         if let Ok(node_services) = link_server.node_services() {
             self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
         }
+        let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
+            member: member.clone(),
+            api: self.api.clone(),
+            authority: self.authority.clone(),
+            provider,
+            cluster,
+        });
+        self.tasks.extend(cloud.clone().map(|cloud| rt::spawn("cloud", cloud.run(stop.clone()))));
         self.tasks.push(rt::spawn("decide", {
             let (member, timings, stop) =
                 (member.clone(), self.operator.timings.clone(), stop.clone());
             async move {
                 stop.unless(crate::parts::disable(&member, &disable)).await;
+                if let Some(cloud) = cloud {
+                    stop.unless(cloud.announce()).await;
+                }
                 controller_manager::run(member, Reconciler::builtin(), timings, stop).await;
             }
         }));

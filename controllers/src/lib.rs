@@ -5,6 +5,7 @@
 mod attach_detach;
 mod bootstrap;
 mod certificate_cleaner;
+pub mod cloud;
 pub mod cluster_dns;
 mod cluster_role_aggregation;
 mod cron_job;
@@ -82,5 +83,8 @@ pub fn all() -> &'static [Controller] {
         certificate_cleaner::CONTROLLER,
         token_cleaner::CONTROLLER,
         event_ttl::CONTROLLER,
+        cloud::node::CONTROLLER,
+        cloud::drain::CONTROLLER,
+        cloud::load_balancer::CONTROLLER,
     ]
 }

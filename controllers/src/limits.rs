@@ -97,3 +97,13 @@ pub const REQUEST_ANSWERED_MILLIS: u64 = 3_600_000;
 pub const REQUEST_OPEN_MILLIS: u64 = 24 * 3_600_000;
 /// The pause before a volume is tried again whose storage another PersistentVolume has attached.
 pub const ATTACH_RETRY_MILLIS: u64 = 10_000;
+
+/// Milliseconds after which an Event says that the cloud provider does not list a new Node.
+pub const UNINITIALIZED_WARNING_MILLIS: u64 = 45_000;
+/// Milliseconds that a drain takes at least. The scheduler may have decided on a pod before it saw
+/// the taint.
+pub const DRAIN_MILLIS_MIN: u64 = 3_000;
+/// Milliseconds after which a drain is given up, as in cluster-autoscaler.
+pub const DRAIN_MILLIS_MAX: u64 = 600_000;
+/// Milliseconds after its grace period at which a drain stops waiting for a pod on an unready node.
+pub const LOST_POD_MILLIS: u64 = 30_000;

@@ -11,6 +11,7 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::{remove, replace};
+use api::cloud;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::service::allocation::PORTS;
@@ -79,7 +80,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             .filter(|service| is_load_balancer(service))
             .map(|service| service.key.clone())
             .collect(),
-        _ if parts::is_key(key) => load_balancers(view),
+        _ if cloud::is_setting(key) => load_balancers(view),
         _ => Vec::new(),
     }
 }
@@ -121,6 +122,8 @@ fn reason_to_ignore(view: &View, object: &Object, service: Service<'_>) -> Optio
         Some("the Service no longer needs a load balancer")
     } else if Part::LoadBalancer.choice(view.get_key(&parts::key())) != Choice::Builtin {
         Some("the built-in load balancer is off")
+    } else if cloud::has_load_balancers(view) {
+        Some("the cloud provides the load balancer")
     } else if !service.spec().load_balancer_class().is_empty() || has_foreign_entries(service) {
         // Overwriting another controller's addresses would make both controllers write for ever.
         Some("another controller provides the load balancer")

@@ -10,7 +10,7 @@ use crate::cache::queue::Queue;
 use crate::cluster::node::{NodeInfo, Presence};
 use crate::explanation::Explanation;
 use crate::id::Id;
-use crate::limits::{NODE_VISITS_MAX, VISIT_BYTES};
+use crate::limits::{NODE_VISITS_MAX, TRIAL_PODS_MAX, VISIT_BYTES};
 use crate::pod::{PodInfo, obstacle};
 use crate::preemption::Plan;
 use crate::profile::configuration::Configuration;
@@ -82,6 +82,23 @@ impl<'a> Pass<'a> {
                 .push(vec![warning], writes::note("configuration", Some("invalid")));
         }
         self.commands.decision
+    }
+
+    /// Assumes each pod that fits, and builds no commands. The pods of a gang count one by one.
+    pub(crate) fn placeable(mut self) -> BTreeSet<Key> {
+        let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
+        let mut placed = BTreeSet::new();
+        while let Some(pod) = cursor.next().filter(|_| placed.len() < TRIAL_PODS_MAX) {
+            let class = self.planner.class(pod);
+            if let Attempt::Fits { node, .. } = self.planner.attempt(pod, false) {
+                self.planner.assume(pod, node.id, Presence::Assumed);
+                placed.insert(pod.object.key.clone());
+            } else if class.represents_lane(pod, self.planner.cluster) {
+                cursor.skip_lane();
+            }
+        }
+        self.planner.roll_back(0);
+        placed
     }
 
     /// Sets the condition of the groups whose pods are scheduled one by one, if all of them are

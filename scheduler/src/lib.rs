@@ -30,6 +30,7 @@ use explanation::Explanation;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
+use std::collections::BTreeSet;
 use store::context::Context;
 
 /// The scheduler's name in the log.
@@ -72,6 +73,20 @@ pub fn decide(context: Context<'_>, cache: &mut Cache) -> Decision {
 #[must_use]
 pub fn decide_plainly(context: Context<'_>) -> Decision {
     Pass::new(context, &mut Cache::of(context.view), Search::Plain).decide()
+}
+
+/// Returns the pending pods that would get a node without preemption, if they were scheduled in
+/// their order. It stops after [`limits::TRIAL_PODS_MAX`] pods that fit. `cache` is as for
+/// [`decide`].
+///
+/// On a view with more or fewer nodes, this shows whether adding or removing them would help.
+#[must_use]
+pub fn placeable(context: Context<'_>, cache: &mut Cache) -> BTreeSet<Key> {
+    let mut taken = std::mem::take(cache);
+    taken.follow(context.view);
+    let pods = Pass::new(context, &mut taken, Search::Indexed).placeable();
+    *cache = taken;
+    pods
 }
 
 /// Makes the context's decision again up to `pod`, and explains its result for every node, in

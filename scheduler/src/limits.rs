@@ -6,6 +6,8 @@
 /// Binds or commands after which a decision ends. The next decision continues with the rest of the
 /// queue.
 pub const BINDS_MAX: usize = 96;
+/// Pods that fit, after which a trial of another set of nodes ends.
+pub const TRIAL_PODS_MAX: usize = 2_000;
 /// Pods that one decision marks as unschedulable.
 pub const REFUSALS_MAX: usize = 16;
 /// Binds of one decision that get a `Scheduled` Event.

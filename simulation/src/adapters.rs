@@ -1,4 +1,6 @@
-//! Simulated implementations of the interfaces to disk, network, container runtime and volumes.
+//! Simulated implementations of the interfaces to disk, network, container runtime, volumes and the
+//! cloud.
+pub mod cloud;
 pub mod disk;
 pub mod host_faults;
 pub mod ingress;

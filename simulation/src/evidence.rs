@@ -9,6 +9,7 @@ pub mod log_calls;
 pub mod member_logs;
 pub(crate) mod scheduling;
 
+use crate::adapters::cloud::CloudHistory;
 use crate::adapters::machine::ContainerRun;
 use crate::adapters::volume_plugin::MountEvent;
 use crate::adapters::volumes::VolumeUse;
@@ -112,6 +113,8 @@ pub struct Evidence {
     /// For each node, what its pods found in their PersistentVolumes.
     pub volume_uses: Vec<(String, Vec<VolumeUse>)>,
     pub mounts: Vec<MountEvent>,
+    /// `None` if the scenario has no cloud.
+    pub cloud: Option<CloudHistory>,
     /// Includes the start (`Up`) and the end (`Down`) of the fault phase.
     pub process_events: Vec<ProcessEvent>,
     /// The reason why the cluster did not converge in time, if any.

@@ -1,5 +1,6 @@
 //! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a
 //! failure, and reduced by the minimizer.
+mod cloud;
 mod disk;
 mod fault;
 mod network;
@@ -19,7 +20,7 @@ pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 36] = [
+pub const ALL: [&Fault; 44] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -56,6 +57,14 @@ pub const ALL: [&Fault; 36] = [
     &offline::BAD_STATE_FILE,
     &node::FAILING_NETWORK_PLUGIN,
     &node::LOST_VOLUME_REPLIES,
+    &cloud::THROTTLED,
+    &cloud::LOST_REPLIES,
+    &cloud::LATE_CALLS,
+    &cloud::STALE_LISTS,
+    &cloud::UNLISTED_MACHINE,
+    &cloud::REPLACED_MACHINE,
+    &cloud::LOST_MACHINE,
+    &cloud::ZONE_DOWN,
 ];
 
 /// Enough draws for a kind to produce every combination of members and agents that it supports.
@@ -194,6 +203,11 @@ impl PlannedFault {
 }
 
 impl Fault {
+    /// Whether the fault needs a cloud provider.
+    pub(crate) fn is_of_cloud(&self) -> bool {
+        cloud::ALL.iter().any(|fault| fault.name == self.name)
+    }
+
     /// The number of processes that the fault names, or `None` if it is impossible in a cluster of
     /// this size.
     pub(crate) fn target_count(&self, size: Size) -> Option<usize> {

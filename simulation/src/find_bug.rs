@@ -30,6 +30,15 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
         Bug::PodStartsBeforePolicies | Bug::PolicyPeerKept => {
             include_str!("../scenarios/network-policies.txt")
         }
+        Bug::NewNodeNotTainted => {
+            "for 20s\nclient-pause 100ms\nclients 1 cloud\nclients 1 drain\nclients 1 rollouts\nfaults cloud-throttled"
+        }
+        Bug::OneListTrusted
+        | Bug::LoadBalancerClassIgnored
+        | Bug::LeftLoadBalancersKept
+        | Bug::GroupLimitIgnored
+        | Bug::DrainSkipped
+        | Bug::LocalVolumesIgnored => include_str!("../scenarios/cloud.txt"),
         _ => "",
     };
     let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");

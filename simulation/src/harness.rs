@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
 pub(crate) mod backup;
+mod cloud;
 pub(crate) mod convergence;
 mod fault_target;
 pub(crate) mod ingress;
@@ -14,7 +15,7 @@ pub(crate) mod watch_client;
 use super::evidence::api_calls::ApiCalls;
 use super::evidence::{ProcessEvent, Transition};
 use super::faults::{AGENTS, FaultTarget, REPLACEMENT_OFFSET};
-use super::harness::addresses::{FOUNDER, MACHINES, api, info, link, name};
+use super::harness::addresses::{CLUSTER, FOUNDER, MACHINES, api, info, link, name};
 use super::harness::api_client::{ApiClient, serve};
 use super::harness::authority::{CERTIFICATE, KEY};
 use super::harness::backup::Backup;
@@ -22,6 +23,7 @@ use super::harness::log_client::LogClient;
 use super::harness::log_endpoint::LogEndpoints;
 use super::scenario::size::{NODE_CORES, NODE_MEMORY_BYTES};
 use super::scenario::{Scenario, SessionKind};
+use crate::adapters::cloud::{SPARE_MACHINES, SimulatedCloud};
 use crate::adapters::disk::{Device, Files};
 use crate::adapters::load::Load;
 use crate::adapters::machine::{FailureRates, Machine};
@@ -60,7 +62,6 @@ use store::log::Log;
 use store::state::State;
 use store::view::View;
 
-const CLUSTER: &str = "simulated";
 /// The delay before a failed process is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The minimum time between two new join tokens for the agent of a deleted Node.
@@ -83,6 +84,7 @@ pub(crate) struct Harness {
     pub(crate) recorder: Recorder,
     pub(crate) api_calls: ApiCalls,
     pub(crate) ingress: ingress::IngressPods,
+    pub(crate) cloud: Option<SimulatedCloud>,
     scenario: Arc<Scenario>,
     authority: Arc<Authority>,
     quic: Arc<Quic>,
@@ -162,7 +164,12 @@ impl Harness {
             }
         }
         let (load, mounts) = (Load::default(), MountLog::default());
-        for number in 1..=scenario.size.nodes {
+        let names = (1..=scenario.size.nodes).map(|number| scenario.node(number));
+        let cloud = scenario
+            .has_cloud()
+            .then(|| SimulatedCloud::new(CLUSTER, names, world.stream("cloud")));
+        let spare = if cloud.is_some() { SPARE_MACHINES } else { 0 };
+        for number in 1..=scenario.size.nodes + spare {
             let (agent, machine) = (Node(AGENTS + number), Node(MACHINES + number));
             set_clock(&[agent, machine]);
             let host = NodeHost {
@@ -196,6 +203,7 @@ impl Harness {
             recorder: Recorder::default(),
             api_calls: ApiCalls::default(),
             ingress: ingress::IngressPods::default(),
+            cloud,
             scenario: Arc::new(scenario.clone()),
             authority,
             devices: Arc::new(devices),
@@ -263,18 +271,12 @@ impl Harness {
 
     /// The machines, by the name of their node.
     pub(crate) fn machines(&self) -> BTreeMap<String, Machine> {
-        self.hosts
-            .iter()
-            .map(|(node, host)| (self.node_name(*node), host.machine.clone()))
-            .collect()
+        self.existing_hosts().map(|(name, host)| (name, host.machine.clone())).collect()
     }
 
     /// The Service rules of each machine, by node name.
     pub(crate) fn services(&self) -> BTreeMap<String, SimulatedServices> {
-        self.hosts
-            .iter()
-            .map(|(node, host)| (self.node_name(*node), host.services.clone()))
-            .collect()
+        self.existing_hosts().map(|(name, host)| (name, host.services.clone())).collect()
     }
 
     /// When the machines have mounted and unmounted the volumes of plug-ins.
@@ -284,33 +286,22 @@ impl Harness {
 
     /// The volumes of each machine, by node name.
     pub(crate) fn volumes(&self) -> BTreeMap<String, SimulatedVolumes> {
-        self.hosts
-            .iter()
-            .map(|(node, host)| (self.node_name(*node), host.volumes.clone()))
-            .collect()
+        self.existing_hosts().map(|(name, host)| (name, host.volumes.clone())).collect()
     }
 
     /// The pod routes of each machine, by node name.
     pub(crate) fn routes(&self) -> BTreeMap<String, Option<DesiredRoutes>> {
-        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.routes.last())).collect()
+        self.existing_hosts().map(|(name, host)| (name, host.routes.last())).collect()
     }
 
     /// The DNS data of each machine, by node name.
     pub(crate) fn names(&self) -> BTreeMap<String, Option<DnsInputs>> {
-        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.names.last())).collect()
+        self.existing_hosts().map(|(name, host)| (name, host.names.last())).collect()
     }
 
     /// The rules of NetworkPolicies on each machine, by node name.
     pub(crate) fn policies(&self) -> BTreeMap<String, Option<PolicyTable>> {
-        self.hosts
-            .iter()
-            .map(|(node, host)| (self.node_name(*node), host.policies.last()))
-            .collect()
-    }
-
-    /// The name of the agent's Node.
-    fn node_name(&self, node: Node) -> String {
-        self.scenario.node(node.0 - AGENTS)
+        self.existing_hosts().map(|(name, host)| (name, host.policies.last())).collect()
     }
 
     /// The state before the first log entry.
@@ -391,7 +382,7 @@ impl Harness {
             sessions,
             tuning: self.tuning(node),
             audit: None,
-            cloud: None,
+            cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
             load_generator: false,
         };
@@ -653,6 +644,7 @@ impl Harness {
             self.replace(lost);
         }
         self.network.heal();
+        self.cloud.iter().for_each(SimulatedCloud::heal);
         self.network.set_mean(self.scenario.network_micros * 1_000);
         self.lock().down.clear();
         for device in self.devices.values() {

@@ -108,7 +108,7 @@ impl Comparison {
             &ApiWatches::default(),
         );
         worker.work(workloads::find("verbs")?, rt::now().after(FILL_TIME), 50).await;
-        until(CONVERGE_MAX, || convergence::check(harness, nodes)).await?;
+        until(CONVERGE_MAX, || convergence::check(harness)).await?;
         let newest = harness.view().map(|view| view.revision().0).ok_or("no member leads")?;
         for _ in 0..requests {
             let request = draw_request(&mut self.random, newest);

@@ -12,6 +12,7 @@ use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
 use super::workloads::{Counts, WorkloadClient, log};
 use super::{invariants, workloads};
+use crate::adapters::cloud::{IDLE_SECONDS, SimulatedCloud};
 use crate::adapters::disk::Files;
 use crate::evidence::log::{LogEvidence, Recovery, Violation};
 use crate::world::clock::Nanos;
@@ -178,6 +179,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
             .map(|(node, volumes)| (node, volumes.uses()))
             .collect(),
         mounts: harness.mount_events(),
+        cloud: harness.cloud.as_ref().map(SimulatedCloud::history),
         process_events: harness.process_events(),
         convergence_error,
         idle_writes,
@@ -225,7 +227,7 @@ async fn run_phases(
     let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
     } else {
-        recover_cluster(harness, worker, nodes).await
+        recover_cluster(harness, worker).await
     };
     let idle_writes = if converged.is_ok() {
         watch_for_writes(harness, idle_period(scenario.size)).await
@@ -270,7 +272,6 @@ async fn recover_members(
 async fn recover_cluster(
     harness: &Harness,
     mut worker: WorkloadClient,
-    nodes: usize,
 ) -> (bool, Result<(), String>) {
     let began = rt::now();
     let mut wrote = false;
@@ -281,9 +282,19 @@ async fn recover_cluster(
     }
     let converged = || {
         harness.restart_failed();
-        convergence::check(harness, nodes)
+        convergence::check(harness)
     };
-    let converged = until(CONVERGE_MAX, converged).await;
+    let mut result = until(CONVERGE_MAX, converged).await;
+    // An idle node with pods is drained only after a while, and then the next one.
+    let revision = || harness.view().map(|view| view.revision());
+    while result.is_ok() && harness.has_added_machines() && rt::now().since(began) < CONVERGE_MAX {
+        let before = revision();
+        rt::sleep(Duration::from_secs((3 * IDLE_SECONDS).into())).await;
+        if revision() == before {
+            break;
+        }
+        result = until(CONVERGE_MAX, converged).await;
+    }
     // A backup may contain pods that fit nowhere. The scheduler delays the last update of their
     // message.
     let unbound = |pod: &Arc<model::object::Object>| {
@@ -292,7 +303,7 @@ async fn recover_cluster(
     if harness.view().is_some_and(|view| view.list("pods", None).any(unbound)) {
         rt::sleep(2 * Duration::from_millis(scheduler::limits::MESSAGE_MILLIS)).await;
     }
-    (wrote, converged)
+    (wrote, result)
 }
 
 /// Starts the members, then the agents, and waits until all are ready.
@@ -324,6 +335,7 @@ pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> 
         let created = log::create_namespaces(&mut harness.log_client(SETUP_CLIENT)).await;
         return if created { Ok(()) } else { Err("the first write failed".into()) };
     }
+    harness.start_cloud();
     harness.heal();
     until(FORM_MAX, || match harness.view() {
         Some(view) => convergence::check_nodes(&view, nodes, harness.exempt()),
@@ -422,11 +434,7 @@ fn start_clients(
             );
         }
     }
-    if scenario
-        .client_groups
-        .iter()
-        .any(|group| group.workload == workloads::ingress::WORKLOAD.name)
-    {
+    if scenario.has_workload(workloads::ingress::WORKLOAD.name) {
         harness.start_ingress();
     }
     if scenario.uses_log_endpoints() {

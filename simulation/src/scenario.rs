@@ -19,6 +19,8 @@ use std::fmt;
 
 /// The name of the workload that bypasses the API.
 pub(crate) const LOG_WORKLOAD: &str = "log";
+/// The name of the workload that gives the cluster a cloud provider.
+pub(crate) const CLOUD_WORKLOAD: &str = "cloud";
 
 /// Clients that run the same workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,8 +78,16 @@ pub struct Scenario {
 impl Scenario {
     /// Whether the run needs log endpoints and log watchers.
     pub(crate) fn uses_log_endpoints(&self) -> bool {
-        self.size.members_only()
-            || self.client_groups.iter().any(|group| group.workload == LOG_WORKLOAD)
+        self.size.members_only() || self.has_workload(LOG_WORKLOAD)
+    }
+
+    pub(crate) fn has_workload(&self, name: &str) -> bool {
+        self.client_groups.iter().any(|group| group.workload == name)
+    }
+
+    /// Whether the members have a cloud provider. The nodes of a backup are in no simulated cloud.
+    pub(crate) fn has_cloud(&self) -> bool {
+        self.has_workload(CLOUD_WORKLOAD) && self.from.is_none()
     }
 
     /// The name of the Node with this number, counted from 1.

@@ -2,6 +2,7 @@
 //! objects. They record the responses, and the invariants check them.
 mod attachments;
 mod autoscaling;
+mod cloud;
 mod counters;
 mod custom_resources;
 mod disruption_budgets;
@@ -34,7 +35,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 23] = [
+pub const ALL: [&Workload; 24] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -58,6 +59,7 @@ pub const ALL: [&Workload; 23] = [
     &volumes::WORKLOAD,
     &attachments::WORKLOAD,
     &network_policies::WORKLOAD,
+    &cloud::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
@@ -93,5 +95,6 @@ impl WorkloadClient {
             && priorities::clean_up(self).await
             && namespaces::clean_up(self).await
             && quotas::clean_up(self).await
+            && cloud::clean_up(self).await
     }
 }

@@ -2,6 +2,7 @@
 //! checks conditions and writes objects, so that every later version replays an old log to the same
 //! bytes. It reads no clock, random number or disk.
 use crate::state::{State, StoredOutcome};
+use crate::view::View;
 use bytes::Bytes;
 use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
@@ -69,6 +70,22 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
     let revisions = state.view.revision.0 - revision_before.0;
     assert_eq!(revisions, applied.events.len() as u64, "each revision has exactly one event");
     applied
+}
+
+/// Returns the view as it would be after one command with these writes, in O(writes). It is
+/// unchanged if a condition fails.
+#[must_use]
+pub fn preview(view: &View, writes: Vec<Write>) -> View {
+    let mut state = State { view: view.clone(), ..State::default() };
+    let (id, cause, read) = (CommandId(0), view.revision, view.revision);
+    let command =
+        Command { id, actor: "".into(), agent: "".into(), cause, read, note: "".into(), writes };
+    apply(
+        &mut state,
+        view.index + 1,
+        &Entry { time: view.time, epoch: 0, commands: vec![command] },
+    );
+    state.view
 }
 
 /// Returns the stored outcome of command `id`, without its objects.

@@ -100,6 +100,9 @@ pub fn check_new_node(node: &str, name: &str, new: &Value) -> Option<String> {
     if let Some(reason) = check_pod_cidr(node, &Value::Null, new) {
         return Some(reason);
     }
+    if let Some(reason) = labels::check_annotations(node, &Value::Null, new) {
+        return Some(reason);
+    }
     let labels = labels::forbidden(&new["metadata"]["labels"], &Value::Null);
     (!labels.is_empty())
         .then(|| format!("node {node:?} is not allowed to set the following labels: {labels}"))
@@ -190,7 +193,9 @@ pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Op
     if spec(old, "taints") != spec(new, "taints") {
         return Some(format!("node {node:?} is not allowed to modify taints"));
     }
-    if let Some(reason) = check_pod_cidr(node, old, new) {
+    if let Some(reason) =
+        check_pod_cidr(node, old, new).or_else(|| labels::check_annotations(node, old, new))
+    {
         return Some(reason);
     }
     let owners = |value: &Value| {

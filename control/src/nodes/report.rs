@@ -49,6 +49,7 @@ pub(crate) fn register(
             .or_else(|| forbidden_fields(node, Node::new(&reported)))
             .map_or(Ok(()), Err)?;
         metadata.annotations().insert(&mut reported, LINK_ANNOTATION, "true");
+        api::cloud::taint_new_node(view, &mut reported);
         validation::created(&key.resource, &mut reported)?;
         return put(key, Condition::Absent, &reported).map(Some);
     };
@@ -63,6 +64,7 @@ pub(crate) fn register(
     let status = Node::FIELD.status();
     if let Some(reported) = status.json_mut(&mut reported).filter(|status| status.is_object()) {
         status.set(&mut new, merge_status(status.json(&before), reported.take()));
+        api::cloud::set_external_addresses(&mut new);
         validation::complete(&key.resource, &mut new)?;
         // The spec of an older Node may lack defaults, and the node may not change it.
         copy(Node::FIELD.spec(), &before, &mut new);
@@ -111,6 +113,9 @@ pub(crate) fn update_status(
         copy(PodStatus::FIELD.message(), old_status.json(), &mut status);
     }
     Pod::FIELD.status().set(&mut new, status);
+    if &*key.resource == Node::RESOURCE {
+        api::cloud::set_external_addresses(&mut new);
+    }
     validation::updated(&key.resource, &before, &mut new)?;
     addresses::check_pod(view, node, &before, &new).map_or(Ok(()), Err)?;
     put_if_changed(old, &new)

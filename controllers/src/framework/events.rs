@@ -10,7 +10,8 @@ use store::view::View;
 
 /// Creates or updates the Event about the object `about`. Returns `None` if the namespace is
 /// missing or terminating.
-pub(crate) fn write(
+#[must_use]
+pub fn write(
     view: &View,
     about: &Value,
     report: KubernetesEvent<'_>,
@@ -28,7 +29,8 @@ pub(crate) fn write(
 }
 
 /// Like [`write()`], for a state that lasts: it returns `None` if the Event exists.
-pub(crate) fn write_once(
+#[must_use]
+pub fn write_once(
     view: &View,
     about: &Value,
     report: KubernetesEvent<'_>,

@@ -17,7 +17,10 @@ use model::revision::Millis;
 use serde_json::Value;
 
 /// Creates an object under the namespace and name in `value`.
-pub(crate) fn create(resource: &str, value: &Value) -> Result<Write, EncodeError> {
+///
+/// # Errors
+/// If the object is too large.
+pub fn create(resource: &str, value: &Value) -> Result<Write, EncodeError> {
     let new = AnyObject::new(value);
     let body =
         api::kinds::body(resource, value).map_err(|error| EncodeError::of_create(new, error))?;
@@ -26,7 +29,10 @@ pub(crate) fn create(resource: &str, value: &Value) -> Result<Write, EncodeError
 }
 
 /// Replaces `object` with `value`. Returns `None` if nothing changes.
-pub(crate) fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeError> {
+///
+/// # Errors
+/// If the object is too large.
+pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeError> {
     let body = api::kinds::body(&object.key.resource, value)
         .map_err(|error| EncodeError::of_update(object, AnyObject::new(value), error))?;
     if object.has_text(&body.text) {
@@ -96,7 +102,8 @@ pub(super) fn limit_commands(mut decision: Decision, now: Millis) -> Decision {
 }
 
 /// Removes `object` immediately, ignoring finalizers.
-pub(crate) fn remove(object: &Object) -> Write {
+#[must_use]
+pub fn remove(object: &Object) -> Write {
     Write {
         key: object.key.clone(),
         condition: Condition::Revision(object.revision),

@@ -118,6 +118,20 @@ bugs! {
         "a create charges its quota in a separate, later command",
     VolumeDetachedInUse "volume-detached-in-use"
         "a volume is detached from a node that has no pod for it, but still reports it as in use",
+    NewNodeNotTainted "new-node-not-tainted"
+        "a new Node gets pods before the cloud provider has given it a zone",
+    OneListTrusted "one-list-trusted"
+        "a Node is deleted as soon as one list of the cloud lacks its machine",
+    LoadBalancerClassIgnored "load-balancer-class-ignored"
+        "the cloud is asked for the load balancer of a Service that names another implementation",
+    LeftLoadBalancersKept "left-load-balancers-kept"
+        "a load balancer that a late call has created for a deleted Service stays",
+    GroupLimitIgnored "group-limit-ignored"
+        "more nodes are added to a group than it may have",
+    DrainSkipped "drain-skipped"
+        "the machine of an idle node is deleted before its pods have gone",
+    LocalVolumesIgnored "local-volumes-ignored"
+        "an idle node is removed although it has a local volume",
 }
 
 thread_local! {

@@ -4,6 +4,7 @@ use super::api_calls::ApiCall;
 use super::log::LogEvidence;
 use super::log_calls::LogResult;
 use super::{Evidence, FAULT_PHASE, ProcessEvent, Transition, idle_period};
+use crate::adapters::cloud::{CloudMachine, Ending};
 use crate::scenario::Scenario;
 use crate::world::clock::Nanos;
 use model::command::Outcome;
@@ -54,6 +55,9 @@ pub(crate) fn count(
     let process_events = |is: fn(&ProcessEvent) -> bool| {
         evidence.process_events.iter().filter(|mark| is(mark)).count() as u64
     };
+    let machines = |is: fn(&&CloudMachine) -> bool| {
+        evidence.cloud.iter().flat_map(|cloud| &cloud.machines).filter(is).count() as u64
+    };
     counts.extend([
         ("revisions", events.len() as u64),
         ("pods created", of("pods", EventType::Added)),
@@ -66,6 +70,8 @@ pub(crate) fn count(
         ("volumes reused", reused_volumes(evidence)),
         ("volumes mounted", evidence.mounts.iter().filter(|event| event.mounted).count() as u64),
         ("volumes deleted", of("persistentvolumes", EventType::Deleted)),
+        ("machines added", machines(|one| !one.instance.group.is_empty())),
+        ("machines deleted", machines(|one| matches!(one.ended, Some((_, Ending::Deleted))))),
         ("containers exited", evidence.lives.iter().filter(ended).count() as u64),
         ("evictions granted", done("POST", "/eviction", 201)),
         ("scale updates", done("PUT", "/scale", 200)),

@@ -1,4 +1,5 @@
 //! The types that all faults share, and the interface through which a fault acts on the cluster.
+use crate::adapters::cloud::SimulatedCloud;
 use crate::adapters::disk::Device;
 use crate::adapters::network::Network;
 use crate::adapters::state_file::SimulatedStateFile;
@@ -66,6 +67,10 @@ pub(crate) trait FaultTarget {
     fn hold_port(&self, agent: Node, port: Option<u16>);
     /// The state file of the agent's machine.
     fn state_file(&self, agent: Node) -> Option<&SimulatedStateFile>;
+    /// The cloud, if the scenario has one.
+    fn cloud(&self) -> Option<&SimulatedCloud>;
+    /// Destroys a machine that Rutter has added, unless a workload depends on local volumes.
+    fn destroy_added_machine(&self);
     /// The clients that watch.
     fn watchers(&self) -> Vec<Node>;
     /// Applies `change` to each directed link that `between` selects, including those of future

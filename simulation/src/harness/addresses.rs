@@ -5,6 +5,8 @@ use crate::world::trace::Node;
 use consensus::MemberInfo;
 use std::net::SocketAddr;
 
+/// The ID of the simulated cluster.
+pub(crate) const CLUSTER: &str = "simulated";
 /// Machines, which run the containers, are numbered above this value.
 pub(crate) const MACHINES: u16 = 10_000;
 /// Clients and watchers are numbered above these values.

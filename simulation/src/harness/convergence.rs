@@ -1,5 +1,6 @@
 //! Checks whether a cluster has converged: every object is in its desired state, and the status of
 //! each pod matches its machine.
+mod cloud;
 mod dns;
 mod ingress;
 mod load_balancers;
@@ -27,12 +28,13 @@ use store::view::View;
 
 /// Returns the first reason why the cluster has not converged. Ignores objects that had not
 /// converged in the backup.
-pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
+pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     let exempt = harness.exempt();
     let Some(view) = harness.view() else { return Err("no member leads".into()) };
     check_members(harness)?;
     let machines = harness.machines();
-    check_nodes(&view, nodes, exempt)?;
+    check_nodes(&view, machines.len(), exempt)?;
+    harness.cloud.iter().try_for_each(|cloud| cloud::check_cloud(&view, cloud))?;
     let of =
         |resource: &str| view.list(resource, None).filter(|object| !exempt.contains(&object.uid));
     if let Some(ending) = of("namespaces").find(|namespace| namespace.facet.deleting.is_some()) {
@@ -64,8 +66,7 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
     check_addresses(harness)?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
-    let mounted =
-        harness.hosts.iter().map(|(id, host)| (harness.node_name(*id), host.plugin.mounted()));
+    let mounted = harness.existing_hosts().map(|(name, host)| (name, host.plugin.mounted()));
     volumes::check_attachments(&view, &mounted.collect(), exempt)?;
     services::check_services(&view, &harness.services())?;
     load_balancers::check_load_balancers(&view, &harness.services())?;
@@ -101,8 +102,7 @@ pub(crate) fn check_members(harness: &Harness) -> Result<(), String> {
 /// Checks that each agent has repeated its failed network updates, and that its Node no longer
 /// reports them.
 fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
-    for (agent, host) in harness.hosts.iter() {
-        let name = harness.node_name(*agent);
+    for (name, host) in harness.existing_hosts() {
         let node = view.get("nodes", "", &name).map(|node| node.value()).unwrap_or_default();
         let reported = ["NetworkUnavailable", "DNSUnavailable", "NetworkPolicyUnavailable"]
             .iter()
@@ -125,11 +125,10 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
 
 /// Checks that only running sandboxes hold an address of the pod network.
 pub(crate) fn check_addresses(harness: &Harness) -> Result<(), String> {
-    for (agent, host) in harness.hosts.iter() {
+    for (name, host) in harness.existing_hosts() {
         let views = host.machine.views(None);
         let runs = |id: &String| views.iter().any(|view| view.ready && view.id == *id);
         if let Some(id) = host.network.sandboxes().into_iter().find(|id| !runs(id)) {
-            let name = harness.node_name(*agent);
             return Err(format!("node {name} has leaked the address of the sandbox {id}"));
         }
     }

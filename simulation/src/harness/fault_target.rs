@@ -1,6 +1,7 @@
 //! Applies faults to the processes, disks, machines and network of the harness.
 use super::addresses::{LOG_WATCHERS, MACHINES, WATCH_SELECTORS, WATCHERS};
 use super::{Harness, RunningProcess};
+use crate::adapters::cloud::SimulatedCloud;
 use crate::adapters::disk::Device;
 use crate::adapters::network::Network;
 use crate::adapters::state_file::SimulatedStateFile;
@@ -69,7 +70,8 @@ impl FaultTarget for Harness {
     }
 
     fn start(&self, node: Node) {
-        if self.devices.contains_key(&node) && !self.is_in_use(node) {
+        let is_member = self.devices.contains_key(&node);
+        if (is_member && !self.is_in_use(node)) || (!is_member && !self.is_powered(node)) {
             return;
         }
         let life = self.world.incarnation(node);
@@ -84,7 +86,7 @@ impl FaultTarget for Harness {
         }
         self.record_event(node, Transition::Up);
         let harness = self.clone();
-        if self.devices.contains_key(&node) {
+        if is_member {
             self.world.spawn_on(
                 node,
                 "boot",
@@ -188,6 +190,17 @@ impl FaultTarget for Harness {
     fn hold_port(&self, agent: Node, port: Option<u16>) {
         if let Some(host) = self.hosts.get(&agent) {
             host.services.hold_port(port);
+        }
+    }
+
+    fn cloud(&self) -> Option<&SimulatedCloud> {
+        self.cloud.as_ref()
+    }
+
+    fn destroy_added_machine(&self) {
+        // Their pods could never run again, so the cluster would not converge.
+        if !["volumes", "stateful-sets"].iter().any(|name| self.scenario.has_workload(name)) {
+            self.cloud.iter().for_each(SimulatedCloud::destroy_added);
         }
     }
 

@@ -25,6 +25,8 @@ impl Scenario {
         let size = settings.size;
         // The name of a stream determines its numbers, so these names cannot change.
         let mut random = RandomStream::new(seed, "whole");
+        let (of_cloud, others): (Vec<_>, Vec<_>) =
+            settings.faults.iter().partition(|fault| fault.is_of_cloud());
         let drawn = Self {
             seed,
             size,
@@ -51,9 +53,16 @@ impl Scenario {
             client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
             from: None,
             expected: Vec::new(),
-            plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &settings.faults),
+            plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &others),
         };
-        settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn })
+        let mut scenario =
+            settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn });
+        if scenario.has_cloud() && !settings.has_fixed_plan() {
+            let random = &mut RandomStream::new(seed, "cloud plan");
+            scenario.plan.extend(faults::draw(random, size, &of_cloud));
+            scenario.plan.sort_by_key(|step| step.at);
+        }
+        scenario
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 32] = [
+pub const COUNTERS: [&str; 34] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -33,6 +33,8 @@ pub const COUNTERS: [&str; 32] = [
     "volumes reused",
     "volumes mounted",
     "volumes deleted",
+    "machines added",
+    "machines deleted",
     "containers exited",
     "evictions granted",
     "lease changes",

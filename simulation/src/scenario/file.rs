@@ -281,6 +281,11 @@ impl ScenarioFile {
         Ok(self)
     }
 
+    /// Whether the file lists its faults, so that none are drawn.
+    pub(crate) fn has_fixed_plan(&self) -> bool {
+        self.plan.is_some()
+    }
+
     /// Overrides the drawn settings with the fixed ones.
     pub(crate) fn apply_to(&self, drawn: Scenario) -> Scenario {
         let mut clocks =

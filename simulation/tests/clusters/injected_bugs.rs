@@ -30,9 +30,19 @@ cases! { its_scenario_finds:
     pod_starts_before_policies = Bug::PodStartsBeforePolicies,
 }
 
-#[test]
-fn a_volume_that_is_detached_in_use_gets_two_writers() {
-    assert_eq!(violated_invariant(Bug::VolumeDetachedInUse), "volume_one_writer");
+cases! { its_invariant_finds:
+    volume_detached_in_use = (Bug::VolumeDetachedInUse, "volume_one_writer"),
+    new_node_not_tainted = (Bug::NewNodeNotTainted, "cloud_zone_first"),
+    one_list_trusted = (Bug::OneListTrusted, "cloud_live_machine"),
+    load_balancer_class_ignored = (Bug::LoadBalancerClassIgnored, "cloud_own_load_balancers"),
+    left_load_balancers_kept = (Bug::LeftLoadBalancersKept, "convergence"),
+    group_limit_ignored = (Bug::GroupLimitIgnored, "cloud_node_scaling"),
+    drain_skipped = (Bug::DrainSkipped, "cloud_node_scaling"),
+    local_volumes_ignored = (Bug::LocalVolumesIgnored, "cloud_node_scaling"),
+}
+
+fn its_invariant_finds((bug, invariant): (Bug, &str)) {
+    assert_eq!(violated_invariant(bug), invariant);
 }
 
 fn its_scenario_finds(bug: Bug) {

@@ -32,6 +32,16 @@ pub(super) fn forbidden(new: &Value, old: &Value) -> String {
     changed.collect::<Vec<_>>().join(", ")
 }
 
+/// The reason why the node may not change its annotations like this. Those of the cloud decide
+/// its zone, and whether its machine is deleted.
+pub(super) fn check_annotations(node: &str, old: &Value, new: &Value) -> Option<String> {
+    let [old, new] = [old, new].map(|node| Node::new(node).metadata().annotations());
+    let mut reserved = old.iter().chain(new.iter()).map(|(name, _)| name);
+    let changed = reserved
+        .find(|name| name.starts_with(api::cloud::PREFIX) && old.get(name) != new.get(name))?;
+    Some(format!("node {node:?} is not allowed to modify the annotation {changed}"))
+}
+
 /// Whether an administrator has set `label` to `true` on the Node. A node cannot set these labels.
 pub(super) fn is_exempt(cluster: &dyn ObjectReader, node: &str, label: &str) -> bool {
     cluster
@@ -44,7 +54,7 @@ fn may_set(label: &str) -> bool {
     let under = |domain: &str| {
         prefix == domain || prefix.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
     };
-    if under(RESTRICTED) {
+    if under(RESTRICTED) || label.starts_with(api::cloud::PREFIX) {
         return false;
     }
     let kubernetes = under("kubernetes.io") || under("k8s.io");
@@ -67,6 +77,7 @@ mod tests {
             ("notkubernetes.io/x", true),
             ("node-role.kubernetes.io/control-plane", false),
             ("kubernetes.io/x", false),
+            ("cloud.rutter.dev/group", false),
             ("x.k8s.io/y", false),
             ("node-restriction.kubernetes.io/x", false),
             ("a.node-restriction.kubernetes.io/x", false),

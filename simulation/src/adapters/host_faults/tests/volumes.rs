@@ -146,7 +146,7 @@ fn a_failed_deletion_is_retried_unless_the_user_cancels_it_during_a_partition() 
         sleep(5).await;
         cluster.assert_event(kept, "VolumeFailedDelete", "does not answer");
         assert!(
-            convergence::check(&cluster.harness, 2)
+            convergence::check(&cluster.harness)
                 .is_err_and(|found| found.contains("is not reclaimed"))
         );
         cluster.harness.change_links(
@@ -159,6 +159,6 @@ fn a_failed_deletion_is_retried_unless_the_user_cancels_it_during_a_partition() 
         cluster.harness.heal();
         sleep(40).await;
         assert_eq!(cluster.harness.volumes()["n1"].provisioned(), [kept]);
-        assert_eq!(convergence::check(&cluster.harness, 2), Ok(()));
+        assert_eq!(convergence::check(&cluster.harness), Ok(()));
     });
 }

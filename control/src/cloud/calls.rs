@@ -1,0 +1,193 @@
+//! The calls that the leader makes for the cloud, and when they run: side by side, one at a time
+//! for each subject, and with growing pauses after failures.
+use crate::cloud::messages::{Cloud, Instance, LoadBalancer, LoadBalancerSpec};
+use crate::cloud::provider::CloudError;
+use crate::limits::{CLOUD_CALLS_MAX, CLOUD_RETRY_PAUSES, CLOUD_SHORT_PAUSE_MAX};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use model::backoff::doubling;
+use model::object::Object;
+use model::object::key::Key;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A call of the provider, or an eviction.
+#[derive(Clone, Debug)]
+pub(super) enum Call {
+    Describe,
+    ListInstances,
+    CreateInstance {
+        node: String,
+        group: String,
+    },
+    DeleteInstance {
+        node: String,
+        id: String,
+    },
+    ListLoadBalancers,
+    EnsureLoadBalancer {
+        service: Key,
+        spec: Arc<LoadBalancerSpec>,
+    },
+    /// `service` is `None` if the Service no longer exists.
+    DeleteLoadBalancer {
+        service: Option<Key>,
+        uid: String,
+    },
+    Evict {
+        node: String,
+        pod: Arc<Object>,
+    },
+}
+
+/// What a call is about. Each variant has its own [`CLOUD_CALLS_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    Read,
+    Machine,
+    LoadBalancer,
+    Eviction,
+}
+
+/// Two calls with the same subject never run at the same time.
+pub(super) type Subject = (Topic, String);
+
+/// The result of a call that has succeeded.
+#[derive(Debug)]
+pub(super) enum Answer {
+    Cloud(Cloud),
+    Instances(Vec<Instance>),
+    Instance(Instance),
+    LoadBalancers(Vec<LoadBalancer>),
+    LoadBalancer(LoadBalancer),
+    Done,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    #[error(transparent)]
+    Cloud(#[from] CloudError),
+    /// The cluster itself has refused a join token or an eviction.
+    #[error("{0}")]
+    Api(String),
+}
+
+/// A call that has ended.
+pub(super) struct Finished {
+    pub(super) call: Call,
+    pub(super) began: rt::Instant,
+    pub(super) ended: rt::Instant,
+    pub(super) result: Result<Answer, CallError>,
+}
+
+/// The failures in a row, and the earliest time of the next attempt.
+#[derive(Clone, Copy, Default)]
+struct Backoff {
+    failures: u32,
+    until: Option<rt::Instant>,
+}
+
+/// The running calls. Dropping it cancels them.
+#[derive(Default)]
+pub(super) struct Calls {
+    running: FuturesUnordered<BoxFuture<'static, Finished>>,
+    busy: BTreeSet<Subject>,
+    failed: BTreeMap<Subject, Backoff>,
+    throttled: Backoff,
+}
+
+impl Call {
+    pub(super) fn subject(&self) -> Subject {
+        match self {
+            Self::Describe => (Topic::Read, "description".into()),
+            Self::ListInstances => (Topic::Read, "machines".into()),
+            Self::ListLoadBalancers => (Topic::Read, "load balancers".into()),
+            Self::CreateInstance { node, .. } | Self::DeleteInstance { node, .. } => {
+                (Topic::Machine, node.clone())
+            }
+            Self::EnsureLoadBalancer { spec, .. } => {
+                (Topic::LoadBalancer, spec.service_uid.clone())
+            }
+            Self::DeleteLoadBalancer { uid, .. } => (Topic::LoadBalancer, uid.clone()),
+            Self::Evict { pod, .. } => (Topic::Eviction, pod.uid.to_string()),
+        }
+    }
+}
+
+impl Backoff {
+    fn fail(&mut self, now: rt::Instant, longest: Duration) {
+        self.until = Some(now.after(doubling(CLOUD_RETRY_PAUSES.0, self.failures, longest)));
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    fn waits(self, now: rt::Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
+    }
+}
+
+impl Calls {
+    /// Starts those of the wanted calls that may run now.
+    pub(super) fn start<'a>(
+        &mut self,
+        wanted: impl Iterator<Item = &'a Call>,
+        run: impl Fn(Call) -> BoxFuture<'static, Result<Answer, CallError>>,
+    ) {
+        let began = rt::now();
+        // A subject that was not tried for a whole pause after its last one is no longer wanted.
+        let is_recent = |until: rt::Instant| began < until.after(CLOUD_RETRY_PAUSES.1);
+        self.failed.retain(|_, backoff| backoff.until.is_some_and(is_recent));
+
+        for call in wanted {
+            let subject = call.subject();
+            let others = self.busy.iter().filter(|(topic, _)| *topic == subject.0).count();
+            if others >= CLOUD_CALLS_MAX
+                || self.failed.get(&subject).is_some_and(|backoff| backoff.waits(began))
+                || (subject.0 != Topic::Eviction && self.throttled.waits(began))
+                || !self.busy.insert(subject)
+            {
+                continue;
+            }
+            let (result, call) = (run(call.clone()), call.clone());
+            let finish = move |result| Finished { call, began, ended: rt::now(), result };
+            self.running.push(result.map(finish).boxed());
+        }
+    }
+
+    /// Waits up to `limit` for a call to end, and returns all that have ended.
+    pub(super) async fn finished(&mut self, limit: Duration) -> Vec<Finished> {
+        if self.running.is_empty() {
+            rt::sleep(limit).await;
+            return Vec::new();
+        }
+        let mut finished = Vec::from_iter(rt::timeout(limit, self.running.next()).await.flatten());
+        while let Some(Some(one)) = self.running.next().now_or_never() {
+            finished.push(one);
+        }
+        finished.iter().for_each(|one| self.count(one));
+        finished
+    }
+
+    fn count(&mut self, Finished { call, ended, result, .. }: &Finished) {
+        let subject = call.subject();
+        self.busy.remove(&subject);
+        match result {
+            Ok(_) => {
+                self.failed.remove(&subject);
+                self.throttled.failures = 0;
+            }
+            // The calls that ran beside it are throttled too, and count as one failure.
+            Err(CallError::Cloud(CloudError::Throttled(_))) if self.throttled.waits(*ended) => {}
+            Err(CallError::Cloud(CloudError::Throttled(_))) => {
+                self.throttled.fail(*ended, CLOUD_SHORT_PAUSE_MAX);
+            }
+            Err(_) => {
+                let is_eviction = subject.0 == Topic::Eviction;
+                let longest =
+                    if is_eviction { CLOUD_SHORT_PAUSE_MAX } else { CLOUD_RETRY_PAUSES.1 };
+                self.failed.entry(subject).or_default().fail(*ended, longest);
+            }
+        }
+    }
+}

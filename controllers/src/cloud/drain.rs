@@ -1,0 +1,224 @@
+//! Follows the drain of a node that Rutter removes: marks the Node as drained when its pods are
+//! gone, or ends the drain when something must stay (upstream: cluster-autoscaler's scale-down).
+//! The leader starts a drain, evicts the pods through the API, and deletes the machine.
+use crate::framework::controller::Controller;
+use crate::framework::events;
+use crate::framework::objects::EncodeError;
+use crate::framework::writes::replace;
+use crate::limits::{DRAIN_MILLIS_MAX, DRAIN_MILLIS_MIN, LOST_POD_MILLIS};
+use api::cloud::{self, DRAINED_ANNOTATION, DRAINING_TAINT, GROUP_LABEL};
+use api::event_recorder::KubernetesEvent;
+use api::kinds::conditions::is_true;
+use api::selector::LabelSelector;
+use api::typed::apps_v1::DaemonSet;
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Taint};
+use api::typed::policy_v1::PodDisruptionBudget;
+use api::typed::{PodPhase, TaintEffect};
+use api::volume_binding::objects::SELECTED_NODE;
+use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use model::watch_event::WatchEvent;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::context::Context;
+use store::view::View;
+
+/// The reporting component of the Events about adding and removing nodes.
+pub const COMPONENT: &str = "node-autoscaler";
+/// With `false` a pod keeps its node, and with `true` it never does. As in cluster-autoscaler.
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// With `true` a Node is never removed.
+const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+
+/// A key is a Node with the taint [`DRAINING_TAINT`].
+pub(crate) const CONTROLLER: Controller = Controller { name: "cloud_drain", keys, all, decide };
+
+/// Why a node is not removed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("it has the annotation {SCALE_DOWN_DISABLED}")]
+    Disabled,
+    #[error("the volume of {0} is local to it")]
+    LocalVolume(Key),
+    #[error("{0} has an emptyDir or hostPath volume; annotate it with {SAFE_TO_EVICT}=true")]
+    LocalData(Key),
+    #[error("{0} has no controller that would replace it")]
+    NoController(Key),
+    #[error("{0} has the annotation {SAFE_TO_EVICT}=false")]
+    NotSafeToEvict(Key),
+    #[error("{0} allows no disruption")]
+    Budget(Key),
+    #[error("{0} fits on no other node")]
+    NoOtherNode(Key),
+    #[error("its pods have not gone within ten minutes")]
+    Timeout,
+}
+
+/// The pods that must leave before the node is removed: all that have not finished, except those of
+/// DaemonSets.
+pub fn occupants<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.list_by_field(Pod::RESOURCE, "spec.nodeName", node).filter(|pod| {
+        let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
+        !phase.is_terminal()
+            && pod.facet.controller().is_none_or(|owner| &*owner.kind != DaemonSet::KIND)
+    })
+}
+
+/// Checks that removing the node loses no data and no pod, in O(volumes + pods of the node).
+///
+/// # Errors
+/// The first reason to keep the node.
+pub fn check_removal(view: &View, node: &Value) -> Result<(), Obstacle> {
+    let metadata = Node::new(node).metadata();
+    if metadata.annotations().get(SCALE_DOWN_DISABLED) == Some("true") {
+        return Err(Obstacle::Disabled);
+    }
+    if let Some(volume) = local_volume(view, metadata.name()) {
+        return Err(Obstacle::LocalVolume(volume));
+    }
+    occupants(view, metadata.name())
+        .filter(|pod| pod.facet.deleting.is_none())
+        .try_for_each(|pod| check_pod(pod))
+}
+
+/// Checks that the budgets allow a first eviction of each pod, so that a drain is worth starting.
+///
+/// # Errors
+/// The first budget that does not.
+pub fn check_budgets(view: &View, node: &str) -> Result<(), Obstacle> {
+    for pod in occupants(view, node).filter(|pod| pod.facet.deleting.is_none()) {
+        for object in view.list(PodDisruptionBudget::RESOURCE, Some(&pod.key.namespace)) {
+            let value = object.value();
+            let budget = PodDisruptionBudget::new(&value);
+            let selector = budget.spec().selector().json();
+            let selects = !selector.is_null()
+                && LabelSelector::of(selector).is_ok_and(|selector| selector.matches(&pod.facet));
+            if selects && budget.status().disruptions_allowed().unwrap_or(0) <= 0 {
+                return Err(Obstacle::Budget(object.key.clone()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns a PersistentVolume whose node affinity names the node, or a claim whose volume is being
+/// made for it.
+#[must_use]
+pub fn local_volume(view: &View, node: &str) -> Option<Key> {
+    if injected(Bug::LocalVolumesIgnored) {
+        return None;
+    }
+    let hostname = view.get(Node::RESOURCE, "", node).map(|node| &node.facet);
+    let hostname = hostname.and_then(|facet| facet.label("kubernetes.io/hostname"));
+    let quoted = [node, hostname.unwrap_or(node)].map(|name| format!("\"{name}\""));
+    let affinity = PersistentVolume::FIELD.spec().node_affinity();
+    let is_local =
+        |volume: &&Arc<Object>| quoted.iter().any(|name| volume.mentions(&affinity, name));
+
+    let fields = PersistentVolumeClaim::FIELD;
+    let is_awaited = |claim: &&Arc<Object>| {
+        claim.mentions(&fields.metadata().annotations(), &quoted[0])
+            && fields.metadata().annotations().decode(claim)[SELECTED_NODE] == node
+            && fields.spec().volume_name().decode(claim).as_str().is_none_or(str::is_empty)
+    };
+    let volume = view.list(PersistentVolume::RESOURCE, None).find(is_local);
+    let found =
+        volume.or_else(|| view.list(PersistentVolumeClaim::RESOURCE, None).find(is_awaited));
+    found.map(|object| object.key.clone())
+}
+
+/// Adds the taint that starts a drain.
+pub fn begin(node: &mut Value, now: Millis) {
+    let effect = TaintEffect::NoSchedule.as_str();
+    let taint = json!({"key": DRAINING_TAINT, "effect": effect, "timeAdded": now.rfc3339()});
+    Node::FIELD.spec().taints().push(node, taint);
+}
+
+fn check_pod(object: &Object) -> Result<(), Obstacle> {
+    let value = object.value();
+    let (pod, key) = (Pod::new(&value), object.key.clone());
+    let has_data = pod.spec().volumes().iter().any(|volume| {
+        volume.host_path().present().is_some()
+            || volume.empty_dir().present().is_some_and(|source| source.medium() != "Memory")
+    });
+    match pod.metadata().annotations().get(SAFE_TO_EVICT) {
+        Some("true") => Ok(()),
+        Some("false") => Err(Obstacle::NotSafeToEvict(key)),
+        _ if object.facet.controller().is_none() => Err(Obstacle::NoController(key)),
+        _ if has_data => Err(Obstacle::LocalData(key)),
+        _ => Ok(()),
+    }
+}
+
+fn is_draining(node: &Object) -> bool {
+    node.facet.label(GROUP_LABEL).is_some()
+        && node.mentions(&Node::FIELD.spec().taints(), DRAINING_TAINT)
+}
+
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let object = &event.object;
+    let name = match &*object.key.resource {
+        Node::RESOURCE => &*object.key.name,
+        Pod::RESOURCE => object.facet.field("spec.nodeName").unwrap_or_default(),
+        _ => return Vec::new(),
+    };
+    let node = view.get(Node::RESOURCE, "", name).filter(|node| is_draining(node));
+    node.map(|node| node.key.clone()).into_iter().collect()
+}
+
+fn all(view: &View) -> Vec<Key> {
+    let nodes = view.list(Node::RESOURCE, None).filter(|node| is_draining(node));
+    nodes.map(|node| node.key.clone()).collect()
+}
+
+fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key).filter(|node| is_draining(node)) else {
+        return Ok(Decision::idle());
+    };
+    let mut node = object.value();
+    let is_draining = |taint: &Taint<'_>| taint.key() == DRAINING_TAINT;
+    let taint = Node::new(&node).spec().taints().iter().find(is_draining);
+    // The taint of cluster-autoscaler itself has no time.
+    let Some(since) = taint.and_then(|taint| taint.time_added().millis()) else {
+        return Ok(Decision::idle());
+    };
+    if Node::new(&node).metadata().annotations().get(DRAINED_ANNOTATION).is_some() {
+        return Ok(Decision::idle());
+    }
+
+    let deadline = Millis(since.0.saturating_add(DRAIN_MILLIS_MAX));
+    let in_time = if now < deadline { Ok(()) } else { Err(Obstacle::Timeout) };
+    let (reason, message) = match check_removal(view, &node).and(in_time) {
+        Err(obstacle) => {
+            cloud::set_taint(&mut node, DRAINING_TAINT, false);
+            ("ScaleDownFailed", format!("The node stays, because {obstacle}"))
+        }
+        Ok(()) => {
+            let done = drained_at(view, &node, since).unwrap_or(deadline);
+            if now < done {
+                return Ok(Decision { wake_at: Some(done.min(deadline)), ..Decision::default() });
+            }
+            Node::FIELD.metadata().annotations().insert(&mut node, DRAINED_ANNOTATION, "true");
+            ("ScaleDown", "The node is drained, and its machine is deleted".to_owned())
+        }
+    };
+    let warning = reason == "ScaleDownFailed";
+    let event = KubernetesEvent { component: COMPONENT, warning, reason, message: &message };
+    let writes = replace(object, &node)?.into_iter().chain(events::write(view, &node, event, now));
+    Ok(Decision::one(writes.collect(), message))
+}
+
+/// When the drain is complete if nothing changes, or `None` while it waits for a pod. A node that
+/// is not ready cannot confirm that a deleted pod has stopped; deleting its machine stops it.
+fn drained_at(view: &View, node: &Value, since: Millis) -> Option<Millis> {
+    let mut done = since.0.saturating_add(DRAIN_MILLIS_MIN);
+    let pods = occupants(view, Node::new(node).metadata().name());
+    for pod in pods.filter(|_| !injected(Bug::DrainSkipped)) {
+        let deleted = pod.facet.deleting.filter(|_| !is_true(node, "Ready"))?;
+        done = done.max(deleted.saturating_add(LOST_POD_MILLIS));
+    }
+    Some(Millis(done))
+}
