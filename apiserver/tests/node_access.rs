@@ -288,6 +288,13 @@ async fn a_node_writes_only_its_own_node_object() {
         (
             "PATCH",
             own.clone(),
+            json!({"metadata": {"annotations": {"cloud.rutter.dev/drained": "true"}}}),
+            403,
+            "is not allowed to modify the annotation cloud.rutter.dev/drained",
+        ),
+        (
+            "PATCH",
+            own.clone(),
             labels("node-restriction.kubernetes.io/x"),
             403,
             "is not allowed to modify labels: node-restriction.kubernetes.io/x",

@@ -105,7 +105,7 @@ impl CloudManager {
             }
 
             let due = observer.due_calls(&self.member.view(), rt::now());
-            calls.start(wanted.iter().chain(&due), |call| self.clone().call(call).boxed());
+            calls.start(rt::now(), wanted.iter().chain(&due), |call| self.clone().call(call).boxed());
             let mut events = Decision::default();
             let finished = calls.finished(CLOUD_POLL).await;
             let view = self.member.view();
@@ -248,3 +248,6 @@ impl CloudManager {
 fn context(view: &View) -> Context<'_> {
     Context { view, now: view.time().max(rt::wall()) }
 }
+
+#[cfg(test)]
+mod tests;

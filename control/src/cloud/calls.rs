@@ -131,10 +131,10 @@ impl Calls {
     /// Starts those of the wanted calls that may run now.
     pub(super) fn start<'a>(
         &mut self,
+        began: rt::Instant,
         wanted: impl Iterator<Item = &'a Call>,
         run: impl Fn(Call) -> BoxFuture<'static, Result<Answer, CallError>>,
     ) {
-        let began = rt::now();
         // A subject that was not tried for a whole pause after its last one is no longer wanted.
         let is_recent = |until: rt::Instant| began < until.after(CLOUD_RETRY_PAUSES.1);
         self.failed.retain(|_, backoff| backoff.until.is_some_and(is_recent));
@@ -189,5 +189,33 @@ impl Calls {
                 self.failed.entry(subject).or_default().fail(*ended, longest);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds at which a call starts that always fails with `error`, beside one that hangs.
+    fn attempts(error: &CloudError) -> Vec<u64> {
+        let (mut calls, started) = (Calls::default(), rt::now());
+        let starts = |second: &u64| {
+            let now = started.after(Duration::from_secs(*second));
+            let wanted = [Call::Describe, Call::ListInstances];
+            calls.start(now, wanted.iter(), |_| std::future::pending().boxed());
+            let has_started = calls.busy.contains(&Call::ListInstances.subject());
+            if has_started {
+                let result = Err(error.clone().into());
+                calls.count(&Finished { call: Call::ListInstances, began: now, ended: now, result });
+            }
+            has_started
+        };
+        (0..40).filter(starts).collect()
+    }
+
+    #[test]
+    fn a_failed_call_is_repeated_after_growing_pauses_beside_one_that_hangs() {
+        assert_eq!(attempts(&CloudError::Failed("no".into())), [0, 1, 3, 7, 15, 31]);
+        assert_eq!(attempts(&CloudError::Throttled("no".into())), [0, 1, 3, 7, 15, 25, 35]);
     }
 }

@@ -60,7 +60,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         Some(record) if record.state == InstanceState::Deleted => {
             delete(context, object, &node, "its machine was deleted after a drain")
         }
-        Some(record) if record.state == InstanceState::Missing && !is_true(&node, "Ready") => {
+        Some(record) if is_gone(&node, &record) => {
             delete(context, object, &node, "it does not exist in the cloud provider")
         }
         Some(record) if record.exists() && !provider.is_empty() => {
@@ -69,6 +69,13 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         }
         _ => Ok(explain_wait(context, object, &node)),
     }
+}
+
+/// A Node that never had a machine, and whose taint a user has removed, is outside the cloud.
+fn is_gone(node: &Value, record: &InstanceRecord) -> bool {
+    record.state == InstanceState::Missing
+        && !is_true(node, "Ready")
+        && (!record.id.is_empty() || cloud::has_taint(node, UNINITIALIZED_TAINT))
 }
 
 /// A machine that has replaced another under its name changes the provider ID too. Deleting the
