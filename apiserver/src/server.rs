@@ -180,7 +180,8 @@ async fn serve(
         Route::Resource(target) => {
             serve_resource(state, context, request, Arc::new(target), body).await
         }
-        route => serve_non_resource(state, context, request, route, body).await,
+        // The memory of each request has room for its largest branch, so rare ones are boxed.
+        route => Box::pin(serve_non_resource(state, context, request, route, body)).await,
     }
 }
 
@@ -196,20 +197,21 @@ async fn serve_resource(
     context.target = Some(target.clone());
     let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&request.query)? };
     if history::is_moment(&target) {
-        return timeout::within(limit, serve_moment(state, context, &request, &target)).await;
+        return timeout::within(limit, Box::pin(serve_moment(state, context, &request, &target)))
+            .await;
     }
     if context.long_running() {
         // For watches and streams, the timeout and the in-flight limit end before the handler
         // starts.
         let (request, _) =
-            timeout::within(limit, filter(state, context, request, target, body)).await?;
+            timeout::within(limit, pin!(filter(state, context, request, target, body))).await?;
         return dispatch(request, context.verb).await;
     }
     let serving = async {
         let (request, in_flight) = filter(state, context, request, target, body).await?;
         in_flight.handle(pin!(dispatch(request, context.verb))).await
     };
-    timeout::within(limit, serving).await
+    timeout::within(limit, pin!(serving)).await
 }
 
 /// Runs the filters. The expensive steps, rebuilding a past view and reading the body, come after
@@ -254,9 +256,9 @@ async fn filter(
     let mut in_flight = limit_in_flight(state, context, path, &user, reads_history).await?;
 
     let past = match &as_of {
-        Some(moment) if reads_history => {
-            Some(in_flight.read(pin!(history::view_at(state, moment, &user, &attributes))).await?)
-        }
+        Some(moment) if reads_history => Some(
+            in_flight.read(Box::pin(history::view_at(state, moment, &user, &attributes))).await?,
+        ),
         Some(_) => Some(state.member().view()),
         None => None,
     };

@@ -16,13 +16,30 @@ struct FieldChecker {
     stack: Vec<&'static str>,
 }
 
+/// Where a value is. It becomes a text only for an unknown field.
+enum Path<'a> {
+    Root,
+    Member(&'a Path<'a>, &'a str),
+    Item(&'a Path<'a>, usize),
+}
+
+impl Path<'_> {
+    fn text(&self) -> String {
+        match self {
+            Self::Root => String::new(),
+            Self::Member(parent, name) => field_path::member(&parent.text(), name),
+            Self::Item(parent, at) => field_path::item(&parent.text(), *at),
+        }
+    }
+}
+
 /// Checks `value` against `message`. Removes unknown fields and returns their paths.
 ///
 /// # Errors
 /// The message of Go's decoder for the first value of a wrong type.
 pub fn check(message: &'static Message, value: &mut Value) -> Result<Vec<String>, String> {
     let mut walk = FieldChecker { unknown: Vec::new(), stack: Vec::new() };
-    walk.object(message, value, "")?;
+    walk.object(message, value, &Path::Root)?;
     Ok(walk.unknown)
 }
 
@@ -31,44 +48,55 @@ impl FieldChecker {
         &mut self,
         message: &'static Message,
         value: &mut Value,
-        path: &str,
+        path: &Path<'_>,
     ) -> Result<(), String> {
         let Value::Object(fields) = value else {
             return Err(self.mismatch(value, "", &format!("v1.{}", message.short())));
         };
-        let names: Vec<String> = fields.keys().cloned().collect();
-        for name in names {
-            if matches!(name.as_str(), "apiVersion" | "kind")
-                && message.typed()
-                && message.field(&name).is_none()
-            {
-                if fields.get(&name).is_some_and(|value| !value.is_string() && !value.is_null()) {
-                    let found = fields.get(&name).cloned().unwrap_or_default();
-                    return Err(format!(
-                        "json: cannot unmarshal {} into Go struct field {}.{name} of type string",
-                        json_type(&found),
-                        message.short()
-                    ));
-                }
-                continue;
+        let mut result = Ok(());
+        fields.retain(|name, value| {
+            result.is_err()
+                || self.member(message, name, value, path).unwrap_or_else(|error| {
+                    result = Err(error);
+                    true
+                })
+        });
+        result
+    }
+
+    /// Checks one member of an object, and returns whether to keep it.
+    fn member(
+        &mut self,
+        message: &'static Message,
+        name: &str,
+        value: &mut Value,
+        path: &Path<'_>,
+    ) -> Result<bool, String> {
+        let here = Path::Member(path, name);
+        match message.field(name) {
+            Some(field) => {
+                self.stack.push(field.name);
+                let keep = self.field(message, field, value, &here)?;
+                self.stack.pop();
+                Ok(keep)
             }
-            let here = field_path::member(path, &name);
-            let Some(field) = message.field(&name) else {
-                fields.remove(&name);
-                if self.unknown.len() < STRICT_ERRORS_MAX {
-                    self.unknown.push(here);
+            None if matches!(name, "apiVersion" | "kind") && message.typed() => {
+                if value.is_string() || value.is_null() {
+                    return Ok(true);
                 }
-                continue;
-            };
-            let Some(field_name) = fields.get_mut(&name) else { continue };
-            self.stack.push(field.name);
-            let keep = self.field(message, field, field_name, &here)?;
-            self.stack.pop();
-            if !keep {
-                fields.remove(&name);
+                Err(format!(
+                    "json: cannot unmarshal {} into Go struct field {}.{name} of type string",
+                    json_type(value),
+                    message.short()
+                ))
+            }
+            None => {
+                if self.unknown.len() < STRICT_ERRORS_MAX {
+                    self.unknown.push(here.text());
+                }
+                Ok(false)
             }
         }
-        Ok(())
     }
 
     /// Checks one field and returns whether to keep it.
@@ -77,7 +105,7 @@ impl FieldChecker {
         owner: &'static Message,
         field: &'static MessageField,
         value: &mut Value,
-        path: &str,
+        path: &Path<'_>,
     ) -> Result<bool, String> {
         if value.is_null() {
             return Ok(false);
@@ -93,7 +121,7 @@ impl FieldChecker {
                     ));
                 };
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.element(owner, field, item, &field_path::item(path, at))?;
+                    self.element(owner, field, item, &Path::Item(path, at))?;
                 }
                 Ok(!items.is_empty())
             }
@@ -106,7 +134,7 @@ impl FieldChecker {
                     ));
                 };
                 for (name, field_name) in fields.iter_mut() {
-                    self.element(owner, field, field_name, &field_path::member(path, name))?;
+                    self.element(owner, field, field_name, &Path::Member(path, name))?;
                 }
                 Ok(!fields.is_empty())
             }
@@ -119,7 +147,7 @@ impl FieldChecker {
         owner: &'static Message,
         field: &'static MessageField,
         value: &mut Value,
-        path: &str,
+        path: &Path<'_>,
     ) -> Result<(), String> {
         if value.is_null() {
             *value = zero(field.kind);
@@ -132,7 +160,7 @@ impl FieldChecker {
         owner: &'static Message,
         field: &'static MessageField,
         value: &mut Value,
-        path: &str,
+        path: &Path<'_>,
     ) -> Result<bool, String> {
         let fits = match field.kind {
             Type::Message(name) => {
@@ -187,7 +215,7 @@ impl FieldChecker {
         other: &str,
         owner: &'static Message,
         value: &mut Value,
-        path: &str,
+        path: &Path<'_>,
     ) -> Result<(), String> {
         let Some(schema) =
             message("apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
@@ -199,7 +227,7 @@ impl FieldChecker {
             ("bool", Value::Bool(_)) => Ok(()),
             ("array", Value::Array(items)) => {
                 for (at, item) in items.iter_mut().enumerate() {
-                    self.object(schema, item, &field_path::item(path, at))?;
+                    self.object(schema, item, &Path::Item(path, at))?;
                 }
                 Ok(())
             }

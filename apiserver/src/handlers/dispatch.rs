@@ -19,22 +19,22 @@ pub async fn dispatch(request: ResourceRequest, verb: &str) -> Result<Response, 
     let deprecation = request.kind.deprecated.as_deref().map(str::to_owned);
     let response = match request.target.subresource.as_str() {
         "" => main_resource(request, verb).await?,
-        _ => subresource(request, verb).await?,
+        _ => Box::pin(subresource(request, verb)).await?,
     };
     Ok(response.warn(deprecation.as_slice()))
 }
 
 async fn main_resource(request: ResourceRequest, verb: &str) -> Result<Response, Status> {
     if &*request.kind.resource == "componentstatuses" {
-        return component_status::serve(&request, verb).await;
+        return Box::pin(component_status::serve(&request, verb)).await;
     }
     if resource_metrics::serves(&request.kind) {
-        return resource_metrics::serve(&request, verb).await;
+        return Box::pin(resource_metrics::serve(&request, verb)).await;
     }
     if !request.kind.stored() {
         return match (verb, &*request.kind.kind) {
-            ("create", "Binding") => binding::bind(&request).await,
-            ("create", _) => reviews::review(&request).await,
+            ("create", "Binding") => Box::pin(binding::bind(&request)).await,
+            ("create", _) => Box::pin(reviews::review(&request)).await,
             _ => Err(not_allowed()),
         };
     }
@@ -55,7 +55,7 @@ async fn main_resource(request: ResourceRequest, verb: &str) -> Result<Response,
         "update" if !request.target.name.is_empty() => write::update(&request).await,
         "patch" if !request.target.name.is_empty() => write::patch(&request).await,
         "delete" => write::delete(&request).await,
-        "deletecollection" => delete_collection::delete_collection(&request).await,
+        "deletecollection" => Box::pin(delete_collection::delete_collection(&request)).await,
         _ => Err(not_allowed()),
     }
 }

@@ -11,7 +11,8 @@ use serde_json::Value;
 /// it is invalid.
 #[must_use]
 pub fn value(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice(bytes)
+    // One check of the whole text is faster than one of each string.
+    serde_json::from_str(str::from_utf8(bytes).ok()?)
         .ok()
         .or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
 }

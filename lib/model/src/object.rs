@@ -15,6 +15,7 @@ pub use crate::object::uid::Uid;
 use crate::revision::{Millis, Revision};
 use bytes::Bytes;
 use serde_json::Value;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 /// An object as submitted: canonical JSON with a hole where the fold inserts `creationTimestamp`,
@@ -208,7 +209,10 @@ impl Object {
 }
 
 fn fill(head: &[u8], tail: &[u8], uid: Uid, created: Millis, revision: Revision) -> (Bytes, u32) {
-    let middle = format!(
+    let mut middle = String::with_capacity(160);
+    // Writing to a string cannot fail.
+    let _ = write!(
+        middle,
         "\"creationTimestamp\":\"{}\",\"resourceVersion\":\"{revision}\",\"uid\":\"{uid}\",",
         created.rfc3339()
     );

@@ -128,6 +128,11 @@ impl<K: Ord + Clone> Slot<K> {
     /// Counts the slot for another holder, such as the user that a connection turns out to have.
     pub fn reassign(&self, holder: K) {
         let mut table = self.0.slots.table();
+        let is_same =
+            |entry: &Entry<K>| entry.holder == holder && entry.standing == Standing::Confirmed;
+        if table.entries.get(&self.0.id).is_some_and(is_same) {
+            return;
+        }
         if let Some(entry) = table.remove(self.0.id) {
             table.insert(self.0.id, Entry { holder, standing: Standing::Confirmed, ..entry });
         }

@@ -1,17 +1,37 @@
 //! Waits for the first of two futures. Unlike tokio's `select!`, it polls them in a fixed order,
 //! which keeps simulations deterministic.
-use std::pin::pin;
-use std::task::Poll;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
-/// Returns the output of the future that finishes first, and drops the other. `first` is always
-/// polled before `second`, so it wins if both are ready. Nest calls to race more futures.
-pub async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
-    let (mut first, mut second) = (pin!(first), pin!(second));
-    std::future::poll_fn(|context| match first.as_mut().poll(context) {
-        Poll::Pending => second.as_mut().poll(context),
-        ready => ready,
-    })
-    .await
+pin_project_lite::pin_project! {
+    /// An `async fn` would hold each future twice: as its argument, and pinned.
+    struct Race<A, B> {
+        #[pin]
+        first: A,
+        #[pin]
+        second: B,
+    }
+}
+
+/// Returns the output of the future that finishes first. `first` is always polled before `second`,
+/// so it wins if both are ready. Nest calls to race more futures.
+pub fn race<T>(
+    first: impl Future<Output = T>,
+    second: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    Race { first, second }
+}
+
+impl<T, A: Future<Output = T>, B: Future<Output = T>> Future for Race<A, B> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let this = self.project();
+        match this.first.poll(context) {
+            Poll::Pending => this.second.poll(context),
+            ready => ready,
+        }
+    }
 }
 
 #[cfg(test)]

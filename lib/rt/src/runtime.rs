@@ -125,7 +125,24 @@ pub fn random() -> u64 {
 /// inserts touch few leaves of an ordered map.
 #[must_use]
 pub fn unique() -> u128 {
-    (u128::from(wall().0) << 64) | u128::from(random())
+    let bits = world().map_or_else(prefetched_random, |world| world.random());
+    (u128::from(wall().0) << 64) | u128::from(bits)
+}
+
+/// Each request needs several ids, so one system call serves many. Secrets use [`random`], which
+/// keeps nothing in memory.
+fn prefetched_random() -> u64 {
+    thread_local! {
+        static UNUSED: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
+    }
+    UNUSED.with_borrow_mut(|unused| {
+        if unused.is_empty() {
+            let mut words = [[0; 8]; 64];
+            getrandom::fill(words.as_flattened_mut()).expect("the kernel provides random numbers");
+            unused.extend(words.map(u64::from_le_bytes));
+        }
+        unused.pop().expect("it was just filled")
+    })
 }
 
 /// A task's result. Dropping the handle does not cancel the task.
@@ -149,6 +166,8 @@ pub fn spawn<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
     let (send, receive) = tokio::sync::oneshot::channel();
+    // Unboxed, the task would hold the future twice, and each move would copy both.
+    let future = Box::pin(future);
     let task = async move {
         // The handle may have been dropped.
         let _ = send.send(future.await);
@@ -308,17 +327,35 @@ impl Future for Sleep {
     }
 }
 
-/// The future's output, or `None` if it took longer than `duration`.
-pub async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = std::pin::pin!(future);
-    let mut timer = std::pin::pin!(sleep(duration));
-    std::future::poll_fn(|context| {
-        if let Poll::Ready(output) = future.as_mut().poll(context) {
+pin_project_lite::pin_project! {
+    /// An `async fn` would hold the future twice: as its argument, and pinned.
+    struct Timeout<F> {
+        #[pin]
+        future: F,
+        duration: Duration,
+        timer: Option<Sleep>,
+    }
+}
+
+/// The future's output, or `None` if it is still pending `duration` after it first had to wait.
+pub fn timeout<T>(
+    duration: Duration,
+    future: impl Future<Output = T>,
+) -> impl Future<Output = Option<T>> {
+    Timeout { future, duration, timer: None }
+}
+
+impl<F: Future> Future for Timeout<F> {
+    type Output = Option<F::Output>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        if let Poll::Ready(output) = this.future.poll(context) {
             return Poll::Ready(Some(output));
         }
-        timer.as_mut().poll(context).map(|()| None)
-    })
-    .await
+        let timer = this.timer.get_or_insert_with(|| sleep(*this.duration));
+        Pin::new(timer).poll(context).map(|()| None)
+    }
 }
 
 #[cfg(test)]

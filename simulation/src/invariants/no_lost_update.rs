@@ -15,7 +15,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
         };
         // A recreated object starts a new count.
-        if before.uid != event.object.uid
+        if !(is(COUNTER) || is(LEASE))
+            || before.uid != event.object.uid
             || event.event_type == model::watch_event::EventType::Deleted
         {
             continue;

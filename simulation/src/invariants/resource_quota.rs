@@ -70,12 +70,12 @@ impl QuotaState {
             return;
         }
         there.insert(key.clone(), object.clone());
+        if &*key.resource != QUOTAS {
+            return;
+        }
         let value = object.value();
         // Quota scopes have their own unit tests.
-        if &*key.resource != QUOTAS
-            || value["spec"]["scopes"].is_array()
-            || value["spec"]["scopeSelector"].is_object()
-        {
+        if value["spec"]["scopes"].is_array() || value["spec"]["scopeSelector"].is_object() {
             return;
         }
         let limits = self.quotas.entry(key.clone()).or_default();

@@ -51,7 +51,8 @@ fn check_addresses(evidence: &Evidence) -> Result<(), String> {
 
 /// Returns the addresses and ports that the object holds exclusively.
 fn allocations(object: &Object) -> Vec<String> {
-    if !["services", "nodes", "pods"].contains(&&*object.key.resource) {
+    let has_host_port = &*object.key.resource == "pods" && object.mentions(&["spec"], "hostPort");
+    if !has_host_port && !["services", "nodes"].contains(&&*object.key.resource) {
         return Vec::new();
     }
     let value = object.value();

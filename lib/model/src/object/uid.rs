@@ -19,10 +19,13 @@ impl Uid {
 
 impl std::fmt::Display for Uid {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let n = self.0;
-        let (a, b, c) = ((n >> 96) as u32, (n >> 80) as u16, (n >> 64) as u16);
-        let (d, e) = ((n >> 48) as u16, n as u64 & 0xffff_ffff_ffff);
-        write!(f, "{a:08x}-{b:04x}-{c:04x}-{d:04x}-{e:012x}")
+        // Each write formats several uids, and `write!` pads one character at a time.
+        let mut text = *b"00000000-0000-0000-0000-000000000000";
+        let digits = text.iter_mut().rev().filter(|letter| **letter != b'-');
+        for (position, digit) in digits.enumerate() {
+            *digit = b"0123456789abcdef"[(self.0 >> (4 * position)) as usize & 15];
+        }
+        f.write_str(str::from_utf8(&text).map_err(|_| std::fmt::Error)?)
     }
 }
 
