@@ -31,11 +31,12 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
             include_str!("../scenarios/network-policies.txt")
         }
         Bug::NewNodeNotTainted => {
-            "for 20s\nclient-pause 100ms\nclients 1 cloud\nclients 1 drain\nclients 1 rollouts\nfaults cloud-throttled"
+            "for 20s\nclient-pause 100ms\nclients 1 cloud\nclients 1 drain\nclients 1 rollouts\n\
+             faults cloud-throttled"
         }
+        Bug::LeftLoadBalancersKept => include_str!("../scenarios/cloud-late-calls.txt"),
         Bug::OneListTrusted
         | Bug::LoadBalancerClassIgnored
-        | Bug::LeftLoadBalancersKept
         | Bug::GroupLimitIgnored
         | Bug::DrainSkipped
         | Bug::LocalVolumesIgnored => include_str!("../scenarios/cloud.txt"),

@@ -153,6 +153,17 @@ pub const ALL: &[Invariant] = &[
         decisions_reproducible,
         "each controller decision yields the same writes when it is computed again from its view"
     ),
+    invariant!(cloud_live_machine, "Rutter deletes no Node whose machine exists in the cloud"),
+    invariant!(cloud_zone_first, "with a cloud, no pod is bound to a node that has no zone"),
+    invariant!(
+        cloud_own_load_balancers,
+        "no foreign load balancer is touched, and none is deleted that its Service needs"
+    ),
+    invariant!(
+        cloud_node_scaling,
+        "a group stays within its limit, and only an added, drained machine without local volumes \
+         is deleted"
+    ),
     invariant!(
         convergence,
         "after the last fault the cluster converges, and then only deletes expired Events"
@@ -183,17 +194,6 @@ pub const ALL: &[Invariant] = &[
     invariant!(
         volume_one_writer,
         "a volume for one writer is never mounted on two machines, unless a running Node is deleted"
-    ),
-    invariant!(cloud_live_machine, "Rutter deletes no Node whose machine exists in the cloud"),
-    invariant!(cloud_zone_first, "with a cloud, no pod is bound to a node that has no zone"),
-    invariant!(
-        cloud_own_load_balancers,
-        "no foreign load balancer is touched, and none is deleted that its Service needs"
-    ),
-    invariant!(
-        cloud_node_scaling,
-        "a group stays within its limit, and only an added, drained machine without local volumes \
-         is deleted"
     ),
     invariant!(resource_quota, "usage never exceeds a ResourceQuota, unless the quota was lowered"),
     invariant!(

@@ -11,6 +11,8 @@ file_cases! { two_seeds_pass:
     attachments,
     autoscaling,
     bit_rot,
+    cloud,
+    cloud_late_calls,
     custom_resources,
     disks,
     disruption_budgets,
