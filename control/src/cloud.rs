@@ -105,7 +105,9 @@ impl CloudManager {
             }
 
             let due = observer.due_calls(&self.member.view(), rt::now());
-            calls.start(rt::now(), wanted.iter().chain(&due), |call| self.clone().call(call).boxed());
+            calls.start(rt::now(), wanted.iter().chain(&due), |call| {
+                self.clone().call(call).boxed()
+            });
             let mut events = Decision::default();
             let finished = calls.finished(CLOUD_POLL).await;
             let view = self.member.view();

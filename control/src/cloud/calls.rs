@@ -206,7 +206,12 @@ mod tests {
             let has_started = calls.busy.contains(&Call::ListInstances.subject());
             if has_started {
                 let result = Err(error.clone().into());
-                calls.count(&Finished { call: Call::ListInstances, began: now, ended: now, result });
+                calls.count(&Finished {
+                    call: Call::ListInstances,
+                    began: now,
+                    ended: now,
+                    result,
+                });
             }
             has_started
         };

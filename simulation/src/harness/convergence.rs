@@ -203,6 +203,10 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
 
 /// Checks that a terminated pod has no ready sandbox on any machine.
 fn check_terminated_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Result<(), String> {
+    let node = pod.facet.field("spec.nodeName").unwrap_or_default();
+    if !node.is_empty() && !machines.contains_key(node) {
+        return Err(format!("{} is left on the removed node {node}", pod.key));
+    }
     let uid = pod.uid.to_string();
     let runs = |(_, machine): &(&String, &Machine)| {
         machine.views(Some(&uid)).iter().any(|view| view.ready)

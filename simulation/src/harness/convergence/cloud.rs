@@ -23,7 +23,9 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
         let (key, service) = (&object.key, object.value());
         let (spec, entries) = (&service["spec"], list(&service, "/status/loadBalancer/ingress"));
         if !is_on || spec["type"] != "LoadBalancer" || !spec["loadBalancerClass"].is_null() {
-            if object.facet.finalizers || !entries.is_empty() {
+            if object.facet.finalizers
+                || (!entries.is_empty() && spec["loadBalancerClass"].is_null())
+            {
                 return Err(format!("{key} keeps the finalizer or the address of a load balancer"));
             }
             continue;
