@@ -29,7 +29,7 @@ use consensus::Member;
 use futures::FutureExt as _;
 use link::authority::Authority;
 use link::token::Role;
-use messages::NewInstance;
+use messages::{LoadBalancerSpec, NewInstance};
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
@@ -185,8 +185,9 @@ impl CloudManager {
             Call::ListLoadBalancers => {
                 Answer::LoadBalancers(provider.list_load_balancers(cluster).await?)
             }
-            Call::EnsureLoadBalancer { spec, .. } => {
-                let found = provider.ensure_load_balancer(cluster, (*spec).clone()).await?;
+            Call::EnsureLoadBalancer { spec, targets, .. } => {
+                let whole = LoadBalancerSpec { targets: targets.to_vec(), ..(*spec).clone() };
+                let found = provider.ensure_load_balancer(cluster, whole).await?;
                 load_balancers::check(&found, &spec)?;
                 Answer::LoadBalancer(found)
             }

@@ -1,6 +1,6 @@
 //! The calls that the leader makes for the cloud, and when they run: side by side, one at a time
 //! for each subject, and with growing pauses after failures.
-use crate::cloud::messages::{Cloud, Instance, LoadBalancer, LoadBalancerSpec};
+use crate::cloud::messages::{Cloud, Instance, LoadBalancer, LoadBalancerSpec, Target};
 use crate::cloud::provider::CloudError;
 use crate::limits::{CLOUD_CALLS_MAX, CLOUD_RETRY_PAUSES, CLOUD_SHORT_PAUSE_MAX};
 use futures::future::BoxFuture;
@@ -12,6 +12,9 @@ use model::object::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// For how long the start of a call puts its subject behind others.
+const TURNS_KEPT: Duration = Duration::from_secs(3_600);
 
 /// A call of the provider, or an eviction.
 #[derive(Clone, Debug)]
@@ -27,7 +30,9 @@ pub(super) enum Call {
         id: String,
     },
     ListLoadBalancers,
+    /// All load balancers share `targets`, which `spec` lacks until the call starts.
     EnsureLoadBalancer {
+        targets: Arc<[Target]>,
         service: Key,
         spec: Arc<LoadBalancerSpec>,
     },
@@ -96,6 +101,8 @@ pub(super) struct Calls {
     busy: BTreeSet<Subject>,
     failed: BTreeMap<Subject, Backoff>,
     throttled: Backoff,
+    /// When a call of each subject last started.
+    started: BTreeMap<Subject, rt::Instant>,
 }
 
 impl Call {
@@ -139,16 +146,21 @@ impl Calls {
         let is_recent = |until: rt::Instant| began < until.after(CLOUD_RETRY_PAUSES.1);
         self.failed.retain(|_, backoff| backoff.until.is_some_and(is_recent));
 
-        for call in wanted {
-            let subject = call.subject();
+        // The subject that has waited longest comes first, so that no Service keeps others waiting.
+        let mut wanted: Vec<_> = wanted.map(|call| (call.subject(), call)).collect();
+        wanted.sort_by_cached_key(|(subject, _)| self.started.get(subject).copied());
+        self.started.retain(|_, at| began.since(*at) < TURNS_KEPT);
+
+        for (subject, call) in wanted {
             let others = self.busy.iter().filter(|(topic, _)| *topic == subject.0).count();
             if others >= CLOUD_CALLS_MAX
                 || self.failed.get(&subject).is_some_and(|backoff| backoff.waits(began))
                 || (subject.0 != Topic::Eviction && self.throttled.waits(began))
-                || !self.busy.insert(subject)
+                || !self.busy.insert(subject.clone())
             {
                 continue;
             }
+            self.started.insert(subject, began);
             let (result, call) = (run(call.clone()), call.clone());
             let finish = move |result| Finished { call, began, ended: rt::now(), result };
             self.running.push(result.map(finish).boxed());
@@ -216,6 +228,18 @@ mod tests {
             has_started
         };
         (0..40).filter(starts).collect()
+    }
+
+    #[test]
+    fn subjects_take_turns_if_more_are_wanted_than_may_run() {
+        let delete = |uid: usize| Call::DeleteLoadBalancer { service: None, uid: uid.to_string() };
+        let wanted: Vec<Call> = (0..=CLOUD_CALLS_MAX).map(delete).collect();
+        let (mut calls, last) = (Calls::default(), wanted[CLOUD_CALLS_MAX].subject());
+        for is_its_turn in [false, true] {
+            calls.busy.clear();
+            calls.start(rt::now(), wanted.iter(), |_| std::future::pending().boxed());
+            assert_eq!(calls.busy.contains(&last), is_its_turn);
+        }
     }
 
     #[test]

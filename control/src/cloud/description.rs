@@ -18,7 +18,7 @@ use store::view::View;
 /// A node's name is that of its group and a revision, and must be a label's value.
 const GROUP_NAME_BYTES_MAX: usize = 40;
 /// cluster-autoscaler's `--scale-down-unneeded-time`.
-const IDLE_SECONDS_DEFAULT: u32 = 600;
+pub(super) const IDLE_SECONDS_DEFAULT: u32 = 600;
 
 /// A group, as the ConfigMap stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,8 +9,8 @@ use crate::cloud::messages::{Instance, Target};
 use crate::cloud::provider::CloudError;
 use crate::limits::{CLOUD_ITEMS_MAX, CLOUD_LIST_AGE_MAX};
 use api::cloud::{
-    self, DRAINED_ANNOTATION, DRAINING_TAINT, GROUP_LABEL, InstanceRecord, InstanceState,
-    REFUSAL_ANNOTATION, UNINITIALIZED_TAINT,
+    self, DRAINING_TAINT, GROUP_LABEL, InstanceRecord, InstanceState, REFUSAL_ANNOTATION,
+    UNINITIALIZED_TAINT,
 };
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::is_true;
@@ -87,23 +87,35 @@ impl KnownNode {
     fn read(object: &Arc<Object>) -> Self {
         let value = object.value();
         let node = Node::new(&value);
-        let is_draining = cloud::has_taint(&value, DRAINING_TAINT);
-        let serves =
-            is_true(&value, "Ready") && !is_draining && object.facet.label(EXCLUDE_LABEL).is_none();
+        let serves = is_true(&value, "Ready")
+            && !cloud::has_taint(&value, DRAINING_TAINT)
+            && object.facet.label(EXCLUDE_LABEL).is_none();
         let mut addresses = node.status().addresses().iter();
-        let address = addresses.find(|address| address.r#type() == NodeAddressType::InternalIP);
+        let address = addresses.find(|address| {
+            address.r#type() == NodeAddressType::InternalIP
+                && address.address().parse::<IpAddr>().is_ok()
+        });
         Self {
             object: object.clone(),
             record: InstanceRecord::of(&value),
             is_uninitialized: cloud::has_taint(&value, UNINITIALIZED_TAINT),
-            is_draining,
-            is_drained: node.metadata().annotations().get(DRAINED_ANNOTATION).is_some(),
+            is_draining: drain::began(&value).is_some(),
+            is_drained: drain::was_completed(&value),
             address: address.filter(|_| serves).map(|address| address.address().to_owned()),
         }
     }
 
     fn group(&self) -> Option<&str> {
         self.object.facet.label(GROUP_LABEL)
+    }
+
+    /// Something may have arrived since the drain, if the machine could not be deleted at once.
+    fn is_still_drained(&self, view: &View) -> bool {
+        let mut pods = drain::occupants(view, &self.object.key.name);
+        self.is_drained
+            && self.is_draining
+            && pods.all(|pod| pod.facet.deleting.is_some())
+            && drain::check_removal(view, &self.object.value()).is_ok()
     }
 
     /// Whether an agent has registered the Node, and nothing is known about its machine yet.
@@ -194,7 +206,8 @@ impl Instances {
     /// The nodes that get the traffic of load balancers.
     pub(super) fn targets(&self) -> Vec<Target> {
         let target = |node: &KnownNode| {
-            let record = node.record.as_ref().filter(|one| one.state == InstanceState::Running)?;
+            // A ready node serves, whatever the lists say.
+            let record = node.record.as_ref().filter(|record| !record.id.is_empty())?;
             Some(Target { instance_id: record.id.clone(), address: node.address.clone()? })
         };
         self.nodes.values().filter_map(target).collect()
@@ -202,8 +215,13 @@ impl Instances {
 
     /// The evictions that the running drains still need.
     pub(super) fn evictions<'a>(&'a self, view: &'a View) -> impl Iterator<Item = Call> + 'a {
-        self.draining.iter().filter(|_| !injected(Bug::DrainSkipped)).flat_map(|node| {
-            let pods = drain::occupants(view, node).filter(|pod| pod.facet.deleting.is_none());
+        // During a drain its controller makes this check, and afterwards nobody else does.
+        let may_evict = move |node: &KnownNode| {
+            !node.is_drained || drain::check_removal(view, &node.object.value()).is_ok()
+        };
+        self.draining.iter().filter(|_| !injected(Bug::DrainSkipped)).flat_map(move |node| {
+            let pods = drain::occupants(view, node)
+                .filter(move |pod| pod.facet.deleting.is_none() && may_evict(&self.nodes[node]));
             pods.map(|pod| Call::Evict { node: node.to_string(), pod: pod.clone() })
         })
     }
@@ -225,16 +243,21 @@ impl Instances {
                         .push(Call::CreateInstance { node: name.to_string(), group: group.into() });
                     self.write_refusal(node, writes);
                 }
-                Some(record) if node.is_drained && record.exists() => {
+                Some(record) if record.exists() && node.is_still_drained(context.view) => {
                     calls.extend(self.deletion(name, &record.id, &record.group));
                 }
                 _ => {}
             }
         }
 
-        for (name, machine) in self.machines.iter().filter(|(_, one)| !one.group.is_empty()) {
+        let records = self.nodes.values().filter_map(|node| node.record.as_ref());
+        let in_use: BTreeSet<&str> = records.map(|record| &*record.id).collect();
+        for (name, machine) in &self.machines {
+            let number = name.strip_prefix(&machine.group).and_then(|rest| rest.strip_prefix('-'));
             // A user may have deleted the Node by mistake, so a machine with data stays.
-            if self.nodes.get(&**name).is_none_or(KnownNode::is_waiting)
+            if number.is_some_and(|number| number.parse::<u64>().is_ok())
+                && !in_use.contains(&*machine.id)
+                && self.nodes.get(&**name).is_none_or(KnownNode::is_waiting)
                 && drain::local_volume(context.view, name).is_none()
             {
                 calls.extend(self.deletion(name, &machine.id, &machine.group));

@@ -146,6 +146,7 @@ impl LoadBalancers {
         let targets = targets.unwrap_or_default().to_vec();
         let shared = LoadBalancerSpec { targets, ..LoadBalancerSpec::default() };
         let targets_hash = blake3::hash(&shared.encode_to_vec());
+        let shared: Arc<[Target]> = shared.targets.into();
 
         for (uid, service) in self.services.iter().filter(|(_, service)| service.is_claimed) {
             let key = service.object.key.clone();
@@ -166,9 +167,12 @@ impl LoadBalancers {
                 // A new leader first looks at what exists.
                 None if !self.has_listed && !service.ingress.is_empty() => {}
                 None => {
-                    let targets = shared.targets.clone();
-                    let spec = Arc::new(LoadBalancerSpec { targets, digest, ..spec.clone() });
-                    calls.push(Call::EnsureLoadBalancer { service: key, spec });
+                    let spec = Arc::new(LoadBalancerSpec { digest, ..spec.clone() });
+                    calls.push(Call::EnsureLoadBalancer {
+                        service: key,
+                        spec,
+                        targets: shared.clone(),
+                    });
                 }
             }
         }

@@ -2,11 +2,10 @@
 //!
 //! It asks the scheduler about views that have more or fewer nodes, so it follows every rule that
 //! the scheduler does. To add a node it creates the Node, and to remove one it starts a drain.
-use crate::cloud::description::{self, GroupRecord};
+use crate::cloud::description::{self, GroupRecord, IDLE_SECONDS_DEFAULT};
 use crate::limits::{NODE_PROVISION_MAX, SCALING_PAUSES, SCALING_STEP_MAX};
 use api::cloud::{
-    self, DRAINED_ANNOTATION, DRAINING_TAINT, GROUP_LABEL, InstanceRecord, InstanceState,
-    REFUSAL_ANNOTATION, UNINITIALIZED_TAINT,
+    self, GROUP_LABEL, InstanceRecord, InstanceState, REFUSAL_ANNOTATION, UNINITIALIZED_TAINT,
 };
 use api::event_recorder::KubernetesEvent;
 use api::typed::core_v1::{ConfigMap, Node, Pod, Taint};
@@ -63,6 +62,8 @@ struct AddedNode {
     /// Whether the provider confirms that Rutter has created the machine. `None` without a machine.
     is_ours: Option<bool>,
     is_empty: bool,
+    /// Whether it was found idle, but had to stay.
+    is_kept: bool,
     /// Since when its pods have requested less than half of it.
     idle_since: Option<rt::Instant>,
 }
@@ -96,16 +97,15 @@ fn is_unschedulable(pod: &Object) -> bool {
 
 fn stage_of(value: &Value, record: Option<&InstanceRecord>) -> Stage {
     let node = Node::new(value);
-    let has = |annotation| node.metadata().annotations().get(annotation).is_some();
     let is_startup = |taint: Taint<'_>| STARTUP_TAINTS.contains(&taint.key());
     let ready = node.status().conditions().iter().find(|one| one.r#type() == "Ready");
     let has_joined = node.status().capacity().json().is_object();
     let is_lost = has_joined && ready.is_some_and(|one| one.status() == ConditionStatus::Unknown);
-    if has(DRAINED_ANNOTATION) {
+    if drain::was_completed(value) {
         Stage::Drained
-    } else if cloud::has_taint(value, DRAINING_TAINT) {
+    } else if drain::began(value).is_some() {
         Stage::Draining
-    } else if has(REFUSAL_ANNOTATION) {
+    } else if node.metadata().annotations().get(REFUSAL_ANNOTATION).is_some() {
         Stage::Refused
     } else if is_lost
         || record.is_some_and(|record| record.state != InstanceState::Running)
@@ -137,6 +137,7 @@ impl AddedNode {
             stage: stage_of(&value, record.as_ref()),
             is_ours: record.map(|record| !record.group.is_empty()),
             is_empty: pods.is_empty(),
+            is_kept: false,
             idle_since: is_idle.then_some(idle_since),
         })
     }
@@ -183,6 +184,7 @@ impl Scaler {
             // once.
             if let Some(old) = old.filter(|old| old.stage == node.stage) {
                 node.idle_since = node.idle_since.map(|now| old.idle_since.unwrap_or(now));
+                node.is_kept = old.is_kept && node.idle_since.is_some();
             }
             self.nodes.insert(object.key.name.clone(), node);
         }
@@ -212,10 +214,10 @@ impl Scaler {
 
     /// Whether the node has been idle for long enough.
     fn is_due(&self, view: &View, node: &AddedNode, now: rt::Instant) -> bool {
-        let (Some(since), Some(group)) = (node.idle_since, self.groups.get(&node.group)) else {
-            return false;
-        };
-        now.since(since).as_secs() >= u64::from(group.idle_seconds)
+        // The provider may no longer offer the group.
+        let group = self.groups.get(&node.group);
+        let seconds = group.map_or(IDLE_SECONDS_DEFAULT, |group| group.idle_seconds);
+        node.idle_since.is_some_and(|since| now.since(since).as_secs() >= seconds.into())
             && node.is_ours != Some(false)
             && !matches!(node.stage, Stage::Draining | Stage::Drained)
             && !node.is_coming(view)
@@ -279,12 +281,15 @@ impl Scaler {
 
     /// The number of nodes of each group that may help. One that has just been refused a machine
     /// does not. Neither does one with an empty node, because a pod that does not fit there, for
-    /// example beside the pods of DaemonSets, would not fit on the next one.
+    /// example beside the pods of DaemonSets, would not fit on the next one. An empty node
+    /// that must stay does not close its group for ever.
     fn open_groups(&self) -> BTreeMap<String, u32> {
         let mut sizes: BTreeMap<String, u32> =
             self.groups.keys().map(|name| (name.clone(), 0)).collect();
         for node in self.nodes.values() {
-            if node.stage == Stage::Refused || (node.stage == Stage::Open && node.is_empty) {
+            if node.stage == Stage::Refused
+                || (node.stage == Stage::Open && node.is_empty && !node.is_kept)
+            {
                 sizes.remove(&node.group);
             } else if let Some(size) = sizes.get_mut(&node.group) {
                 *size += 1;
@@ -310,8 +315,11 @@ impl Scaler {
             );
             events::write_once(context.view, &pod, event, context.now)
         };
-        let pods = self.unschedulable.difference(placed).take(scheduler::limits::REFUSALS_MAX);
-        Decision::one(pods.filter_map(write).collect(), "no node is added")
+        let pods = self.unschedulable.difference(placed);
+        Decision::one(
+            pods.filter_map(write).take(scheduler::limits::REFUSALS_MAX).collect(),
+            "no node is added",
+        )
     }
 
     /// Starts to drain either some empty nodes or one with pods. While pods move, no other node
@@ -331,11 +339,11 @@ impl Scaler {
             if has_started && !is_empty {
                 break;
             }
-            // A node that must stay is checked again when it has been idle for another period.
-            self.nodes
-                .entry(object.key.name.clone())
-                .and_modify(|node| node.idle_since = Some(now));
             let (writes, is_started) = self.start_removal(context, &object);
+            // A node that must stay is checked again when it has been idle for another period.
+            if let Some(node) = self.nodes.get_mut(&object.key.name) {
+                (node.idle_since, node.is_kept) = (Some(now), !is_started);
+            }
             decision.push(writes, "the node is idle");
             has_started |= is_started;
             if is_started && !is_empty {

@@ -363,7 +363,14 @@ fn a_node_stays_if_its_removal_would_lose_something() {
         leader.put("pods", value);
     }
     type Case = (&'static str, fn(&mut Leader));
-    let cases: [Case; 8] = [
+    let cases: [Case; 9] = [
+        ("is local to it", |leader| {
+            let mut volume = local_volume("zone-1");
+            let terms = &mut volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"];
+            terms[0]["matchExpressions"][0]["key"] = "topology.kubernetes.io/zone".into();
+            volume["spec"]["local"] = json!({"path": "/disk"});
+            leader.put("persistentvolumes", volume);
+        }),
         ("is local to it", |leader| leader.put("persistentvolumes", local_volume("a-1"))),
         ("fits on no other node", |leader| leader.put("pods", pod("q", "n1", "950m"))),
         ("no controller", |leader| {
@@ -412,6 +419,35 @@ fn a_drain_ends_when_a_local_volume_appears_or_its_time_is_up() {
         assert!(!cloud::has_taint(&node, DRAINING_TAINT));
         assert!(node["metadata"]["annotations"][DRAINED_ANNOTATION].is_null());
         assert!(leader.events("ScaleDownFailed")[0].contains(reason));
+    }
+}
+
+#[test]
+fn a_drained_node_keeps_its_taint_and_is_checked_again_before_each_deletion() {
+    let mut leader = Leader::with_added_node();
+    leader.delete(&Key::new("pods", "default", "p"));
+    leader.scale(10);
+    assert_eq!(leader.scale(5).len(), 1);
+
+    let mut node = leader.node("a-1");
+    cloud::set_taint(&mut node, DRAINING_TAINT, false);
+    leader.put("nodes", node);
+    leader.put("persistentvolumes", local_volume("a-1"));
+    assert!(leader.settle().is_empty());
+    let mut node = leader.node("a-1");
+    assert!(cloud::has_taint(&node, DRAINING_TAINT));
+
+    node["metadata"]["labels"] = json!({});
+    leader.put("nodes", node);
+    leader.settle();
+    assert!(!cloud::has_taint(&leader.node("a-1"), DRAINING_TAINT), "it has left its group");
+}
+
+#[test]
+fn a_wrong_node_name_in_a_list_deletes_no_machine() {
+    for name in ["", "a-1.example.com", "a-2"] {
+        let calls = Leader::with_added_node().list(vec![machine(name, 1, "a")]);
+        assert!(calls.is_empty(), "{name}: {calls:?}");
     }
 }
 

@@ -11,10 +11,10 @@ use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::is_true;
 use api::selector::LabelSelector;
 use api::typed::apps_v1::DaemonSet;
-use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Taint};
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::typed::policy_v1::PodDisruptionBudget;
 use api::typed::{PodPhase, TaintEffect};
-use api::volume_binding::objects::SELECTED_NODE;
+use api::volume_binding::objects::{SELECTED_NODE, Volume};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -29,7 +29,7 @@ use store::view::View;
 /// The reporting component of the Events about adding and removing nodes.
 pub const COMPONENT: &str = "node-autoscaler";
 /// With `false` a pod keeps its node, and with `true` it never does. As in cluster-autoscaler.
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+pub(crate) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// With `true` a Node is never removed.
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 
@@ -104,19 +104,26 @@ pub fn check_budgets(view: &View, node: &str) -> Result<(), Obstacle> {
     Ok(())
 }
 
-/// Returns a PersistentVolume whose node affinity names the node, or a claim whose volume is being
-/// made for it.
+/// Returns a PersistentVolume whose node affinity names the node, or that may be on its disks, or a
+/// claim whose volume is being made for it.
 #[must_use]
 pub fn local_volume(view: &View, node: &str) -> Option<Key> {
     if injected(Bug::LocalVolumesIgnored) {
         return None;
     }
-    let hostname = view.get(Node::RESOURCE, "", node).map(|node| &node.facet);
-    let hostname = hostname.and_then(|facet| facet.label("kubernetes.io/hostname"));
+    let object = view.get(Node::RESOURCE, "", node);
+    let hostname = object.and_then(|node| node.facet.label("kubernetes.io/hostname"));
     let quoted = [node, hostname.unwrap_or(node)].map(|name| format!("\"{name}\""));
-    let affinity = PersistentVolume::FIELD.spec().node_affinity();
-    let is_local =
-        |volume: &&Arc<Object>| quoted.iter().any(|name| volume.mentions(&affinity, name));
+    let spec = PersistentVolume::FIELD.spec();
+    let is_local = |volume: &&Arc<Object>| {
+        let is_on_a_disk = || {
+            (volume.mentions(&spec.local(), "path") || volume.mentions(&spec.host_path(), "path"))
+                && volume.mentions(&spec.node_affinity(), "required")
+        };
+        let selects = |node: &Arc<Object>| Volume::new(Arc::clone(volume)).is_reachable_from(node);
+        quoted.iter().any(|name| volume.mentions(&spec.node_affinity(), name))
+            || (is_on_a_disk() && object.is_some_and(selects))
+    };
 
     let fields = PersistentVolumeClaim::FIELD;
     let is_awaited = |claim: &&Arc<Object>| {
@@ -132,9 +139,24 @@ pub fn local_volume(view: &View, node: &str) -> Option<Key> {
 
 /// Adds the taint that starts a drain.
 pub fn begin(node: &mut Value, now: Millis) {
+    cloud::set_taint(node, DRAINING_TAINT, false);
     let effect = TaintEffect::NoSchedule.as_str();
     let taint = json!({"key": DRAINING_TAINT, "effect": effect, "timeAdded": now.rfc3339()});
     Node::FIELD.spec().taints().push(node, taint);
+}
+
+/// When Rutter began to drain the node. The same taint of another program has no time.
+#[must_use]
+pub fn began(node: &Value) -> Option<Millis> {
+    let mut taints = Node::new(node).spec().taints().iter();
+    taints.find(|taint| taint.key() == DRAINING_TAINT)?.time_added().millis()
+}
+
+/// Whether the drain was complete at some time. From then on, a call to delete the machine may be
+/// on its way.
+#[must_use]
+pub fn was_completed(node: &Value) -> bool {
+    Node::new(node).metadata().annotations().get(DRAINED_ANNOTATION).is_some()
 }
 
 fn check_pod(object: &Object) -> Result<(), Obstacle> {
@@ -154,8 +176,9 @@ fn check_pod(object: &Object) -> Result<(), Obstacle> {
 }
 
 fn is_draining(node: &Object) -> bool {
-    node.facet.label(GROUP_LABEL).is_some()
-        && node.mentions(&Node::FIELD.spec().taints(), DRAINING_TAINT)
+    node.mentions(&Node::FIELD.spec().taints(), DRAINING_TAINT)
+        || (node.facet.label(GROUP_LABEL).is_some()
+            && node.mentions(&Node::FIELD.metadata().annotations(), DRAINED_ANNOTATION))
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -179,15 +202,21 @@ fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, Enc
         return Ok(Decision::idle());
     };
     let mut node = object.value();
-    let is_draining = |taint: &Taint<'_>| taint.key() == DRAINING_TAINT;
-    let taint = Node::new(&node).spec().taints().iter().find(is_draining);
-    // The taint of cluster-autoscaler itself has no time.
-    let Some(since) = taint.and_then(|taint| taint.time_added().millis()) else {
-        return Ok(Decision::idle());
+    let since = match (began(&node), object.facet.label(GROUP_LABEL), was_completed(&node)) {
+        (Some(since), Some(_), false) => since,
+        (Some(_), None, _) => {
+            cloud::set_taint(&mut node, DRAINING_TAINT, false);
+            Node::FIELD.metadata().annotations().remove_key(&mut node, DRAINED_ANNOTATION);
+            let writes = replace(object, &node)?.into_iter().collect();
+            return Ok(Decision::one(writes, "the node was taken out of its group"));
+        }
+        (None, Some(_), true) => {
+            begin(&mut node, now);
+            let writes = replace(object, &node)?.into_iter().collect();
+            return Ok(Decision::one(writes, "the machine is being deleted"));
+        }
+        _ => return Ok(Decision::idle()),
     };
-    if Node::new(&node).metadata().annotations().get(DRAINED_ANNOTATION).is_some() {
-        return Ok(Decision::idle());
-    }
 
     let deadline = Millis(since.0.saturating_add(DRAIN_MILLIS_MAX));
     let in_time = if now < deadline { Ok(()) } else { Err(Obstacle::Timeout) };

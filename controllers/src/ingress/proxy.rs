@@ -1,5 +1,6 @@
 //! The proxy's Deployment and Service. Users may edit both: only another program or image replaces
 //! the containers.
+use crate::cloud::drain::SAFE_TO_EVICT;
 use crate::framework::fields;
 use crate::framework::objects::{admit, or_warning};
 use crate::framework::writes::{begin_deletion, create, replace};
@@ -66,7 +67,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
             "template": {
                 "metadata": {
                     "labels": labels(),
-                    "annotations": {TABLE_VERSION_ANNOTATION: version},
+                    "annotations": {TABLE_VERSION_ANNOTATION: version, SAFE_TO_EVICT: "true"},
                 },
                 "spec": pod_spec(program, image),
             },
