@@ -12,6 +12,7 @@ mod handlers;
 pub mod http;
 mod limits;
 mod metrics;
+pub mod node_access;
 mod outbound_https;
 mod read;
 pub mod request;

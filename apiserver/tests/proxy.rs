@@ -22,6 +22,14 @@ use tokio_tungstenite::tungstenite::Message;
 struct WebNode;
 
 impl Nodes for WebNode {
+    fn metrics(
+        &self,
+        node: &str,
+        path: &str,
+    ) -> BoxFuture<'static, Result<Bytes, api::status::Status>> {
+        futures::future::ok(format!("{path} of {node}").into()).boxed()
+    }
+
     fn open(
         &self,
         _: &str,
@@ -294,7 +302,8 @@ async fn kubelet_paths_are_served_or_rejected() {
     let reply = get("n1/proxy/healthz").await;
     assert_eq!(reply.code, 503, "the node has not reported yet: {}", reply.body);
     let merge = ["Content-Type: application/merge-patch+json"];
-    let ready = r#"{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}"#;
+    let ready = r#"{"status": {"conditions": [{"type": "Ready", "status": "True"}],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": 10270}}}}"#;
     assert_eq!(ask(&api, "PATCH", "/api/v1/nodes/n1/status", &merge, ready).await.code, 200);
     for (path, code, says) in [
         ("n1/proxy/healthz", 200, "ok"),
@@ -309,7 +318,8 @@ async fn kubelet_paths_are_served_or_rejected() {
         ),
         ("n1/proxy/containerLogs/default/p/none", 400, "container none is not valid for pod p"),
         ("n1/proxy/containerLogs/default/q/c", 404, "pods \\\"q\\\" not found"),
-        ("n1/proxy/stats/summary", 404, "does not serve"),
+        ("n1/proxy/stats/summary?only_cpu_and_memory=true", 200, "/stats/summary of n1"),
+        ("n1:10270/proxy/metrics/cadvisor", 200, "/metrics/cadvisor of n1"),
         ("n1/proxy/configz", 404, "does not serve"),
         ("n1:80/proxy/pods", 503, "error trying to reach service"),
         ("n2/proxy/pods", 404, "nodes \\\"n2\\\" not found"),

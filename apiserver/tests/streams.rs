@@ -29,6 +29,14 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 struct ScriptedNode;
 
 impl Nodes for ScriptedNode {
+    fn metrics(
+        &self,
+        node: &str,
+        path: &str,
+    ) -> BoxFuture<'static, Result<bytes::Bytes, api::status::Status>> {
+        futures::future::ok(format!("{path} of {node}").into()).boxed()
+    }
+
     fn open(
         &self,
         _: &str,

@@ -23,6 +23,7 @@ mod invalid_input;
 #[path = "../src/kubeconfig.rs"]
 mod kubeconfig;
 mod kubectl;
+mod kubelet_port;
 mod locate;
 mod machines;
 mod members;

@@ -42,6 +42,10 @@ pub const THROTTLE_PAUSE_MS: u64 = 20;
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
+/// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
+/// being Ready `NODE_GRACE` later.
+pub const NODE_LEASE_DEFAULT: Duration = Duration::from_secs(40);
+pub const NODE_LEASE_MAX: Duration = Duration::from_secs(600);
 /// How long a leader may be without a quorum before it redirects its nodes, because another leader
 /// may exist. Together with a node's time to reconnect, it must stay below `NODE_GRACE`.
 pub const MAJORITY_GRACE: Duration = Duration::from_secs(4);

@@ -3,10 +3,12 @@
 //! causes no writes until it changes.
 mod certificate;
 mod evictable_stream;
+mod leases;
 mod liveness;
 mod metrics_source;
 mod policies;
 mod report;
+mod requests;
 mod routes;
 mod sessions;
 mod stream_relay;
@@ -24,6 +26,7 @@ use crate::limits::{
 use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::authentication::signer::Signer;
+use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::{Member, Watch};
 use link::authority::Authority;
@@ -36,12 +39,13 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
 use policies::PolicyFeed;
+use requests::NodeRequests;
 use routes::{ROUTES, RouteCache};
 use rt::fair::Slots;
 use rt::race;
 use sessions::SessionTable;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use store::watch::{RevisionTooOld, WatchFilter};
 use tokio::sync::mpsc;
@@ -69,6 +73,7 @@ pub struct Nodes {
     signer: Arc<Signer>,
     /// The CA that renews node certificates; `None` disables renewal.
     authority: Option<Arc<Authority>>,
+    access: Arc<OnceLock<NodeAccess>>,
 }
 
 impl Nodes {
@@ -85,6 +90,7 @@ impl Nodes {
             usage: Arc::default(),
             signer,
             authority: None,
+            access: Arc::default(),
         }
     }
 
@@ -92,6 +98,12 @@ impl Nodes {
     #[must_use]
     pub fn signing(self, signer: Arc<Signer>, authority: Arc<Authority>) -> Self {
         Self { signer, authority: Some(authority), ..self }
+    }
+
+    /// Starts to review the clients of the nodes' kubelet ports.
+    pub fn review_with(&self, access: NodeAccess) {
+        // Later calls pass equivalent values.
+        let _ = self.access.set(access);
     }
 
     /// Monitors leadership and node liveness until `stop`.
@@ -165,7 +177,7 @@ impl Nodes {
         }
         let features = Features::supported().shared_with(&features);
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
-        let generation = self.table.insert(node, session.clone(), version.clone(), rt::wall());
+        let generation = self.table.insert(node, session.clone(), &version, &features);
         tracing::info!(
             node,
             remote = session.remote(),
@@ -179,8 +191,10 @@ impl Nodes {
             ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);
         if let Some(authority) = self.authority.clone() {
             let (session, node, member) = (session.clone(), node.to_owned(), self.member.clone());
+            let access = self.access.clone();
+            let requests = NodeRequests { session, node, member, authority, access };
             // The task ends with the session.
-            rt::spawn("node certificate", certificate::serve(session, node, member, authority));
+            rt::spawn("node requests", requests.serve());
         }
         let feeding = std::pin::pin!(self.feed(node, &features, Revision(seen), outbox.clone()));
         let record_usage = |report| self.usage.record(&self.member.view(), node, report);

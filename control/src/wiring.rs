@@ -22,6 +22,7 @@ use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
+use apiserver::node_access::NodeAccess;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::state::metrics_source::MetricsSource;
@@ -130,7 +131,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             serves_load_generator: load_generator,
         };
         let (node_streams, operations) =
-            (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
+            (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
         let authentication = authentication::of(&authority, others);
         let parts = ServerConfig {
             nodes: node_streams,
@@ -140,16 +141,10 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             authentication,
             ..ServerConfig::new(member.clone())
         };
-        Ok(WiredMember {
-            member,
-            api: ApiServer::new(parts),
-            operator,
-            authority,
-            metrics,
-            cloud: cloud.map(|provider| (provider, identity.cluster.into())),
-            stop,
-            tasks,
-        })
+        let api = ApiServer::new(parts);
+        nodes.review_with(NodeAccess::new(&api));
+        let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
+        Ok(WiredMember { member, api, operator, authority, metrics, cloud, stop, tasks })
     })
 }
 

@@ -460,12 +460,23 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
 }
 
 #[tokio::test]
-async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
+async fn a_node_becomes_unknown_without_its_session_or_when_its_lease_expires() {
     let (member, stop) = (Member::standalone(), Stop::default());
     let nodes = Nodes::new(member.clone(), "m1", None);
     let watching = rt::spawn("nodes", nodes.clone().run(stop.clone()));
-    let kubelet = serde_json::from_str(node_object("k1").get()).expect("JSON");
-    let kubelet = put(&member, "nodes", kubelet).await;
+    let node = |name| serde_json::from_str(node_object(name).get()).expect("JSON");
+    let (kubelet, dead) =
+        (put(&member, "nodes", node("k1")).await, put(&member, "nodes", node("k2")).await);
+    for (name, seconds) in [("k1", 600), ("k2", 0)] {
+        let lease = json!({
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "metadata": {"namespace": "kube-node-lease", "name": name},
+            "spec": {"leaseDurationSeconds": seconds, "renewTime": "2000-01-01T00:00:00.000000Z"},
+        });
+        put(&member, "leases.coordination.k8s.io", lease).await;
+    }
+    let refusal = nodes.metrics("k1", "/metrics").await.expect_err("no agent");
+    assert!(refusal.message.contains("kubelets are not supported"), "{}", refusal.message);
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.receive_all(&["welcome full=true", "through"]).await;
     agent.send(FromNode::Register { object: node_object("n1") }).await;
@@ -477,6 +488,12 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     let key = ObjectKey::new("nodes", "", "n1");
     rt::sleep(NODE_GRACE + NODE_POLL * 2).await;
     assert_eq!(ready(&key), "True", "a node with a session keeps its reported conditions");
+    for _ in 0..60 {
+        if ready(&dead) == "True" {
+            rt::sleep(NODE_POLL).await;
+        }
+    }
+    assert_eq!(ready(&dead), "Unknown");
     let quiet = member.view().revision();
     drop(agent);
     let began = rt::now();
@@ -490,6 +507,16 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     assert_eq!(member.view().revision(), quiet.next(), "the condition is written once");
     stop.stop();
     watching.await.expect("no panic");
+}
+
+#[tokio::test]
+async fn an_older_agent_is_not_asked_for_metrics() {
+    let nodes = Nodes::new(Member::standalone(), "m1", None);
+    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "old"}});
+    let mut agent = Agent::connect_with(&nodes, "n1", &hello).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
+    let refusal = nodes.metrics("n1", "/metrics").await.expect_err("no metrics");
+    assert!(refusal.message.contains("too old"), "{}", refusal.message);
 }
 
 #[tokio::test]

@@ -147,6 +147,8 @@ fn reserved_ports_and_node_ports_are_refused() {
         (6_444, "TCP", "API"),
         (6_545, "UDP", "sessions"),
         (8_472, "UDP", "VXLAN"),
+        (10_250, "TCP", "metrics"),
+        (10_270, "TCP", "metrics"),
         (30_080, "TCP", "node ports"),
         (30_081, "TCP", "node ports"),
     ] {

@@ -44,6 +44,7 @@ pub use session::identity::NodeIdentity;
 pub use session::renewal::{Renewal, join_cluster};
 
 use crate::dns::ClusterDns;
+use crate::kubelet_port::KubeletPort;
 use crate::limits::{
     MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST,
     REDIRECT_WAIT_MAX,
@@ -59,7 +60,7 @@ use crate::volume::driver::VolumeDriver;
 use crate::volume::plugin_volumes::PluginVolumes;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{Features, FromNode, ToNode};
+use link::message::{Feature, Features, FromNode, ToNode};
 use link::sessions::Sessions;
 use loop_event::LoopEvent;
 use machine::Machine;
@@ -110,6 +111,8 @@ pub struct Agent {
     state_file: Arc<dyn StateFile>,
     /// `None`: the node's certificate is not renewed.
     renewal: Option<Arc<Renewal>>,
+    /// `None`: the node serves no metrics.
+    kubelet_port: Option<Arc<dyn KubeletPort>>,
     /// The name of the container runtime, for display.
     pub runtime: String,
     interfaces: Arc<PodInterfaces>,
@@ -157,6 +160,7 @@ impl Agent {
             sessions,
             state_file,
             renewal: None,
+            kubelet_port: None,
             runtime,
             interfaces: Arc::new(interfaces),
             network,
@@ -169,6 +173,12 @@ impl Agent {
     #[must_use]
     pub fn with_renewal(self, renewal: Renewal) -> Self {
         Self { renewal: Some(Arc::new(renewal)), ..self }
+    }
+
+    /// Makes the agent serve the node's metrics.
+    #[must_use]
+    pub fn with_kubelet_port(self, port: Arc<dyn KubeletPort>) -> Self {
+        Self { kubelet_port: Some(port), ..self }
     }
 
     #[must_use]
@@ -214,7 +224,20 @@ impl Agent {
 
     fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
         let (runtime, ip) = (self.interfaces.runtime.clone(), self.machine.ip.clone());
-        rt::spawn("streams", crate::streams::serve(session, runtime, ip))
+        rt::spawn("streams", crate::streams::serve(session, runtime, ip, self.kubelet_port.clone()))
+    }
+
+    fn set_leader(&self, session: &link::session::Session, features: &Features) {
+        match &self.kubelet_port {
+            Some(port) if features.contains(Feature::NodeMetrics) => {
+                port.set_leader(session.clone())
+            }
+            Some(_) => tracing::warn!(
+                "the leader is too old to check the clients of the kubelet port, so the port \
+                 refuses them; upgrade the members"
+            ),
+            None => {}
+        }
     }
 
     /// Keeps a session with the leader, and reconnects whenever the session ends.
@@ -249,7 +272,8 @@ impl Agent {
                         Seen { revision: revision.load(Ordering::SeqCst), features: &mut features },
                         inbox,
                         outgoing,
-                        || {
+                        |shared| {
+                            self.set_leader(&session, shared);
                             tracing::info!(member = address, "connected to the leader");
                             connected = true;
                             let _ = events.send(LoopEvent::Connected);

@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod dns;
 pub mod image;
+pub mod kubelet_port;
 pub mod limits;
 pub mod network;
 pub mod pod;

@@ -1,11 +1,12 @@
-//! Serves the streams that a member opens to this node: logs, exec, attach and port-forward.
-//! Containers are looked up in the runtime.
+//! Serves the streams that a member opens to this node: logs, exec, attach, port-forward and
+//! metrics. Containers are looked up in the runtime.
 mod copy;
 mod log_files;
 mod log_follow;
 mod log_text;
 mod target;
 
+use crate::kubelet_port::{KubeletPort, PageError};
 use crate::limits::{FORWARD_CONNECT_WAIT, STREAM_HEAD_WAIT, STREAMS_MAX};
 use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError, SandboxView};
 use futures::future::{Either, select};
@@ -21,12 +22,17 @@ use tokio::sync::Semaphore;
 
 /// Serves each stream in its own task until the session ends. A followed log ends when the member
 /// closes its side of the stream. `host_ip` is the address of the pods that have none of their own.
-pub async fn serve(session: Session, runtime: Arc<dyn Runtime>, host_ip: String) {
+pub async fn serve(
+    session: Session,
+    runtime: Arc<dyn Runtime>,
+    host_ip: String,
+    port: Option<Arc<dyn KubeletPort>>,
+) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Ok((mut sender, receiver)) = session.accept().await {
         let permit = permits.clone().try_acquire_owned();
         let (runtime, session) = (runtime.clone(), session.clone());
-        let host_ip = host_ip.clone();
+        let (host_ip, port) = (host_ip.clone(), port.clone());
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
                 let message = format!(
@@ -34,7 +40,7 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>, host_ip: String)
                 );
                 return reject(&mut sender, &StreamReply::Refused { code: 503, message }).await;
             };
-            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime, host_ip));
+            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime, host_ip, port));
             // Release the stream's resources when its session closes.
             if let Either::Right(_) = select(answer, std::pin::pin!(session.closed())).await {
                 tracing::debug!("stream cancelled because its session closed");
@@ -48,6 +54,7 @@ async fn serve_stream(
     mut receiver: Receiver,
     runtime: Arc<dyn Runtime>,
     host_ip: String,
+    port: Option<Arc<dyn KubeletPort>>,
 ) {
     let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
@@ -65,13 +72,26 @@ async fn serve_stream(
     let half_close = matches!(head, NodeStream::Forward { .. });
     let shared = runtime.clone();
     let opened =
-        rt::spawn_may_block("stream opening", async move { open(head, &shared, &host_ip).await })
-            .await;
+        rt::spawn_may_block(
+            "stream opening",
+            async move { open(head, &shared, &host_ip, port).await },
+        )
+        .await;
     match opened.unwrap_or_else(|_| Err(refuse(500, "opening the stream was aborted"))) {
         Err(refused) => reject(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
                 log_follow::send(*log, sender, receiver, runtime).await;
+            }
+        }
+        Ok(OpenedStream::Page(page)) => {
+            let sending = async {
+                sender.json(&StreamReply::Ready).await?;
+                sender.frame(page.as_bytes()).await?;
+                sender.finish().await
+            };
+            if let Err(error) = sending.await {
+                tracing::debug!(%error, "cannot send the node's metrics");
             }
         }
         Ok(OpenedStream::Bytes(pod)) => {
@@ -95,14 +115,23 @@ async fn reject(sender: &mut Sender, reply: &StreamReply) {
 enum OpenedStream {
     Log(Box<log_follow::LogStream>),
     Bytes(BoxDuplex),
+    Page(String),
 }
 
 async fn open(
     head: NodeStream,
     runtime: &Arc<dyn Runtime>,
     host_ip: &str,
+    kubelet_port: Option<Arc<dyn KubeletPort>>,
 ) -> Result<OpenedStream, StreamReply> {
     match head {
+        NodeStream::Metrics { path } => {
+            let page = match kubelet_port {
+                Some(port) => port.page(&path).await,
+                None => Err(PageError::NotFound(path)),
+            };
+            page.map(OpenedStream::Page).map_err(|error| refuse(error.code(), &error.to_string()))
+        }
         NodeStream::Logs {
             namespace,
             pod,

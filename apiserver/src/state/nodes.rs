@@ -1,6 +1,7 @@
 //! The interface for opening streams to node agents. `control` implements it over `link`.
 use crate::http::request::Duplex;
 use api::status::Status;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 
 /// A stream request for a pod. Mirrors `link::message::NodeStream`.
@@ -48,4 +49,10 @@ pub trait Nodes: Send + Sync {
         node: &str,
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>>;
+
+    /// Returns the page that the node's kubelet port has at `path`, such as `/metrics/resource`.
+    ///
+    /// # Errors
+    /// As `open`.
+    fn metrics(&self, node: &str, path: &str) -> BoxFuture<'static, Result<Bytes, Status>>;
 }

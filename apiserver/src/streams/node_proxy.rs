@@ -1,11 +1,14 @@
-//! `nodes/NAME/proxy`. Rutter's nodes have no HTTP server, so the API server emulates the kubelet's
-//! `healthz`, `pods`, `runningpods` and `containerLogs` endpoints.
-use super::log;
-use crate::http::request::Response;
+//! `nodes/NAME/proxy`. The API server emulates the kubelet's `healthz`, `pods`, `runningpods` and
+//! `containerLogs` endpoints. It gets `metrics` and `stats` over the node's session, so the node
+//! needs no open port.
+use super::{log, pod_target};
+use crate::http::request::{Content, Response};
 use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
 use crate::request::resource::{ResourceRequest, no_resource};
 use api::status::Status;
+use api::typed::core_v1::Node;
+use hyper::header::HeaderValue;
 use model::object::Object;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -13,6 +16,7 @@ use store::view::View;
 
 /// The kubelet's port, and the default.
 const PORT: &str = "10250";
+const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4");
 
 /// # Errors
 /// 404 for an unknown node or an unsupported endpoint, 503 for an unreachable node.
@@ -25,7 +29,8 @@ pub(super) async fn serve(
     let node = view.get("nodes", "", name).ok_or_else(|| request.kind.not_found(name))?.value();
     let unreachable =
         |reason: &str| Status::unavailable(format!("error trying to reach service: {reason}"));
-    if !matches!(port, "" | PORT) {
+    let own_port = Node::new(&node).status().daemon_endpoints().kubelet_endpoint().port();
+    if !matches!(port, "" | PORT) && own_port.is_none_or(|own| port.parse() != Ok(own)) {
         return Err(unreachable(&format!("node {name:?} does not listen on port {port:?}")));
     }
     let conditions = node["status"]["conditions"].as_array();
@@ -40,6 +45,15 @@ pub(super) async fn serve(
     }
     match rest.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
         ["healthz", ..] => Ok(Response::text(200, "ok")),
+        [top @ ("metrics" | "stats"), ..] => {
+            let path = format!("/{}", rest.trim_matches('/'));
+            let page = pod_target::nodes(&request)?.metrics(name, &path).await?;
+            // The node does not choose the type, so it cannot serve HTML from the API's origin.
+            Ok(match top {
+                "stats" => Response::json(200, page),
+                _ => Response::new(200, PROMETHEUS, Content::Whole(page)),
+            })
+        }
         ["pods"] => Ok(Response::value(200, &pods(view, name, |_| true))),
         ["runningpods"] => {
             Ok(Response::value(200, &pods(view, name, |pod| pod["status"]["phase"] == "Running")))

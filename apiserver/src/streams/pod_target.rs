@@ -2,7 +2,7 @@
 use crate::http::request::Duplex;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
-use crate::state::nodes::{PodStream, StreamKind};
+use crate::state::nodes::{Nodes, PodStream, StreamKind};
 use api::status::Status;
 use model::object::Object;
 use serde_json::Value;
@@ -67,17 +67,19 @@ pub(super) async fn open(
     if node.is_empty() {
         return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
     }
-    let nodes = request.state.config.nodes.as_ref();
-    let nodes = nodes.ok_or_else(|| {
-        Status::unavailable(
-            "this API server is not connected to nodes; send the request to a control member",
-        )
-    })?;
     let stream = PodStream {
         namespace: request.target.namespace.clone(),
         pod: name.to_owned(),
         uid: object.uid.to_string(),
         what,
     };
-    nodes.open(node, stream).await
+    nodes(request)?.open(node, stream).await
+}
+
+pub(super) fn nodes(request: &ResourceRequest) -> Result<&dyn Nodes, Status> {
+    request.state.config.nodes.as_deref().ok_or_else(|| {
+        Status::unavailable(
+            "this API server is not connected to nodes; send the request to a control member",
+        )
+    })
 }

@@ -34,6 +34,14 @@ struct EchoNode {
 }
 
 impl Nodes for EchoNode {
+    fn metrics(
+        &self,
+        node: &str,
+        path: &str,
+    ) -> BoxFuture<'static, Result<bytes::Bytes, api::status::Status>> {
+        futures::future::ok(format!("{path} of {node}").into()).boxed()
+    }
+
     fn open(
         &self,
         node: &str,

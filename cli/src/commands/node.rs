@@ -57,6 +57,10 @@ pub(crate) struct Node {
     /// Directory of flex drivers. Default: /usr/libexec/kubernetes/kubelet-plugins/volume/exec.
     #[arg(long, value_name = "DIR")]
     volume_plugin_dir: Option<PathBuf>,
+    /// TCP port for the node's metrics; 0 opens none. If it is taken, the node uses a port from
+    /// 10270 to 10333. Default: 10250, unless the machine has a kubelet.
+    #[arg(long, value_name = "PORT")]
+    kubelet_port: Option<u16>,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -86,6 +90,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
             plugin_dir: flags.volume_plugin_dir.clone(),
         },
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
+        kubelet_port: flags.kubelet_port,
         binary,
     };
     let opened = LinuxAgent::open(&config).await.map_err(|error| {

@@ -70,6 +70,9 @@ pub(crate) struct Up {
     /// Directory of flex drivers, as for `rutter node`.
     #[arg(long, value_name = "DIR")]
     volume_plugin_dir: Option<PathBuf>,
+    /// TCP port for the metrics of a node, as for `rutter node`; 0 opens none.
+    #[arg(long, value_name = "PORT")]
+    kubelet_port: Option<u16>,
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
@@ -252,6 +255,9 @@ fn node_flags(up: &Up) -> Vec<String> {
     }
     if let Some(dir) = &up.volume_plugin_dir {
         arguments.extend(["--volume-plugin-dir".into(), dir.display().to_string()]);
+    }
+    if let Some(port) = up.kubelet_port {
+        arguments.extend(["--kubelet-port".into(), port.to_string()]);
     }
     for handler in &up.runtime_handlers {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);

@@ -1,60 +1,51 @@
-//! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no
-//! renewal and must rejoin with a new token.
-use crate::limits::REQUEST_TIMEOUT;
-use api::typed::core_v1::Node;
-use consensus::Member;
+//! Signs the certificates of nodes. A node whose Node object was deleted gets no renewal and must
+//! rejoin with a new token.
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::message::{RenewalRequest, RenewalResponse};
-use link::session::{Receiver, Sender, Session};
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// Serves the node's certificate requests until the session ends.
-pub(crate) async fn serve(
-    session: Session,
-    node: String,
-    member: Member,
-    authority: Arc<Authority>,
-) {
-    while let Ok((sender, receiver)) = session.accept().await {
-        let answering = answer(sender, receiver, &session, &node, &member, &authority);
-        match rt::timeout(REQUEST_TIMEOUT, answering).await {
-            Some(Ok(())) => {}
-            Some(Err(error)) => {
-                tracing::warn!(
-                    node, %error,
-                    "cannot serve a node's certificate request; its certificate is unchanged"
-                )
-            }
-            None => tracing::debug!(node, "a node's certificate request timed out"),
-        }
-    }
+/// The address of the Service `kubernetes`.
+const API_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
+
+/// Answers a node whose Node object exists.
+pub(super) fn renew(
+    authority: &Authority,
+    node: &str,
+    request: RenewalRequest,
+) -> Result<RenewalResponse, LinkError> {
+    let Some(key) = request.public_key else { return Ok(RenewalResponse::Current) };
+    let subject = CertificateSubject::Node { name: node.into() };
+    let certificate = authority.sign(&subject, &key, rt::wall())?;
+    tracing::info!(node, "renewed a node's certificate");
+    Ok(RenewalResponse::Renewed { certificate })
 }
 
-async fn answer(
-    mut sender: Sender,
-    mut receiver: Receiver,
-    session: &Session,
-    node: &str,
-    member: &Member,
-    authority: &Authority,
-) -> Result<(), LinkError> {
-    let Some(request) = receiver.json::<RenewalRequest>().await? else { return Ok(()) };
-    let known = member.view().get(Node::RESOURCE, "", node).is_some();
-    let answer = match request.public_key {
-        _ if !known && session.may_register() => RenewalResponse::NotRegistered,
-        _ if !known => RenewalResponse::Deleted,
-        None => RenewalResponse::Current,
-        Some(key) => {
-            let certificate = authority.sign(
-                &CertificateSubject::Node { name: node.into() },
-                &key,
-                rt::wall(),
-            )?;
-            tracing::info!(node, "renewed a node's certificate");
-            RenewalResponse::Renewed { certificate }
+/// Whether a node whose session comes from `remote` may have a serving certificate for `address`.
+/// With any address, a node could pose as the API server. A node on the member's own machine can
+/// do so anyway.
+pub(super) fn may_serve(remote: &str, address: IpAddr) -> bool {
+    let Ok(remote) = remote.parse::<SocketAddr>() else { return false };
+    let (remote, address) = (remote.ip().to_canonical(), address.to_canonical());
+    address != API_SERVICE && (remote == address || remote.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_serves_only_the_address_of_its_session() {
+        for (remote, address, expected) in [
+            ("192.0.2.7:1", "192.0.2.7", true),
+            ("[::ffff:192.0.2.7]:1", "192.0.2.7", true),
+            ("192.0.2.7:1", "192.0.2.1", false),
+            ("192.0.2.7:1", "127.0.0.1", false),
+            ("127.0.0.1:1", "192.0.2.7", true),
+            ("127.0.0.1:1", "10.96.0.1", false),
+        ] {
+            let allowed = may_serve(remote, address.parse().expect("an address"));
+            assert_eq!(allowed, expected, "{address} from {remote}");
         }
-    };
-    sender.json(&answer).await?;
-    sender.finish().await
+    }
 }

@@ -1,12 +1,15 @@
-//! Sets a node's conditions to Unknown when it has no session. It runs on the leader, which has the
-//! sessions. A new leader first gives nodes time to reconnect.
+//! Sets a node's conditions to Unknown when it has no session, or when the Lease of a kubelet has
+//! expired. It runs on the leader, which has the sessions. A new leader first gives nodes time to
+//! reconnect.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL};
+use crate::nodes::leases::LeaseMonitor;
 use crate::nodes::report::{mark_unknown, uses_link};
 use crate::nodes::sessions::SessionTable;
 use crate::nodes::updates::NODES;
 use crate::submit::{Actor, submit};
 use consensus::Member;
+use model::command::Outcome;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
@@ -40,6 +43,7 @@ impl MonitoredNodes {
 pub(crate) async fn run(member: &Member, table: &SessionTable) {
     let mut leading: Option<(u64, rt::Instant)> = None;
     let mut monitored = MonitoredNodes::default();
+    let mut leases = LeaseMonitor::default();
     let (mut leaderships, mut quorum_seen) = (member.leadership(), rt::now());
     loop {
         // Disconnect nodes as soon as leadership is lost: their reports would contradict the new
@@ -52,6 +56,7 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             }
             leading = term.map(|term| (term, rt::now()));
             monitored = MonitoredNodes::default();
+            leases = LeaseMonitor::default();
             quorum_seen = rt::now();
             table.resume();
         }
@@ -60,13 +65,38 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             quorum_seen = rt::now();
             table.resume();
             check_nodes(member, table, (term, since), &mut monitored).await;
+            check_leases(member, &mut leases).await;
         } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE && !table.is_suspended() {
             tracing::warn!(
                 "the leader cannot reach a majority of members; disconnecting its nodes so that \
                  they try other members"
             );
             table.suspend("this member cannot reach a majority");
+            // Kubelets cannot renew their Leases now.
+            leases = LeaseMonitor::default();
         }
+    }
+}
+
+async fn check_leases(member: &Member, leases: &mut LeaseMonitor) {
+    loop {
+        let view = member.view();
+        let Some(name) = leases.next_expired(&view, rt::now()) else { return };
+        let marked =
+            view.get(NODES, "", &name).map(|node| mark_unknown(node, &rt::wall().rfc3339()));
+        if let Some(Ok(Some(write))) = marked {
+            tracing::warn!(
+                node = &*name,
+                "the Lease of a node without Rutter's agent has expired; setting its conditions \
+                 to Unknown"
+            );
+            // After a conflict or an error, the next round checks the Node again.
+            let outcome = submit(member, LIVENESS, view.revision(), vec![write]).await;
+            if !matches!(outcome, Ok(Outcome::Done { .. })) {
+                return;
+            }
+        }
+        leases.forget(&name);
     }
 }
 

@@ -328,6 +328,11 @@ pub(crate) fn uses_link(node: &Object) -> bool {
 /// Sets the Node's standard conditions to Unknown, as Kubernetes' node lifecycle controller does.
 /// Returns `None` if they are Unknown already.
 pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rejection> {
+    let message = if uses_link(old) {
+        "The node's agent has no session with the cluster."
+    } else {
+        "Kubelet stopped posting node status."
+    };
     let mut new = old.value();
     if Node::new(&new).status().conditions().iter().all(|condition| condition.r#type() != "Ready") {
         Node::FIELD.status().conditions().push(&mut new, json!({"type": "Ready"}));
@@ -341,7 +346,7 @@ pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rej
             let fields = NodeCondition::FIELD;
             fields.status().set(condition, ConditionStatus::Unknown);
             fields.reason().set(condition, "NodeStatusUnknown");
-            fields.message().set(condition, "The node's agent has no session with the cluster.");
+            fields.message().set(condition, message);
             fields.last_transition_time().set(condition, now);
         }
     }

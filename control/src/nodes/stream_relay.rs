@@ -1,16 +1,19 @@
-//! Opens streams to nodes for the API server: logs, exec, attach and port-forward. A stream uses
-//! the node's session with this member, or is relayed by the leader.
+//! Opens streams to nodes for the API server: logs, exec, attach, port-forward and metrics. A
+//! stream uses the node's session with this member, or is relayed by the leader.
 use crate::limits::{POD_STREAMS_MAX, REQUEST_TIMEOUT};
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use crate::nodes::evictable_stream::EvictableStream;
+use crate::nodes::report::uses_link;
 use api::status::Status;
+use api::typed::core_v1::Node;
 use apiserver::http::request::Duplex;
 use apiserver::state::nodes::{PodStream, StreamKind};
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{NodeStream, StreamReply};
+use link::message::{Feature, NodeStream, StreamReply};
 use link::session::{Receiver, Sender};
 use rt::fair::{Slot, Slots};
 
@@ -21,8 +24,24 @@ impl apiserver::state::nodes::Nodes for Nodes {
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
         let (nodes, node) = (self.clone(), node.to_owned());
-        async move { Ok(Box::new(nodes.open_ready(&node, head(stream)).await?) as Box<dyn Duplex>) }
-            .boxed()
+        async move {
+            let (sender, receiver, slot) = nodes.open_ready(&node, head(stream)).await?;
+            Ok(Box::new(EvictableStream::new(sender, receiver, slot)) as Box<dyn Duplex>)
+        }
+        .boxed()
+    }
+
+    fn metrics(&self, node: &str, path: &str) -> BoxFuture<'static, Result<Bytes, Status>> {
+        let (nodes, node) = (self.clone(), node.to_owned());
+        let head = NodeStream::Metrics { path: path.to_owned() };
+        async move {
+            let (_sender, mut receiver, slot) = nodes.open_ready(&node, head).await?;
+            let page = rt::timeout(REQUEST_TIMEOUT, slot.run(receiver.frame())).await.flatten();
+            let page = page.transpose().map_err(|error| unavailable(&node, &error))?;
+            let missing = || Status::unavailable(format!("node {node} did not send its metrics"));
+            page.flatten().ok_or_else(missing)
+        }
+        .boxed()
     }
 }
 
@@ -48,13 +67,13 @@ impl Nodes {
         copied.map(|_| ()).map_err(|error| LinkError::Closed(error.to_string()))
     }
 
-    async fn open_ready(&self, node: &str, head: NodeStream) -> Result<EvictableStream, Status> {
+    async fn open_ready(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {
         let unavailable = |error| unavailable(node, &error);
         let opening = async {
             let (sender, mut receiver, slot) = self.open_any(node, head).await?;
             let reply = slot.run(receiver.json::<StreamReply>()).await;
             match reply.ok_or_else(|| too_many_streams(node))?.map_err(unavailable)? {
-                Some(StreamReply::Ready) => Ok(EvictableStream::new(sender, receiver, slot)),
+                Some(StreamReply::Ready) => Ok((sender, receiver, slot)),
                 Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
                 None => {
                     Err(unavailable(LinkError::Closed("the stream ended without a reply".into())))
@@ -86,23 +105,46 @@ impl Nodes {
     /// Opens a stream on the node's session with this member.
     async fn open_direct(&self, node: &str, head: &NodeStream) -> Result<OpenedStream, Status> {
         let unavailable = |error| unavailable(node, &error);
-        let connected = self.table.get(node).ok_or_else(|| no_session(node))?;
+        let connected = self.table.get(node).ok_or_else(|| self.no_session(node))?;
+        if matches!(head, NodeStream::Metrics { .. })
+            && !connected.features.contains(Feature::NodeMetrics)
+        {
+            let message = format!("the agent of node {node} is too old to serve metrics");
+            return Err(refused(404, message + "; upgrade it"));
+        }
         let slot = acquire(&connected.streams, node, head)?;
         let (mut sender, receiver) = connected.session.open().await.map_err(unavailable)?;
         sender.json(head).await.map_err(unavailable)?;
         Ok((sender, receiver, slot))
     }
+
+    fn no_session(&self, node: &str) -> Status {
+        let view = self.member.view();
+        if view.get(Node::RESOURCE, "", node).is_some_and(|object| !uses_link(object)) {
+            return Status::unavailable(format!(
+                "node {node} has no Rutter agent, and kubelets are not supported: logs, exec, \
+                 port-forward, proxies and metrics need `rutter node` on that machine"
+            ));
+        }
+        Status::unavailable(format!(
+            "node {node} has no session with the cluster; check that its agent is running"
+        ))
+    }
 }
 
 type OpenedStream = (Sender, Receiver, Slot<String>);
 
-/// Takes a slot for the namespace of the stream's pod.
+/// Takes a slot for the namespace of the stream's pod. All requests for metrics have one share.
 fn acquire(slots: &Slots<String>, node: &str, head: &NodeStream) -> Result<Slot<String>, Status> {
-    let (NodeStream::Logs { namespace, .. }
-    | NodeStream::Exec { namespace, .. }
-    | NodeStream::Attach { namespace, .. }
-    | NodeStream::Forward { namespace, .. }) = head;
-    slots.acquire_busy(namespace.clone()).ok_or_else(|| too_many_streams(node))
+    let holder = match head {
+        NodeStream::Logs { namespace, .. }
+        | NodeStream::Exec { namespace, .. }
+        | NodeStream::Attach { namespace, .. }
+        | NodeStream::Forward { namespace, .. } => namespace,
+        // No namespace has this name.
+        NodeStream::Metrics { .. } => "/metrics",
+    };
+    slots.acquire_busy(holder.to_owned()).ok_or_else(|| too_many_streams(node))
 }
 
 fn too_many_streams(node: &str) -> Status {
@@ -114,12 +156,6 @@ fn too_many_streams(node: &str) -> Status {
 
 fn unavailable(node: &str, error: &LinkError) -> Status {
     Status::unavailable(format!("node {node}: {error}"))
-}
-
-fn no_session(node: &str) -> Status {
-    Status::unavailable(format!(
-        "node {node} has no session with the cluster; check that its agent is running"
-    ))
 }
 
 fn refused(code: u16, message: String) -> Status {

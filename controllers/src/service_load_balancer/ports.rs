@@ -110,12 +110,14 @@ pub(super) fn assign(
     Ok(assignment)
 }
 
-/// A rule for one of these ports would cut a machine off, even if its program is only restarting.
+/// A rule for one of these ports would cut a machine off, even if its program is only restarting,
+/// or would give a Service the tokens of the port's clients.
 fn reserved_for(members: Endpoints<'_>, number: u64, protocol: &str) -> Option<&'static str> {
     let api_ports = || members.subsets().iter().flat_map(|subset| subset.ports());
     let link_ports = || members.metadata().annotations().get(LINK_PORTS).unwrap_or("").split(',');
     match (number, protocol) {
         (22, "TCP") => Some("SSH"),
+        (10_250 | 10_270..=10_333, "TCP") => Some("the metrics of nodes"),
         (8_472, "UDP") => Some("the pod network's VXLAN tunnel"),
         (_, "TCP") if api_ports().any(|port| port.port() == Some(number.cast_signed())) => {
             Some("the API server")

@@ -46,6 +46,8 @@ pub enum CertificateSubject {
     /// The HTTPS server of one member. `names` are host names and addresses in addition to the
     /// standard ones.
     ApiServer { names: Vec<String> },
+    /// The kubelet port of a node. It has no DNS name, because a node chooses its own name.
+    KubeletPort { name: String, address: Option<std::net::IpAddr> },
     /// A person or program that uses the API.
     Client { user: String, groups: Vec<String> },
 }
@@ -241,6 +243,10 @@ impl Authority {
                     names.iter().filter(|name| !API_SERVER_NAMES.contains(&name.as_str())).cloned(),
                 );
                 (params("kube-apiserver", &[], now, SERVER_DAYS), all, vec![server])
+            }
+            CertificateSubject::KubeletPort { name, address } => {
+                let names = address.iter().map(ToString::to_string).collect();
+                (node(name, now, NODE_DAYS)?, names, vec![server])
             }
             CertificateSubject::Client { user, groups } => {
                 (params(user, groups, now, PERSON_DAYS), vec![], vec![client])

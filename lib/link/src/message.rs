@@ -2,9 +2,11 @@
 //! of JSON; objects are embedded unchanged.
 mod error_field;
 mod features;
+mod kubelet_port;
 
 pub use error_field::IssuedToken;
 pub use features::{Feature, Features};
+pub use kubelet_port::{Access, Credential, PortRequest, PortResponse, Subresource};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -221,6 +223,9 @@ pub enum NodeStream {
         #[serde(default)]
         pod_address: bool,
     },
+    /// Answered by a `StreamReply`, then one frame with the page that the node's kubelet port has
+    /// at `path`. It needs `Feature::NodeMetrics`.
+    Metrics { path: String },
 }
 
 /// The first frame back on a node stream.

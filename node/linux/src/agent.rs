@@ -10,6 +10,8 @@ use crate::dns::supervisor::{self, DnsSupervisor};
 use crate::host::{self, HostMeter};
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
+use crate::kubelet_port;
+use crate::metrics::{Metrics, Source};
 use crate::network::bridge::Bridge;
 use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
 use crate::network::cni::{Cni, CniPaths};
@@ -26,11 +28,13 @@ use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::authority::pin;
 use link::quic::Endpoint;
 use link::renewal::expires;
 use link::token::Token;
+use node::agent::machine::Machine;
 use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_cluster};
 use node::agent::{ImageSharing, PullRecords};
 use node::dns::{ClusterDns, NoDns};
@@ -106,6 +110,8 @@ pub struct Config {
     pub volumes: VolumeSettings,
     /// The sysctls beyond the safe ones that pods may set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// `None` chooses 10250, and 0 opens no port.
+    pub kubelet_port: Option<u16>,
     /// The binary that runs as `pod-shim` and that the built-in image contains.
     pub binary: PathBuf,
 }
@@ -130,6 +136,8 @@ impl Default for ImageSettings {
 /// An agent that has its directory to itself and is ready to connect.
 pub struct LinuxAgent {
     pub agent: Agent,
+    /// Serves the kubelet port, and never ends.
+    serving: BoxFuture<'static, ()>,
     /// Two agents in one directory would undo each other's work.
     lock: std::fs::File,
     /// Shows the machine's other agents that this one runs.
@@ -148,19 +156,22 @@ impl LinuxAgent {
             let dir = config.dir.canonicalize().at(&config.dir)?;
             let lock = lock_dir(&dir)?;
             let presence = presence::announce(&config.name);
-            let agent = open_agent(config, &dir).await?;
-            Ok(Self { agent, lock, presence })
+            let (agent, serving) = open_agent(config, &dir).await?;
+            Ok(Self { agent, serving, lock, presence })
         })
     }
 
     /// Runs the agent until the future is dropped. Pods keep running after that.
     pub async fn run(self) {
-        let Self { agent, lock: _lock, presence: _presence } = self;
-        agent.run().await;
+        let Self { agent, serving, lock: _lock, presence: _presence } = self;
+        rt::race(agent.run(), serving).await;
     }
 }
 
-async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
+async fn open_agent(
+    config: &Config,
+    dir: &Path,
+) -> Result<(Agent, BoxFuture<'static, ()>), AgentError> {
     let handlers = find_handlers(config).await?;
     let identity = load_or_join(config, dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
@@ -197,6 +208,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
     let (plugins, _) = volumes::open_plugins(&identity.node, dir, &machine.boot_id).await?;
     create_private_dir(&dir.join("pulls"))?;
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
+    let (port, serving) = open_kubelet_port(config, dir, &identity, &mut machine, &runtime).await;
     let agent = Agent::new(AgentParts {
         node: identity.node.clone(),
         members: identity.members.clone(),
@@ -216,7 +228,29 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         pull_records: PullRecords::new(pull_file, config.images.sharing),
         logs: layout.pod_logs(),
     });
-    Ok(agent.with_renewal(Renewal::new(dir, endpoint, identity, config.token.clone())))
+    let renewal = Renewal::new(dir, endpoint, identity, config.token.clone());
+    Ok((agent.with_renewal(renewal).with_kubelet_port(port), serving))
+}
+
+/// Sets the machine's port. Returns the server, and the future that accepts its connections.
+async fn open_kubelet_port(
+    config: &Config,
+    dir: &Path,
+    identity: &NodeIdentity,
+    machine: &mut Machine,
+    runtime: &Arc<dyn Runtime>,
+) -> (Arc<kubelet_port::Server>, BoxFuture<'static, ()>) {
+    let server = Arc::new(kubelet_port::Server::new(Metrics::new(Source {
+        node: identity.node.clone(),
+        machine: machine.clone(),
+        runtime: runtime.clone(),
+        dir: dir.to_owned(),
+    })));
+    let Some(listener) = kubelet_port::listen(&machine.ip, config.kubelet_port).await else {
+        return (server, std::future::pending().boxed());
+    };
+    machine.kubelet_port = listener.local_addr().map_or(0, |address| address.port());
+    (server.clone(), server.run(listener, identity.authority.clone()).boxed())
 }
 
 /// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file

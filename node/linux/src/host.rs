@@ -25,6 +25,7 @@ pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
         machine_id: text("/etc/machine-id"),
         boot_id: text("/proc/sys/kernel/random/boot_id"),
         ip: source_address(towards).to_string(),
+        kubelet_port: 0,
         resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
         allowed_unsafe_sysctls: Vec::new(),
     }

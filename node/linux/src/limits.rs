@@ -128,3 +128,31 @@ pub const CSI_REGISTRATION_WAIT: Duration = Duration::from_secs(10);
 pub const CSI_REGISTRATION_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// How long `modprobe` may take to load a kernel module.
 pub const MODPROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Connections to the kubelet port, shared fairly between addresses, and the shortest interval
+/// between new ones, which limits the CPU time of handshakes.
+pub const KUBELET_CONNECTIONS_MAX: usize = 128;
+pub const KUBELET_ACCEPT_PAUSE: Duration = Duration::from_millis(2);
+/// The time for a handshake, the time for the head of the next request, and the bytes of that head.
+pub const KUBELET_HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
+pub const KUBELET_IDLE_MAX: Duration = Duration::from_secs(90);
+pub const KUBELET_HEAD_BYTES_MAX: usize = 32 * 1024;
+/// The age at which the port's certificate is renewed, and the pause after a failed attempt.
+pub const KUBELET_CERTIFICATE_AGE: Duration = Duration::from_secs(24 * 3_600);
+pub const KUBELET_CERTIFICATE_PAUSE: Duration = Duration::from_secs(1);
+/// How long the port waits for an answer of the leader.
+pub const KUBELET_LEADER_WAIT: Duration = Duration::from_secs(5);
+/// Reviews of clients in flight, shared fairly between addresses. One that does not allow its
+/// client counts for the pause too, which limits their rate.
+pub const REVIEWS_MAX: usize = 8;
+pub const REVIEW_DENIED_PAUSE: Duration = Duration::from_millis(100);
+/// How long an allowed and a denied review are cached, and how many of each.
+pub const REVIEW_ALLOWED_FOR: Duration = Duration::from_secs(120);
+pub const REVIEW_DENIED_FOR: Duration = Duration::from_secs(10);
+pub const REVIEWS_CACHED_MAX: usize = 1_024;
+/// How long all pages of metrics share one measurement, and how long a measurement may take.
+pub const METRICS_REUSE: Duration = Duration::from_secs(1);
+pub const METRICS_WAIT: Duration = Duration::from_secs(10);
+/// An older measurement does not start the window of a CPU rate.
+pub const METRICS_WINDOW_MAX: Duration = Duration::from_secs(300);
+/// Network interfaces of a pod or a machine that get metrics. A pod may create any number.
+pub const METRICS_INTERFACES_MAX: usize = 16;

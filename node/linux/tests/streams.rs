@@ -109,7 +109,7 @@ impl Runtime for FakeRuntime {
 /// Serves the runtime and returns the member's side of the session.
 fn member(runtime: Arc<dyn Runtime>) -> Session {
     let (member, node) = pair(Peer::Member("m".into()), Peer::Node("n".into()));
-    rt::spawn("serve", node::streams::serve(node, runtime, HOST_IP.into()));
+    rt::spawn("serve", node::streams::serve(node, runtime, HOST_IP.into(), None));
     member
 }
 

@@ -22,6 +22,8 @@ pub struct Machine {
     pub boot_id: String,
     /// The address at which other nodes reach this host.
     pub ip: String,
+    /// The open kubelet port at that address, or 0.
+    pub kubelet_port: u16,
     pub resolver: Dns,
     /// The sysctls beyond the safe ones that the operator lets pods set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,

@@ -69,8 +69,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
                 "kubeletVersion": "v1.36.0-rutter", "kubeProxyVersion": "",
             },
             "images": images,
-            // The agent has no port of its own: members reach it over its session.
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": machine.kubelet_port}},
             "runtimeHandlers": handlers,
             "features": {"supplementalGroupsPolicy": runtime.groups_policy},
             "declaredFeatures": DECLARED_FEATURES,

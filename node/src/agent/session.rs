@@ -37,7 +37,7 @@ pub(crate) async fn run_session(
     seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
-    on_welcome: impl FnOnce(),
+    on_welcome: impl FnOnce(&Features),
 ) -> SessionEnd {
     match exchange_messages(session, node, seen, inbox, outbox, on_welcome).await {
         Ok(ended) => ended,
@@ -51,7 +51,7 @@ async fn exchange_messages(
     seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
-    on_welcome: impl FnOnce(),
+    on_welcome: impl FnOnce(&Features),
 ) -> Result<SessionEnd, LinkError> {
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
@@ -85,7 +85,7 @@ async fn exchange_messages(
     // Drop messages that were queued for the previous session. The sync loop sends its reports
     // again.
     while outbox.try_recv().is_ok() {}
-    on_welcome();
+    on_welcome(&features);
     inbox.send(first).await.map_err(|_| closed("the agent is stopping"))?;
 
     // A lost feature counts at once, and a new one when all its objects have arrived.
@@ -155,7 +155,7 @@ mod tests {
             theirs.close("done");
         };
         let seen = Seen { revision: 1, features: seen };
-        futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()), member)
+        futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()), member)
             .await;
     }
 

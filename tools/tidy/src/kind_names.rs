@@ -103,6 +103,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
+    ("control/src/nodes/leases.rs", "Lease Node", "follows the changes of Nodes and their Leases"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),
     ("control/src/nodes/policies.rs", "Namespace NetworkPolicy Pod",
         "selects the objects that a node needs to enforce policies"),

@@ -15,6 +15,8 @@ pub enum Feature {
     NetworkPolicies,
     /// CSIDrivers, VolumeAttachments, and the reports of CSI drivers and of expansions.
     VolumePlugins,
+    /// `NodeStream::Metrics` and `PortRequest`.
+    NodeMetrics,
     /// Any feature of a newer version.
     #[serde(other)]
     Unknown,
@@ -28,7 +30,11 @@ impl Features {
     /// The features of this version.
     #[must_use]
     pub fn supported() -> Self {
-        Self(BTreeSet::from([Feature::NetworkPolicies, Feature::VolumePlugins]))
+        Self(BTreeSet::from([
+            Feature::NetworkPolicies,
+            Feature::VolumePlugins,
+            Feature::NodeMetrics,
+        ]))
     }
 
     /// The features that both sets have.

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// `/proc` counts CPU time in hundredths of a second (`USER_HZ`).
-const TICK_NANOS: u64 = 10_000_000;
+pub(crate) const TICK_NANOS: u64 = 10_000_000;
 
 /// A missing file reads as empty, because processes and cgroups can disappear at any time.
-fn read(path: impl AsRef<Path>) -> String {
+pub(crate) fn read(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }
 
 /// Returns the number that follows `label` at the start of a line.
-fn field(text: &str, label: &str) -> Option<u64> {
+pub(crate) fn field(text: &str, label: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(
         |mut fields| if fields.next()? == label { fields.next()?.parse().ok() } else { None },
@@ -22,7 +22,7 @@ fn field(text: &str, label: &str) -> Option<u64> {
 
 /// Reads the cgroup at `path` in the hierarchies that are mounted at `root`. Each controller may be
 /// of v2 or of v1.
-pub(super) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
+pub(crate) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
     let file = |hierarchy: &str, name: &str| {
         read(root.join(hierarchy).join(path.trim_start_matches('/')).join(name))
     };

@@ -208,6 +208,12 @@ impl Layout {
     }
 }
 
+/// Whether a kubelet, which may be restarting, uses this machine.
+pub(crate) fn machine_has_kubelet() -> bool {
+    let dir = Path::new(KUBELET_DIR);
+    dir.join("pods").exists() && !dir.join(OWNER).exists()
+}
+
 /// Checks that `name` is a single path component.
 pub(super) fn path_component(name: &str) -> Result<&str, VolumeError> {
     let valid = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0']);

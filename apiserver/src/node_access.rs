@@ -1,0 +1,57 @@
+//! Authenticates and authorizes the clients of a node's kubelet port, which asks over its session
+//! (Kubernetes: the kubelet's delegated authentication and authorization).
+use crate::authorization;
+use crate::server::ApiServer;
+use crate::state::ServerState;
+use api::authorization::AuthorizationAttributes;
+use api::status::Status;
+use api::user::UserInfo;
+use std::sync::{Arc, Weak};
+
+/// It does not keep the server alive, because the server holds the node sessions.
+#[derive(Clone, Default)]
+pub struct NodeAccess(Weak<ServerState>);
+
+impl NodeAccess {
+    #[must_use]
+    pub fn new(server: &ApiServer) -> Self {
+        Self(Arc::downgrade(server.state()))
+    }
+
+    /// Returns the user of a bearer token; `None` if the API would not accept the token.
+    ///
+    /// # Errors
+    /// 503 if the server has stopped or its member is unhealthy.
+    pub async fn authenticate(&self, token: &str) -> Result<Option<UserInfo>, Status> {
+        let found = self.state()?.authenticators.authenticate(token, &[]).await;
+        // The reason for a rejection could leak information.
+        Ok(found.ok().flatten().map(|info| info.user))
+    }
+
+    /// Whether `user` may get one of these subresources of the Node `name`.
+    ///
+    /// # Errors
+    /// As `authenticate`.
+    pub fn allows(&self, user: &UserInfo, name: &str, any_of: &[&str]) -> Result<bool, Status> {
+        let state = self.state()?;
+        let view = state.member().view();
+        let node = AuthorizationAttributes {
+            verb: "get",
+            resource: "nodes",
+            name,
+            ..AuthorizationAttributes::default()
+        };
+        Ok(any_of.iter().any(|subresource| {
+            let attributes = AuthorizationAttributes { subresource, ..node };
+            authorization::authorize_at(&state, &view, user, &attributes).is_ok()
+        }))
+    }
+
+    fn state(&self) -> Result<Arc<ServerState>, Status> {
+        let state = self.0.upgrade().ok_or_else(|| Status::unavailable("no API server runs"))?;
+        match state.member().unhealthy_reason() {
+            Some(reason) => Err(Status::unavailable(reason)),
+            None => Ok(state),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The TLS settings of the kubelet port. The key stays in memory, and the leader signs it when a
+//! client comes, so a cluster without clients pays nothing.
+use super::leader::Leader;
+use crate::limits::{KUBELET_CERTIFICATE_AGE, KUBELET_CERTIFICATE_PAUSE};
+use link::authority::Key;
+use link::message::{PortRequest, PortResponse};
+use std::error::Error;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
+
+pub(super) struct ServingCertificate {
+    /// PEM.
+    authority: String,
+    state: Mutex<Issued>,
+}
+
+struct Issued {
+    acceptor: Option<TlsAcceptor>,
+    renew_at: rt::Instant,
+}
+
+impl ServingCertificate {
+    pub(super) fn new(authority: String) -> Self {
+        Self { authority, state: Mutex::new(Issued { acceptor: None, renew_at: rt::now() }) }
+    }
+
+    /// Returns `None` until the leader has signed a first certificate.
+    pub(super) async fn acceptor(&self, leader: &Leader, address: IpAddr) -> Option<TlsAcceptor> {
+        let mut state = self.state.lock().await;
+        if state.renew_at <= rt::now() {
+            let pause = match self.request(leader, address).await {
+                Ok(config) => {
+                    state.acceptor = Some(Arc::new(config).into());
+                    KUBELET_CERTIFICATE_AGE
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        %error,
+                        "cannot get a certificate for the kubelet port; will retry for a later \
+                         client"
+                    );
+                    KUBELET_CERTIFICATE_PAUSE
+                }
+            };
+            state.renew_at = rt::now().after(pause);
+        }
+        state.acceptor.clone()
+    }
+
+    async fn request(
+        &self,
+        leader: &Leader,
+        address: IpAddr,
+    ) -> Result<ServerConfig, Box<dyn Error + Send + Sync>> {
+        let key = Key::generate()?;
+        let request = PortRequest::Certificate { public_key: key.public_pem, address };
+        let PortResponse::Certificate(certificate) = leader.ask(&request).await? else {
+            return Err("the leader's answer is no certificate".into());
+        };
+
+        let provider = Arc::new(crypto::ring::default_provider());
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(self.authority.as_bytes())?)?;
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
+        Ok(ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(clients.allow_unauthenticated().build()?)
+            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(key.private_pem.as_bytes())?)?)
+    }
+}

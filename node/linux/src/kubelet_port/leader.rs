@@ -1,0 +1,33 @@
+//! Sends the requests of the kubelet port over the agent's newest session.
+use crate::limits::KUBELET_LEADER_WAIT;
+use link::error::LinkError;
+use link::message::{PortRequest, PortResponse};
+use link::session::Session;
+use std::sync::{Mutex, PoisonError};
+
+#[derive(Default)]
+pub(super) struct Leader(Mutex<Option<Session>>);
+
+impl Leader {
+    pub(super) fn set(&self, session: Session) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
+    }
+
+    /// # Errors
+    /// If there is no session, or the leader refuses the request or does not answer in time.
+    pub(super) async fn ask(&self, request: &PortRequest) -> Result<PortResponse, LinkError> {
+        let session = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let session = session.ok_or_else(|| LinkError::Closed("no leader has answered".into()))?;
+        let asking = async {
+            let (mut sender, mut receiver) = session.open().await?;
+            sender.json(request).await?;
+            sender.finish().await?;
+            receiver.json().await
+        };
+        match rt::timeout(KUBELET_LEADER_WAIT, asking).await.transpose()?.flatten() {
+            Some(PortResponse::Refused(reason)) => Err(LinkError::Refused(reason)),
+            Some(response) => Ok(response),
+            None => Err(LinkError::Closed("the leader did not answer".into())),
+        }
+    }
+}

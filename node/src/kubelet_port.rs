@@ -1,0 +1,30 @@
+//! The interface to the node's metrics, which its kubelet port and `nodes/proxy` serve.
+use crate::runtime::RuntimeError;
+use futures::future::BoxFuture;
+use link::session::Session;
+
+pub trait KubeletPort: Send + Sync {
+    /// Renders the page at `path`, such as `/metrics/cadvisor`.
+    fn page<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<String, PageError>>;
+    /// Passes on a new session with a leader that answers `PortRequest`.
+    fn set_leader(&self, session: Session);
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PageError {
+    #[error("the node does not serve {0:?}")]
+    NotFound(String),
+    #[error("cannot measure the containers: {0}")]
+    Runtime(#[from] RuntimeError),
+}
+
+impl PageError {
+    /// The HTTP status.
+    #[must_use]
+    pub fn code(&self) -> u16 {
+        match self {
+            Self::NotFound(_) => 404,
+            Self::Runtime(_) => 503,
+        }
+    }
+}
