@@ -69,7 +69,7 @@ fuzz:          ## fuzz each of the eight targets for FUZZ=60 seconds, two at a t
 	@tools/scripts/install build
 	@tools/scripts/fuzz $(FUZZ)
 
-cgroup2:       ## test container isolation under cgroup v2 in a virtual machine (minutes)
+cgroup2:       ## test isolation under cgroup v2, and NFS, in a virtual machine (minutes)
 	@tools/scripts/install cgroup2
 	@tools/scripts/cgroup2
 

@@ -1,5 +1,5 @@
-//! Tests the volume plug-ins: CSI with a driver in this process, flex with the example for loop
-//! devices, and NFS with a script in the place of `mount`.
+//! Tests the volume plug-ins: CSI and flex with their example drivers, and NFS with a script in
+//! the place of `mount`. `make cgroup2` also runs NFS with a server.
 mod csi_driver;
 
 use crate::plugin_contract::{self, Host, request};
@@ -207,8 +207,48 @@ async fn nfs_passes_the_contract_and_gives_mount_its_options() {
     }
 }
 
+/// The machine serves `/export` as the root of NFS version 4. The test stops that server.
+#[tokio::test]
+#[ignore = "needs a kernel with NFS: run `make cgroup2`"]
+async fn nfs_passes_the_contract_with_a_server_and_unmounts_without_it() {
+    let Some(machine) = Machine::new(false) else { return };
+    let body = "/usr/bin/mount \"$@\" || exit
+        [ ! -e $dir/lose ] || { echo 'the server does not answer' >&2; exit 32; }";
+    machine.script("mount", body);
+    // The last unmount waits for the server as long as these options say.
+    let options = ["vers=4.1", "timeo=20", "retrans=1"];
+    let spec = |server: &str, path: &str| {
+        let source = json!({"server": server, "path": path});
+        json!({"nfs": source, "mountOptions": options})
+    };
+    fs::create_dir("/export/data").expect("the export exists");
+    plugin_contract::check(&machine, |_| spec("localhost", "/data")).await;
+
+    let volumes = machine.open().await;
+    let writer = request("v", &spec("127.0.0.1", "/data"), "writer");
+    fs::write(volumes.publish(&writer).await.expect("a path").join("file"), "x").expect("writes");
+    assert_eq!(fs::read("/export/data/file").expect("the server has it"), b"x");
+
+    let mut reader = request("v", &spec("::1", "/data"), "reader");
+    reader.read_only = true;
+    let file = volumes.publish(&reader).await.expect("a path").join("file");
+    assert_eq!(fs::read(&file).expect("the pod sees it"), b"x");
+    assert!(fs::write(file, "y").is_err(), "the mount is read-only");
+    assert!(fs::read_to_string("/proc/self/mounts").expect("the table").contains("vers=4.1,"));
+
+    let missing = request("v", &spec("localhost", "/missing"), "refused");
+    let error = volumes.publish(&missing).await.expect_err("it is not exported").to_string();
+    assert!(error.contains("reason given by server"), "{error}");
+
+    fs::write("/proc/fs/nfsd/threads", "0\n").expect("the server stops");
+    for uid in ["writer", "reader", "refused"] {
+        volumes.unpublish(uid).await.expect("it is released");
+    }
+    assert!(machine.has_only_empty_directories());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn csi_passes_the_contract_and_gives_the_driver_the_paths_of_a_kubelet() {
+async fn the_example_csi_driver_passes_the_contract_and_gets_the_paths_of_a_kubelet() {
     let Some(machine) = Machine::new(true) else { return };
     let driver = CsiDriver::start(machine.dir.path());
     let spec = |handle: &str| {
@@ -217,11 +257,14 @@ async fn csi_passes_the_contract_and_gives_the_driver_the_paths_of_a_kubelet() {
             "mountOptions": ["noatime"], "capacity": {"storage": "2Ki"},
         })
     };
+    for name in ["a", "b", "h"] {
+        driver.create(name);
+    }
     plugin_contract::check(&machine, spec).await;
 
     let (volumes, mut wanted) = (machine.open().await, request("pv", &spec("h"), "u"));
     wanted.publish_secrets.insert("key".into(), b"secret".into());
-    volumes.publish(&wanted).await.expect("it is published");
+    let target = volumes.publish(&wanted).await.expect("it is published");
     let sent: csi::NodePublishVolumeRequest = driver.last("NodePublishVolume");
     assert_eq!(sent.target_path, "/var/lib/kubelet/pods/u/volumes/kubernetes.io~csi/pv/mount");
     assert_eq!(sent.secrets["key"], "secret");
@@ -231,8 +274,10 @@ async fn csi_passes_the_contract_and_gives_the_driver_the_paths_of_a_kubelet() {
     assert!(volumes.expand(&wanted).await.expect("it grows"));
     let sent: csi::NodeExpandVolumeRequest = driver.last("NodeExpandVolume");
     assert_eq!(sent.capacity_range.map(|range| range.required_bytes), Some(2_048));
+    volumes.check(&wanted).await.expect("the volume is healthy");
+    umount2(&target, MntFlags::empty()).expect("it is mounted");
     let problem = volumes.check(&wanted).await.expect_err("the driver reports a problem");
-    assert!(problem.to_string().ends_with("the disk is worn"), "{problem}");
+    assert!(problem.to_string().ends_with("does not show the volume"), "{problem}");
 
     volumes.unpublish("u").await.expect("it is released");
     volumes.republish(&wanted).await.expect("a released volume is left alone");
@@ -263,5 +308,6 @@ async fn a_csi_registrar_that_answers_garbage_is_named_and_one_that_hangs_delays
     let plugin = CsiPlugin::start(&machine.layout);
     let mut drivers = plugin.csi_drivers().expect("a list");
     let listed = drivers.wait_for(|list| !list.is_empty()).await.expect("the plug-in runs").clone();
-    assert_eq!((listed[0].name.as_str(), listed[0].volumes_max), (csi_driver::NAME, Some(3)));
+    assert_eq!(listed[0].name, csi_driver::NAME);
+    assert_eq!(listed[0].volumes_max, Some(csi_driver::VOLUMES_MAX));
 }

@@ -10,6 +10,9 @@ pub const VOLUME_CONDITION: i32 = 4;
 pub const HAS_SINGLE_NODE_MULTI_WRITER: i32 = 5;
 pub const VOLUME_MOUNT_GROUP: i32 = 6;
 
+/// The unit of a [`VolumeUsage`].
+pub const BYTES: i32 = 1;
+
 /// The access modes.
 pub const SINGLE_NODE_WRITER: i32 = 1;
 pub const MULTI_NODE_READER_ONLY: i32 = 3;
@@ -17,166 +20,126 @@ pub const MULTI_NODE_MULTI_WRITER: i32 = 5;
 pub const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
 pub const SINGLE_NODE_MULTI_WRITER: i32 = 7;
 
-/// Any message without fields, or whose fields are not read.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NoFields {}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct PluginInfo {
-    #[prost(string, tag = "1")]
-    pub r#type: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(string, tag = "3")]
-    pub endpoint: String,
-    #[prost(string, repeated, tag = "4")]
-    pub supported_versions: Vec<String>,
+/// Defines protobuf messages. Each field has its tag, and then its encoding in prost's terms.
+#[macro_export]
+macro_rules! protobuf_messages {
+    ($(
+        $(#[$doc:meta])*
+        struct $name:ident { $(#[$tag:tt, $($encoding:tt)*] $field:ident: $type:ty,)* }
+    )*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, prost::Message)]
+        pub struct $name {
+            $(#[prost($($encoding)*, tag = $tag)] pub $field: $type,)*
+        }
+    )*};
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct RegistrationStatus {
-    #[prost(bool, tag = "1")]
-    pub plugin_registered: bool,
-    #[prost(string, tag = "2")]
-    pub error: String,
-}
+protobuf_messages! {
+    /// Any message without fields, or whose fields are not read.
+    struct NoFields {}
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeGetInfoResponse {
-    #[prost(string, tag = "1")]
-    pub node_id: String,
-    #[prost(int64, tag = "2")]
-    pub max_volumes_per_node: i64,
-    #[prost(message, optional, tag = "3")]
-    pub accessible_topology: Option<Topology>,
-}
+    struct PluginInfo {
+        #[1, string] r#type: String,
+        #[2, string] name: String,
+        #[3, string] endpoint: String,
+        #[4, string, repeated] supported_versions: Vec<String>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Topology {
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub segments: BTreeMap<String, String>,
-}
+    struct RegistrationStatus {
+        #[1, bool] plugin_registered: bool,
+        #[2, string] error: String,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeGetCapabilitiesResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub capabilities: Vec<NodeServiceCapability>,
-}
+    struct NodeGetInfoResponse {
+        #[1, string] node_id: String,
+        #[2, int64] max_volumes_per_node: i64,
+        #[3, message, optional] accessible_topology: Option<Topology>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeServiceCapability {
-    #[prost(message, optional, tag = "1")]
-    pub rpc: Option<Enumerated>,
-}
+    struct Topology {
+        #[1, btree_map = "string, string"] segments: BTreeMap<String, String>,
+    }
 
-/// A capability or an access mode.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Enumerated {
-    #[prost(int32, tag = "1")]
-    pub value: i32,
-}
+    struct NodeGetCapabilitiesResponse {
+        #[1, message, repeated] capabilities: Vec<NodeServiceCapability>,
+    }
 
-/// Either `block` or `mount` is set.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct VolumeCapability {
-    #[prost(message, optional, tag = "1")]
-    pub block: Option<NoFields>,
-    #[prost(message, optional, tag = "2")]
-    pub mount: Option<MountVolume>,
-    #[prost(message, optional, tag = "3")]
-    pub access_mode: Option<Enumerated>,
-}
+    struct NodeServiceCapability {
+        #[1, message, optional] rpc: Option<Enumerated>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct MountVolume {
-    #[prost(string, tag = "1")]
-    pub fs_type: String,
-    #[prost(string, repeated, tag = "2")]
-    pub mount_flags: Vec<String>,
-    #[prost(string, tag = "3")]
-    pub volume_mount_group: String,
-}
+    /// A capability or an access mode.
+    struct Enumerated {
+        #[1, int32] value: i32,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeStageVolumeRequest {
-    #[prost(string, tag = "1")]
-    pub volume_id: String,
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub publish_context: BTreeMap<String, String>,
-    #[prost(string, tag = "3")]
-    pub staging_target_path: String,
-    #[prost(message, optional, tag = "4")]
-    pub volume_capability: Option<VolumeCapability>,
-    #[prost(btree_map = "string, string", tag = "5")]
-    pub secrets: BTreeMap<String, String>,
-    #[prost(btree_map = "string, string", tag = "6")]
-    pub volume_context: BTreeMap<String, String>,
-}
+    /// Either `block` or `mount` is set.
+    struct VolumeCapability {
+        #[1, message, optional] block: Option<NoFields>,
+        #[2, message, optional] mount: Option<MountVolume>,
+        #[3, message, optional] access_mode: Option<Enumerated>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodePublishVolumeRequest {
-    #[prost(string, tag = "1")]
-    pub volume_id: String,
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub publish_context: BTreeMap<String, String>,
-    #[prost(string, tag = "3")]
-    pub staging_target_path: String,
-    #[prost(string, tag = "4")]
-    pub target_path: String,
-    #[prost(message, optional, tag = "5")]
-    pub volume_capability: Option<VolumeCapability>,
-    #[prost(bool, tag = "6")]
-    pub readonly: bool,
-    #[prost(btree_map = "string, string", tag = "7")]
-    pub secrets: BTreeMap<String, String>,
-    #[prost(btree_map = "string, string", tag = "8")]
-    pub volume_context: BTreeMap<String, String>,
-}
+    struct MountVolume {
+        #[1, string] fs_type: String,
+        #[2, string, repeated] mount_flags: Vec<String>,
+        #[3, string] volume_mount_group: String,
+    }
 
-/// For `NodeUnpublishVolume`, `NodeUnstageVolume` and `NodeGetVolumeStats`. Only the last has a
-/// staging path beside `path`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct PathRequest {
-    #[prost(string, tag = "1")]
-    pub volume_id: String,
-    #[prost(string, tag = "2")]
-    pub path: String,
-    #[prost(string, tag = "3")]
-    pub staging_target_path: String,
-}
+    struct NodeStageVolumeRequest {
+        #[1, string] volume_id: String,
+        #[2, btree_map = "string, string"] publish_context: BTreeMap<String, String>,
+        #[3, string] staging_target_path: String,
+        #[4, message, optional] volume_capability: Option<VolumeCapability>,
+        #[5, btree_map = "string, string"] secrets: BTreeMap<String, String>,
+        #[6, btree_map = "string, string"] volume_context: BTreeMap<String, String>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeGetVolumeStatsResponse {
-    #[prost(message, optional, tag = "2")]
-    pub volume_condition: Option<VolumeCondition>,
-}
+    struct NodePublishVolumeRequest {
+        #[1, string] volume_id: String,
+        #[2, btree_map = "string, string"] publish_context: BTreeMap<String, String>,
+        #[3, string] staging_target_path: String,
+        #[4, string] target_path: String,
+        #[5, message, optional] volume_capability: Option<VolumeCapability>,
+        #[6, bool] readonly: bool,
+        #[7, btree_map = "string, string"] secrets: BTreeMap<String, String>,
+        #[8, btree_map = "string, string"] volume_context: BTreeMap<String, String>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct VolumeCondition {
-    #[prost(bool, tag = "1")]
-    pub abnormal: bool,
-    #[prost(string, tag = "2")]
-    pub message: String,
-}
+    /// For `NodeUnpublishVolume`, `NodeUnstageVolume` and `NodeGetVolumeStats`. Only the last has
+    /// a staging path beside `path`.
+    struct PathRequest {
+        #[1, string] volume_id: String,
+        #[2, string] path: String,
+        #[3, string] staging_target_path: String,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct NodeExpandVolumeRequest {
-    #[prost(string, tag = "1")]
-    pub volume_id: String,
-    #[prost(string, tag = "2")]
-    pub volume_path: String,
-    #[prost(message, optional, tag = "3")]
-    pub capacity_range: Option<CapacityRange>,
-    #[prost(string, tag = "4")]
-    pub staging_target_path: String,
-    #[prost(message, optional, tag = "5")]
-    pub volume_capability: Option<VolumeCapability>,
-    #[prost(btree_map = "string, string", tag = "6")]
-    pub secrets: BTreeMap<String, String>,
-}
+    struct NodeGetVolumeStatsResponse {
+        #[1, message, repeated] usage: Vec<VolumeUsage>,
+        #[2, message, optional] volume_condition: Option<VolumeCondition>,
+    }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct CapacityRange {
-    #[prost(int64, tag = "1")]
-    pub required_bytes: i64,
+    struct VolumeUsage {
+        #[2, int64] total: i64,
+        #[4, int32] unit: i32,
+    }
+
+    struct VolumeCondition {
+        #[1, bool] abnormal: bool,
+        #[2, string] message: String,
+    }
+
+    struct NodeExpandVolumeRequest {
+        #[1, string] volume_id: String,
+        #[2, string] volume_path: String,
+        #[3, message, optional] capacity_range: Option<CapacityRange>,
+        #[4, string] staging_target_path: String,
+        #[5, message, optional] volume_capability: Option<VolumeCapability>,
+        #[6, btree_map = "string, string"] secrets: BTreeMap<String, String>,
+    }
+
+    struct CapacityRange {
+        #[1, int64] required_bytes: i64,
+    }
 }

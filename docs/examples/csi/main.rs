@@ -1,0 +1,28 @@
+//! An example CSI driver, whose volumes are directories. docs/parts/volume-plugins.md shows how to
+//! run it.
+mod driver;
+mod grpc;
+mod messages;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> std::io::Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [node, kubelet_dir, data_dir] = arguments.as_slice() else {
+        eprintln!("usage: csi-driver NODE KUBELET_DIR DATA_DIR");
+        std::process::exit(2);
+    };
+    let driver = driver::Driver {
+        node: node.clone(),
+        kubelet_dir: PathBuf::from(kubelet_dir),
+        data_dir: PathBuf::from(data_dir),
+    };
+
+    let sockets = driver.sockets();
+    grpc::start(&sockets, Arc::new(move |method, request| driver.answer(method, request)))?;
+    tokio::signal::ctrl_c().await?;
+    // The node unregisters a driver whose socket is removed.
+    sockets.iter().try_for_each(std::fs::remove_file)
+}
