@@ -161,7 +161,7 @@ impl InstanceRecord {
 
     /// Whether the machine exists.
     #[must_use]
-    pub fn exists(&self) -> bool {
+    pub fn is_present(&self) -> bool {
         matches!(self.state, InstanceState::Running | InstanceState::Stopped)
     }
 

@@ -180,7 +180,7 @@ async fn serve(
         Route::Resource(target) => {
             serve_resource(state, context, request, Arc::new(target), body).await
         }
-        // The memory of each request has room for its largest branch, so rare ones are boxed.
+        // Each request allocates the size of its largest branch, so rare ones are boxed.
         route => Box::pin(serve_non_resource(state, context, request, route, body)).await,
     }
 }

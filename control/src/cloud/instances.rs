@@ -243,7 +243,7 @@ impl Instances {
                         .push(Call::CreateInstance { node: name.to_string(), group: group.into() });
                     self.write_refusal(node, writes);
                 }
-                Some(record) if record.exists() && node.is_still_drained(context.view) => {
+                Some(record) if record.is_present() && node.is_still_drained(context.view) => {
                     calls.extend(self.deletion(name, &record.id, &record.group));
                 }
                 _ => {}

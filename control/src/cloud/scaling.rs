@@ -241,10 +241,10 @@ impl Scaler {
         let (mut writes, mut names) = (Vec::new(), Vec::new());
         while names.len() < SCALING_STEP_MAX {
             // Nodes spread over the groups, and so over the zones.
-            let has_room = |(name, size): &(&String, &u32)| {
+            let is_below_limit = |(name, size): &(&String, &u32)| {
                 **size < groups[*name].nodes_max || injected(Bug::GroupLimitIgnored)
             };
-            let mut order: Vec<_> = sizes.iter().filter(has_room).collect();
+            let mut order: Vec<_> = sizes.iter().filter(is_below_limit).collect();
             order.sort_by_key(|(_, size)| **size);
             let found = order.into_iter().find_map(|(group, _)| {
                 // Each Node takes a revision, so no name is used twice.
@@ -304,8 +304,9 @@ impl Scaler {
             component: COMPONENT,
             warning: false,
             reason: "NotTriggerScaleUp",
-            message: "pod didn't trigger scale-up: it fits on no new node, or the groups that would \
-                suit it are full or were refused a machine; see the ConfigMap kube-system/cloud",
+            message: "pod didn't trigger scale-up: it fits on no new node, or the groups that \
+                would suit it are full or were refused a machine; see the ConfigMap \
+                kube-system/cloud",
         };
         let write = |key: &Key| {
             let pod = api::event_recorder::reference(

@@ -63,7 +63,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         Some(record) if is_gone(&node, &record) => {
             delete(context, object, &node, "it does not exist in the cloud provider")
         }
-        Some(record) if record.exists() && !provider.is_empty() => {
+        Some(record) if record.is_present() && !provider.is_empty() => {
             let node = initialize(node, provider, &record);
             Ok(Decision::one(replace(object, &node)?.into_iter().collect(), "the node's machine"))
         }

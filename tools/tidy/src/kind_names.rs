@@ -17,6 +17,7 @@ const WORKLOAD: &str = "the controller watches these kinds and manages its pods"
 /// A file, the kinds that it may compare with, and the reason.
 #[rustfmt::skip]
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
+    ("api/src/admission/cloud_node.rs", "Node", PLUGIN),
     ("api/src/admission/default_ingress_class.rs", "Ingress", PLUGIN),
     ("api/src/admission/default_storage_class.rs", "PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/default_toleration_seconds.rs", "Pod", PLUGIN),
@@ -35,6 +36,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/admission/taint_nodes_by_condition.rs", "Node", PLUGIN),
     ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the \
         policy"),
+    ("api/src/cloud.rs", "ConfigMap", "recognises the one object that describes the cloud"),
     ("api/src/flow_control.rs", "FlowSchema", "a keyword in data/flow.txt"),
     ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an \
         object"),
@@ -101,6 +103,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
+    ("control/src/cloud/observer.rs", "Node Service", "follows the changes of these kinds"),
+    ("control/src/cloud/scaling.rs", "Node Pod", "follows the changes of these kinds"),
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
     ("control/src/nodes/leases.rs", "Lease Node", "follows the changes of Nodes and their Leases"),
@@ -118,6 +122,10 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "CSIDriver Node PersistentVolume PersistentVolumeClaim Pod VolumeAttachment", WATCHES),
     ("controllers/src/bootstrap.rs", "Namespace PriorityClass", WATCHES),
     ("controllers/src/certificate_cleaner.rs", "CertificateSigningRequest", WATCHES),
+    ("controllers/src/cloud/drain.rs", "DaemonSet Node Pod",
+        "watches Nodes and their pods, and leaves those of DaemonSets"),
+    ("controllers/src/cloud/load_balancer.rs", "Service", WATCHES),
+    ("controllers/src/cloud/node.rs", "Node", WATCHES),
     ("controllers/src/cluster_dns.rs", "EndpointSlice IPAddress Namespace Node Service", WATCHES),
     ("controllers/src/cluster_role_aggregation.rs", "ClusterRole", WATCHES),
     ("controllers/src/cron_job.rs", "Job", "watches and creates Jobs"),
