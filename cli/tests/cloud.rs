@@ -1,4 +1,5 @@
 //! Cloud providers: the contract, and the machines and load balancers of `rutter cloud local`.
+mod cluster;
 mod contract;
 
 use crate::cluster::{TIMEOUT, eventually, rutter};
@@ -42,6 +43,11 @@ async fn the_local_cloud_passes_the_contract() {
     check_contract(&cloud).await;
     let left = Vec::from_iter(std::fs::read_dir(dir.path().join("nodes")).expect("a directory"));
     assert!(left.is_empty(), "deleted machines leave no files: {left:?}");
+}
+
+#[tokio::test]
+async fn the_simulated_cloud_passes_the_contract() {
+    check_contract(&simulation::adapters::cloud::SimulatedCloud::default()).await;
 }
 
 #[tokio::test]
@@ -128,7 +134,7 @@ async fn machines_and_load_balancers_come_back_after_the_provider_is_killed() {
     let (provider, cloud) = Provider::start(dir.path());
     let new = |name: &str| NewInstance {
         node_name: name.into(),
-        group: "local-b".into(),
+        group: "zone-b".into(),
         ..NewInstance::default()
     };
     let machine = cloud.create_instance("c", new("a")).await.expect("valid");

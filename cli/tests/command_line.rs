@@ -54,7 +54,7 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("control --name m1 --dir d --found --cloud https://host:1", 1, "--cloud-ca-file"),
     ("control --name m1 --dir d --found --cloud unix:s --cloud-key-file k", 2, "--cloud-ca-file"),
     ("cloud list --dir none", 1, "--cloud local"),
-    ("cloud add n3 --zone moon", 2, "local-b"),
+    ("cloud add n3 --zone moon", 2, "zone-b"),
     ("member replace", 2, "NAME"),
     ("member remove m1 --force", 2, "--force"),
     ("member add --dir none", 1, "rutter up"),

@@ -245,7 +245,8 @@ impl Drop for Cluster {
 
 /// The last lines of each process's log, for failure messages.
 fn logs(home: &Path) -> String {
-    let entries = std::fs::read_dir(home).into_iter().flatten().flatten();
+    let folders = [home.to_owned(), home.join("nodes")];
+    let entries = folders.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let logs = entries
         .map(|entry| entry.path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"));

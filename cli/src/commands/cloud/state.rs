@@ -10,8 +10,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// The zones. Each has one group of the same name.
-pub(crate) const ZONES: [&str; 2] = ["local-a", "local-b"];
+/// The zones. Each has one group of the same name. The first node by name opens the host's node
+/// ports, so added nodes sort after `n1`, and the ports do not move.
+pub(crate) const ZONES: [&str; 2] = ["zone-a", "zone-b"];
 
 /// A directory with the cloud's own files in `cloud/`, and its machines in `nodes/`, where
 /// `rutter purge` and `rutter image` find them.
