@@ -26,6 +26,7 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
         | Bug::LogPurgedEarly
         | Bug::ReadIndexSkipped => "nodes 0\nfor 10s",
         Bug::AcknowledgedBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
+        Bug::DeadSandboxNotStopped => include_str!("../scenarios/pod-addresses.txt"),
         Bug::VolumeDetachedInUse => include_str!("../scenarios/attachments.txt"),
         Bug::PodStartsBeforePolicies | Bug::PolicyPeerKept => {
             include_str!("../scenarios/network-policies.txt")

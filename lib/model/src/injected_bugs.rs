@@ -108,6 +108,8 @@ bugs! {
         "an agent starts a container that is already starting",
     ExitNotNoticed "exit-not-noticed"
         "an agent does not notice that a container has exited",
+    DeadSandboxNotStopped "dead-sandbox-not-stopped"
+        "an agent replaces a dead sandbox without stopping it, so its address is not released",
     PodStartsBeforePolicies "pod-starts-before-policies"
         "an agent starts a container before the rules of its NetworkPolicies are in effect",
     PolicyPeerKept "policy-peer-kept"

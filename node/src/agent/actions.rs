@@ -29,6 +29,7 @@ use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use crate::volume::plugin_volumes::PluginVolumes;
 use error::{SetUpError, SourceError};
+use model::injected_bugs::{Bug, injected};
 use model::reserved_names::API_SERVERS_VARIABLE;
 use prober::{ProbeError, ProbeTarget};
 use runtime_spec::{StartOptions, log_dir, log_dir_name};
@@ -272,7 +273,9 @@ async fn run_sandbox(
     let spec = SandboxSpec { address: request.previous_address, runtime_handler, ..spec };
     let runtime = &*interfaces.runtime;
     for old in runtime.list(Some(&spec.uid)).await? {
-        runtime.stop_sandbox(&old.id).await?;
+        if !injected(Bug::DeadSandboxNotStopped) {
+            runtime.stop_sandbox(&old.id).await?;
+        }
     }
     runtime.run_sandbox(spec).await.map(drop)
 }

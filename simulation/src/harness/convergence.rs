@@ -62,9 +62,9 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
             check_running_pod(pod, &machines)
         }
     })?;
+    check_addresses(harness)?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
-    check_addresses(harness)?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
     let mounted = harness.existing_hosts().map(|(name, host)| (name, host.plugin.mounted()));
     volumes::check_attachments(&view, &mounted.collect(), exempt)?;

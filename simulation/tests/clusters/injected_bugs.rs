@@ -1,5 +1,6 @@
 //! The simulator finds injected bugs.
 use model::injected_bugs::Bug;
+use simulation::evidence::log::Violation;
 use simulation::find_bug::{find, scenario_for};
 
 /// The number of seeds to try. The seed that finds a bug shifts when the code changes.
@@ -42,15 +43,21 @@ cases! { its_invariant_finds:
 }
 
 fn its_invariant_finds((bug, invariant): (Bug, &str)) {
-    assert_eq!(violated_invariant(bug), invariant);
+    assert_eq!(violation(bug).invariant, invariant);
+}
+
+#[test]
+fn a_dead_sandbox_that_is_not_stopped_leaks_its_address() {
+    let found = violation(Bug::DeadSandboxNotStopped).found;
+    assert!(found.contains("has leaked the address"), "{found}");
 }
 
 fn its_scenario_finds(bug: Bug) {
-    violated_invariant(bug);
+    violation(bug);
 }
 
 /// Finds a seed that fails with the bug, and passes without it.
-fn violated_invariant(bug: Bug) -> String {
+fn violation(bug: Bug) -> Violation {
     let (settings, start) = (scenario_for(bug), rt::now());
     let found =
         find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));
@@ -63,7 +70,7 @@ fn violated_invariant(bug: Bug) -> String {
     );
     let without_bug = find(None, &settings, found.seed, 1, 1);
     assert!(without_bug.is_none(), "the seed also fails without {bug:?}: {without_bug:?}");
-    found.violation.invariant.to_string()
+    found.violation
 }
 
 #[test]

@@ -29,6 +29,7 @@ file_cases! { two_seeds_pass:
     metrics,
     namespaces,
     network_policies,
+    pod_addresses,
     preemption,
     quic,
     quotas,
