@@ -7,4 +7,5 @@ pub(crate) mod images;
 pub(crate) mod join_token;
 pub(crate) mod network;
 pub(crate) mod parts;
+pub(crate) mod registration;
 pub(crate) mod retention;

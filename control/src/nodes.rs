@@ -6,6 +6,7 @@ mod evictable_stream;
 mod leases;
 mod liveness;
 mod metrics_source;
+mod outdated_agent;
 mod policies;
 mod report;
 mod requests;
@@ -18,6 +19,8 @@ mod usage;
 mod validation;
 mod volumes;
 mod writes;
+
+pub use apiserver::admission::node_restriction::may_set_label;
 
 use crate::limits::{
     HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, POD_STREAMS_MAX, SESSIONS_MAX, THROUGH_EVERY,
@@ -38,6 +41,7 @@ use link::session::{Receiver, Sender, Session};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
+use outdated_agent::OutdatedAgent;
 use policies::PolicyFeed;
 use requests::NodeRequests;
 use routes::{ROUTES, RouteCache};
@@ -267,14 +271,18 @@ impl Nodes {
         // The newest view includes everything that the watches have delivered.
         let view = self.member.view();
         let mut updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
-        let mut policies = PolicyFeed::new(node, features);
+        let mut policies = PolicyFeed::new(node);
         policies.extend(&view, &feed, &mut updates);
         watches.follow(&self.member, policies.resources(), view.revision())?;
         drop(view);
         enqueue_updates(outbox, features, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
         enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
+        let mut outdated = OutdatedAgent::detect(node, features);
         loop {
+            if let Some(agent) = &mut outdated {
+                agent.update(&self.member, policies.has_policies()).await;
+            }
             let keys = match rt::timeout(THROUGH_EVERY, watches.next()).await {
                 Some(keys) => keys?,
                 None => BTreeSet::new(),

@@ -249,6 +249,35 @@ async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
     agent.receive_all(&["gone pods mine", &gone, "through"]).await;
 }
 
+#[tokio::test]
+async fn the_node_of_an_older_agent_says_whether_policies_are_not_enforced() {
+    let member = Member::standalone();
+    let nodes = Nodes::new(member.clone(), "m1", None);
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
+    let node = put(&member, "nodes", node).await;
+    put(&member, "pods", pod("mine", "n1")).await;
+    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "test"}});
+    let mut older = Agent::connect_with(&nodes, "n1", &hello).await;
+    let mut await_status = async |status: &str| loop {
+        let node = member.view().get_key(&node).expect("the Node").value();
+        let condition = &node["status"]["conditions"][0];
+        if condition["type"] == "NetworkPolicyUnavailable" && condition["status"] == status {
+            return;
+        }
+        while older.receive().await != "set nodes n1" {}
+    };
+    await_status("False").await;
+
+    let policy = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+        "metadata": {"namespace": "ns", "name": "deny"}, "spec": {"policyTypes": ["Ingress"]},
+    });
+    let key = put(&member, "networkpolicies.networking.k8s.io", policy).await;
+    await_status("True").await;
+    write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
+    await_status("False").await;
+}
+
 /// Sends a certificate request.
 async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
     let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
@@ -274,7 +303,10 @@ async fn a_deleted_node_is_not_registered_again() {
     else {
         panic!("not renewed")
     };
-    assert!(!node_is_due(&pem, now), "the certificate is valid for days and cannot create a Node");
+    assert!(
+        !node_is_due(&pem, rt::wall()),
+        "the certificate is valid for days and cannot create a Node"
+    );
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     let user = apiserver::authentication::x509::user(
         &api::format::base64::decode(&base64).expect("base64"),

@@ -12,6 +12,7 @@ pub mod machine;
 mod network_sync;
 mod network_worker;
 mod node_object;
+mod node_settings;
 mod object_cache;
 mod observe;
 mod offline;
@@ -39,6 +40,7 @@ mod volume_upkeep;
 mod volumes_in_use;
 
 pub use actions::{PodInterfaces, RemoveError};
+pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
 pub use session::identity::NodeIdentity;
 pub use session::renewal::{Renewal, join_cluster};

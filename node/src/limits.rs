@@ -88,6 +88,9 @@ pub const PRESSURE_TRANSITION_PERIOD: Duration = Duration::from_secs(300);
 pub const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// The interval between updates of the Node's status.
 pub const NODE_STATUS_EVERY: Duration = Duration::from_secs(60);
+/// The Node updates in which a starting agent sends a changed zone, region or instance type. An
+/// update may be lost, but a cloud-controller-manager may also undo each one.
+pub const NODE_LABEL_REPORTS_MAX: u32 = 3;
 /// The delay of a Node update after the send queue was full or a health check found a change.
 pub const REGISTER_AGAIN: Duration = Duration::from_secs(1);
 /// Images that a Node lists, and names of each (kubelet: `nodeStatusMaxImages`,

@@ -1,6 +1,7 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
 pub mod cni;
+pub(crate) mod conditions;
 pub(crate) mod error;
 pub mod nft;
 pub mod plan;

@@ -7,6 +7,8 @@ mod labels;
 mod pods;
 pub mod tokens;
 
+pub use labels::may_set as may_set_label;
+
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::Status;
 use api::user::{AGENT, MASTERS, UserInfo};

@@ -3,11 +3,11 @@ use crate::failure::{Failure, Output};
 use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
 use crate::flags::network::NetworkFlags;
+use crate::flags::registration::RegistrationFlags;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice, VolumeSettings};
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
-use node_linux::service_proxy::choice::ProxyChoice;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -25,6 +25,8 @@ pub(crate) struct Node {
     join: Vec<String>,
     #[command(flatten)]
     token: TokenFlag,
+    #[command(flatten)]
+    registration: RegistrationFlags,
     /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
     /// otherwise process.
     #[arg(long)]
@@ -39,10 +41,6 @@ pub(crate) struct Node {
     /// carries pod addresses), or none (a cloud provider or a CNI plug-in sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
-    /// Service proxy: nftables, iptables, userspace (no cluster IPs), or external (you run
-    /// kube-proxy or the like). Default: nftables with root and containers, otherwise userspace.
-    #[arg(long, value_name = "PROXY")]
-    services: Option<ProxyChoice>,
     #[command(flatten)]
     images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
@@ -79,11 +77,12 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         dir: flags.dir.clone(),
         join: flags.join.clone(),
         token: flags.token.read(&flags.dir)?,
+        node: flags.registration.settings(flags.pod_routes)?,
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         runtime_handlers: flags.runtime_handlers.clone(),
         cni: flags.network.cni()?,
         pod_routes: flags.pod_routes,
-        services: flags.services,
+        services: flags.network.services,
         images: flags.images.settings(),
         volumes: VolumeSettings {
             kubelet_dir: flags.kubelet_dir.clone(),

@@ -20,6 +20,7 @@ use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::cloud::GroupFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
 use crate::flags::images::ImageFlags;
+use crate::flags::network::NetworkFlags;
 use crate::flags::parts::PartFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
@@ -61,6 +62,8 @@ pub(crate) struct Up {
     /// as gvisor=runsc. The handler runc is the default. May be repeated.
     #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
     pub(crate) runtime_handlers: Vec<HandlerFlag>,
+    #[command(flatten)]
+    network: NetworkFlags,
     #[command(flatten)]
     pub(crate) images: ImageFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
@@ -159,6 +162,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
 }
 
 fn check_flags(up: &Up) -> Result<(), Failure> {
+    // A node would refuse these flags only after the members have started.
+    up.network.cni()?;
     let is_cri = up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri="));
     if is_cri && (up.nodes > 1 || up.cloud.is_some()) {
         let error = "nodes cannot share a CRI runtime: each would remove the pods of the others";
@@ -250,6 +255,7 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: String) -> Process
 /// The flags that all nodes get, except for the runtime.
 fn node_flags(up: &Up) -> Vec<String> {
     let mut arguments = up.images.arguments();
+    arguments.extend(up.network.arguments());
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
     }

@@ -1,6 +1,7 @@
-//! The flags that choose how a node attaches pods.
+//! The flags that choose how a node attaches pods, and its Service proxy.
 use crate::failure::Failure;
 use node_linux::network::cni::CniPaths;
+use node_linux::service_proxy::choice::ProxyChoice;
 use std::path::{PathBuf, absolute};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -22,6 +23,10 @@ pub(crate) struct NetworkFlags {
     /// /opt/cni/bin, /usr/lib/cni and /usr/libexec/cni.
     #[arg(long, value_name = "DIRS", value_delimiter = ',')]
     cni_bin_dir: Vec<PathBuf>,
+    /// Service proxy: nftables, iptables, userspace (no cluster IPs), or external (you run
+    /// kube-proxy or the like). Default: nftables with root and containers, otherwise userspace.
+    #[arg(long, value_name = "PROXY")]
+    pub(crate) services: Option<ProxyChoice>,
 }
 
 impl NetworkFlags {
@@ -44,5 +49,21 @@ impl NetworkFlags {
             })?;
         }
         Ok(Some(paths))
+    }
+
+    /// The same flags for a child process.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let mut arguments = Vec::new();
+        if self.network == Network::Cni {
+            arguments.push("--network=cni".into());
+        }
+        if let Some(dir) = &self.cni_conf_dir {
+            arguments.push(format!("--cni-conf-dir={}", dir.display()));
+        }
+        for dir in &self.cni_bin_dir {
+            arguments.push(format!("--cni-bin-dir={}", dir.display()));
+        }
+        arguments.extend(self.services.map(|proxy| format!("--services={proxy}")));
+        arguments
     }
 }

@@ -1,5 +1,5 @@
 //! Nodes with `--network cni`, whose plug-ins a DaemonSet installs.
-use super::{Hosts, PODS};
+use super::{Hosts, PODS, tcp, udp};
 use crate::cluster::eventually;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -109,6 +109,24 @@ fn await_phase(machines: &Hosts, phase: Option<&str>) {
     });
 }
 
+/// A policy that allows only UDP is enforced, and the Nodes say how pods could evade it.
+fn check_policy(machines: &Hosts) {
+    let spec = json!({
+        "podSelector": {"matchLabels": {"app": "web"}},
+        "ingress": [{"ports": [{"protocol": "UDP"}]}],
+    });
+    let policy = json!({"metadata": {"name": "only-udp"}, "spec": spec});
+    let path = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
+    machines.ask(Method::POST, path, Some(&policy)).expect("a NetworkPolicy");
+    machines.reports("NetworkPolicyUnavailable", "NetworkPolicyImpaired", "CNI plug-ins attach");
+
+    for (from, to) in [("one", "two"), ("two", "one")] {
+        let ip = machines.ip(to);
+        eventually("TCP is dropped", || machines.in_pod(from, || tcp(ip, 9000)).err());
+        eventually("UDP passes", || machines.in_pod(from, || udp(ip, 9000)).ok());
+    }
+}
+
 #[test]
 fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
     if !Path::new("/usr/lib/cni").exists() || !Path::new(BUSYBOX).exists() {
@@ -136,6 +154,7 @@ fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
     machines.pod("two", "n2", "n2");
     machines.await_both_endpoints();
     machines.assert_connectivity("with plug-ins", [("one", "n1"), ("two", "n2")]);
+    check_policy(&machines);
 
     for when in ["before", "after"] {
         kill_agent(&mut machines, &format!("{when} ADD"), create_pod);

@@ -46,7 +46,11 @@ fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy
     }
     let Some(mut machines) = Hosts::new() else { return };
     machines.node_with("n1", "n1", &["--services=external"]);
-    machines.node_with("n2", "n2", &["--services=iptables"]);
+    machines.node_with(
+        "n2",
+        "n2",
+        &["--services=iptables", "--node-labels=a=b", "--provider-id=c"],
+    );
     let _kube_proxy = start_kube_proxy(&machines, &program);
     machines.create_service();
     let ports = json!([{"port": 8000, "targetPort": 9000}]);
@@ -77,4 +81,6 @@ fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy
         (!rules(&machines, "n2", "iptables-save").contains("RU-")).then_some(())
     });
     machines.await_both_endpoints();
+    let id = machines.kubectl("get nodes -l a=b -o jsonpath={.items[*].spec.providerID}");
+    assert_eq!(id.as_deref(), Some("c"), "the Node keeps the flags of its first start");
 }

@@ -6,7 +6,6 @@ use api::parts::{self, Choice, Part};
 use api::typed::PodPhase;
 use api::typed::core_v1::{Namespace, Pod};
 use api::typed::networking_v1::NetworkPolicy;
-use link::message::{Feature, Features};
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
@@ -23,8 +22,6 @@ const POLICIES: &str = NetworkPolicy::RESOURCE;
 #[derive(Debug, Default)]
 pub(super) struct PolicyFeed {
     node: String,
-    /// The agent cannot enforce policies, and this has not been logged yet.
-    is_outdated: bool,
     /// The inputs of the last step. `peers` is `None` without selectors.
     policies: ResourceSubset,
     peers: Option<ResourceSubset>,
@@ -39,9 +36,13 @@ pub(super) struct PolicyFeed {
 }
 
 impl PolicyFeed {
-    pub(super) fn new(node: &str, features: &Features) -> Self {
-        let is_outdated = !features.contains(Feature::NetworkPolicies);
-        Self { node: node.to_owned(), is_outdated, ..Self::default() }
+    pub(super) fn new(node: &str) -> Self {
+        Self { node: node.to_owned(), ..Self::default() }
+    }
+
+    /// Whether the namespace of one of the node's pods has a policy.
+    pub(super) fn has_policies(&self) -> bool {
+        self.sent_keys(POLICIES).next().is_some()
     }
 
     /// The resources whose changes need a call of [`Self::extend`].
@@ -72,13 +73,6 @@ impl PolicyFeed {
             let enabled = Part::NetworkPolicy.choice(parts) == Choice::Builtin;
             let namespaces = if enabled { feed.pod_namespaces() } else { BTreeSet::new() };
             let changed = self.sync_policies(view, &namespaces);
-            if !changed.is_empty() && std::mem::take(&mut self.is_outdated) {
-                tracing::error!(
-                    node = self.node,
-                    "this node's agent is too old to enforce the NetworkPolicies of its pods; \
-                     upgrade it"
-                );
-            }
             candidates = self.read_selectors(view, &namespaces, changed);
         }
         candidates.extend(self.changed_peers(view));

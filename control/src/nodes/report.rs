@@ -2,6 +2,7 @@
 //! terminating pods, the volumes that it has reclaimed, and Events. Pure. Other writes are refused
 //! (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
 use crate::nodes::validation;
+use api::kinds::core::node::PROVIDED_NODE_IP;
 use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
 use api::kinds::core::pod::conditions::{
     CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING,
@@ -29,7 +30,8 @@ pub(crate) const LINK_ANNOTATION: &str = "rutter.dev/link";
 pub(crate) type Rejection = String;
 
 /// Creates or updates the node's own object. An update keeps the spec, and the labels and
-/// annotations of other writers.
+/// annotations of other writers. A node with a cloud-controller-manager reports only its first
+/// addresses.
 pub(crate) fn register(
     view: &View,
     node: &str,
@@ -62,6 +64,11 @@ pub(crate) fn register(
     }
     metadata.annotations().insert(&mut new, LINK_ANNOTATION, "true");
     let status = Node::FIELD.status();
+    if metadata.annotations().get(&reported).get(PROVIDED_NODE_IP).is_none() {
+        metadata.annotations().remove_key(&mut new, PROVIDED_NODE_IP);
+    } else if status.json(&reported).is_object() && !status.addresses().get(&before).is_empty() {
+        copy(status.addresses(), &before, &mut reported);
+    }
     if let Some(reported) = status.json_mut(&mut reported).filter(|status| status.is_object()) {
         status.set(&mut new, merge_status(status.json(&before), reported.take()));
         api::cloud::set_external_addresses(&mut new);
@@ -82,8 +89,9 @@ fn forbidden_fields(node: &str, reported: Node<'_>) -> Option<Rejection> {
     }
     let metadata = names(reported.metadata().json())
         .filter(|name| !matches!(*name, "name" | "labels" | "annotations"));
-    let all = metadata.chain(names(reported.spec().json()).filter(|name| *name != "taints"));
-    let foreign: Vec<&str> = all.collect();
+    let spec =
+        names(reported.spec().json()).filter(|name| !matches!(*name, "taints" | "providerID"));
+    let foreign: Vec<&str> = metadata.chain(spec).collect();
     (!foreign.is_empty())
         .then(|| format!("node {node} is not allowed to set {}", foreign.join(", ")))
 }

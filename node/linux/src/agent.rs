@@ -36,7 +36,7 @@ use link::renewal::expires;
 use link::token::Token;
 use node::agent::machine::Machine;
 use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_cluster};
-use node::agent::{ImageSharing, PullRecords};
+use node::agent::{ImageSharing, NodeSettings, PullRecords};
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
 use node::network::policy::{PolicyFilter, PolicyTable};
@@ -97,6 +97,7 @@ pub struct Config {
     pub join: Vec<String>,
     /// The join token. Only the first start needs it.
     pub token: Option<String>,
+    pub node: NodeSettings,
     pub runtime: RuntimeChoice,
     /// The OCI runtime programs that RuntimeClasses can select.
     pub runtime_handlers: Vec<HandlerFlag>,
@@ -182,6 +183,7 @@ async fn open_agent(
         None => None,
     };
     let mut machine = host::detect(towards, dir);
+    machine.node.clone_from(&config.node);
     machine.allowed_unsafe_sysctls.clone_from(&config.allowed_unsafe_sysctls);
 
     let pods = pod_network(&identity.node, dir)

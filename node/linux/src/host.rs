@@ -27,7 +27,7 @@ pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
         ip: source_address(towards).to_string(),
         kubelet_port: 0,
         resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
-        allowed_unsafe_sysctls: Vec::new(),
+        ..Machine::default()
     }
 }
 

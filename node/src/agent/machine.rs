@@ -1,5 +1,6 @@
 //! Static facts about the host: cores, memory, kernel, address and resolver (kubelet:
 //! `MachineInfo`).
+use super::node_settings::NodeSettings;
 use crate::image::architecture;
 use crate::limits::PODS_MAX;
 use crate::pod::sysctl::SysctlPattern;
@@ -27,6 +28,7 @@ pub struct Machine {
     pub resolver: Dns,
     /// The sysctls beyond the safe ones that the operator lets pods set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    pub node: NodeSettings,
 }
 
 impl Machine {

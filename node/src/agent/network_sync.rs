@@ -12,11 +12,13 @@ use crate::limits::{
 };
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
+use crate::network::conditions::NETWORK_UNAVAILABLE;
 use crate::network::policy::PolicyFilter;
 use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, Routes};
 use crate::service_proxy::protected::ClusterAddresses;
 use crate::service_proxy::table::{Host, ServiceTable, service_table};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
+use api::kinds::core::node::POLICY_UNAVAILABLE;
 use api::kinds::core::service::cluster_ips::ipv4_range;
 use api::parts::network::NetworkSettings;
 use api::parts::{Choice, Part};
@@ -343,10 +345,9 @@ impl NetworkPart {
     pub(crate) fn condition(self) -> Option<&'static str> {
         match self {
             Self::Services => None,
-            // Kubernetes' own condition, whose taint keeps new pods off the node.
-            Self::Routes => Some("NetworkUnavailable"),
+            Self::Routes => Some(NETWORK_UNAVAILABLE),
             Self::Dns => Some("DNSUnavailable"),
-            Self::Policies => Some("NetworkPolicyUnavailable"),
+            Self::Policies => Some(POLICY_UNAVAILABLE),
         }
     }
 

@@ -4,6 +4,7 @@ use super::network_sync::{NetworkPart, NetworkProblem};
 use super::pressure::Pressure;
 use crate::image::architecture;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX};
+use crate::network::conditions::{IMPAIRED, NOT_WRITTEN, WRITTEN};
 use crate::runtime::{ImageInfo, RuntimeInfo};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, NodeStatus};
@@ -95,11 +96,11 @@ fn conditions(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> V
     for (part, problem) in network {
         let Some(kind) = part.condition() else { continue };
         let (status, reason, message) = match problem {
-            None => (ConditionStatus::False, "Written", part.healthy_message().to_owned()),
+            None => (ConditionStatus::False, WRITTEN, part.healthy_message().to_owned()),
             Some(problem) if problem.failed => {
-                (ConditionStatus::True, "NotWritten", problem.message.clone())
+                (ConditionStatus::True, NOT_WRITTEN, problem.message.clone())
             }
-            Some(problem) => (ConditionStatus::False, "Impaired", problem.message.clone()),
+            Some(problem) => (ConditionStatus::False, IMPAIRED, problem.message.clone()),
         };
         conditions.push(condition(kind, status, reason, &message, before, now));
     }

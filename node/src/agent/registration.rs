@@ -4,6 +4,7 @@ use super::context::NodeContext;
 use super::health::{HealthUpdate, NodeHealth};
 use super::network_sync::{NetworkPart, NetworkSync};
 use super::node_object::{self, NodeFacts};
+use super::node_settings::SettingsWriter;
 use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
 use api::kinds::storage::csi_node::NODE_IDS;
 use link::message::{CsiNodeDriver, FromNode};
@@ -13,6 +14,7 @@ use model::revision::Millis;
 #[derive(Default)]
 pub(super) struct Registration {
     health: NodeHealth,
+    settings: SettingsWriter,
     /// The time of the next update.
     at: Option<Millis>,
     /// `None` until the agent has looked for drivers.
@@ -102,6 +104,7 @@ impl Registration {
         };
         let mut node = node_object::build(&facts, context.node(), now);
         context.volumes_in_use.add_to(&mut node);
+        self.settings.add_to(&mut node, &context.machine.node, &context.machine.ip, context.node());
 
         let sent = serde_json::value::to_raw_value(&node)
             .is_ok_and(|object| context.outbox.send(FromNode::Register { object }));

@@ -20,6 +20,13 @@ use std::collections::BTreeSet;
 pub const POD_POOL: RangeInclusive<Ipv4Addr> =
     Ipv4Addr::new(10, 244, 0, 0)..=Ipv4Addr::new(10, 255, 255, 255);
 
+/// The annotation with the address of a node whose cloud-controller-manager writes the Node's
+/// addresses.
+pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
+
+/// The condition that is true while a node cannot enforce the NetworkPolicies of its pods.
+pub const POLICY_UNAVAILABLE: &str = "NetworkPolicyUnavailable";
+
 /// Returns the pod CIDRs of a node without decoding it, for callers that read all nodes.
 pub fn pod_cidrs(node: &Object) -> impl Iterator<Item = &[u8]> {
     let spec = raw::get(&node.bytes, &Node::FIELD.spec()).unwrap_or_default();

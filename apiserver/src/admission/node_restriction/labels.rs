@@ -49,7 +49,9 @@ pub(super) fn is_exempt(cluster: &dyn ObjectReader, node: &str, label: &str) -> 
         .is_some_and(|node| node.facet.label(label) == Some("true"))
 }
 
-fn may_set(label: &str) -> bool {
+/// Whether a node may set this label on its Node.
+#[must_use]
+pub fn may_set(label: &str) -> bool {
     let prefix = label.split_once('/').map_or("", |(prefix, _)| prefix);
     let under = |domain: &str| {
         prefix == domain || prefix.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))

@@ -214,6 +214,35 @@ fn a_node_registers_itself_and_keeps_what_others_set() {
 }
 
 #[test]
+fn a_node_with_a_cloud_controller_reports_only_its_first_addresses() {
+    let own = json!([{"type": "InternalIP", "address": "10.0.0.1"}]);
+    let of_cloud = json!([{"type": "ExternalIP", "address": "192.0.2.1"}, own[0]]);
+    let node = |id: &str, addresses: &Value| {
+        json!({
+            "apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": "n1", "annotations": {PROVIDED_NODE_IP: "10.0.0.1"}},
+            "spec": {"providerID": id}, "status": {"addresses": addresses},
+        })
+    };
+    let written = |stored: &[(&str, Value)], reported| {
+        text(register(&view(stored).0, "n1", reported).expect("allowed"))
+    };
+    assert_eq!(written(&[], node("own", &own))["spec"]["providerID"], "own");
+
+    for (stored, expected) in [(&json!([]), &own), (&of_cloud, &of_cloud)] {
+        let updated = written(&[("nodes", node("stored", stored))], node("own", &own));
+        assert_eq!(updated["status"]["addresses"], *expected);
+        assert_eq!(updated["spec"], json!({"providerID": "stored"}));
+    }
+
+    let mut without_cloud = node("own", &own);
+    without_cloud["metadata"] = json!({"name": "n1"});
+    let updated = written(&[("nodes", node("stored", &of_cloud))], without_cloud);
+    assert_eq!(updated["status"]["addresses"], own);
+    assert_eq!(updated["metadata"]["annotations"], json!({LINK_ANNOTATION: "true"}));
+}
+
+#[test]
 fn registration_enforces_node_restriction() {
     let node = |metadata: Value, spec: Value| {
         let mut node =

@@ -33,6 +33,12 @@ impl std::str::FromStr for ProxyChoice {
     }
 }
 
+impl std::fmt::Display for ProxyChoice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
 impl ProxyChoice {
     /// The last proxy of the agent in `dir`, which has a pod network. Earlier versions saved none.
     pub(crate) fn last(dir: &Path) -> Self {

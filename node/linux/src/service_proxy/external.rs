@@ -1,7 +1,8 @@
 //! The rules that a node needs beside kube-proxy or another external Service proxy.
 //!
 //! kube-proxy ignores a load balancer's address with `ipMode: Proxy`, which the built-in load
-//! balancer uses. Nor does it know the address of the node's DNS server.
+//! balancer uses. Nor does it know the address of the node's DNS server, or that members listen on
+//! the loopback address.
 use super::nftables::Nftables;
 use crate::conntrack;
 use node::network::address::Cidr;
@@ -21,7 +22,7 @@ impl External {
     /// The proxy of the agent with this id.
     #[must_use]
     pub fn new(agent: &str) -> Self {
-        Self { proxy: Nftables::new(agent), gateways: Mutex::default() }
+        Self { proxy: Nftables::before_others(agent), gateways: Mutex::default() }
     }
 }
 
@@ -31,6 +32,11 @@ fn own_part(
     local: &BTreeSet<Ipv4Addr>,
     gateways: &BTreeSet<Ipv4Addr>,
 ) -> Option<ServicePort> {
+    if port.service == "default/kubernetes" && port.endpoints.iter().any(|one| one.ip.is_loopback())
+    {
+        return Some(port.clone());
+    }
+
     let balancer_addresses = &port.balancer_addresses & local;
     let external_addresses = &port.external_addresses & gateways;
     if balancer_addresses.is_empty() && external_addresses.is_empty() {
@@ -83,8 +89,22 @@ impl ServiceProxy for External {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node::service_proxy::table::{Host, service_ports};
+    use node::service_proxy::table::{Endpoint, Host, service_ports};
     use serde_json::json;
+
+    #[test]
+    fn the_service_kubernetes_remains_only_for_members_on_loopback() {
+        let services = [json!({
+            "metadata": {"namespace": "default", "name": "kubernetes"},
+            "spec": {"clusterIP": "10.96.0.1", "ports": [{"port": 443}]},
+        })];
+        let mut port = service_ports(&services, &[], Host::from("n")).remove(0);
+        for (ip, remains) in [(Ipv4Addr::LOCALHOST, true), (Ipv4Addr::new(192, 0, 2, 1), false)] {
+            port.endpoints = vec![Endpoint { ip, port: 6444 }];
+            let own = own_part(&port, &BTreeSet::new(), &BTreeSet::new());
+            assert_eq!(own, remains.then(|| port.clone()));
+        }
+    }
 
     #[test]
     fn only_the_address_of_a_stopped_dns_server_remains_of_kube_dns() {

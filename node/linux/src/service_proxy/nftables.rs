@@ -11,16 +11,27 @@ use render::{NODE_PORTS, SERVERS};
 use ruleset::Ruleset;
 use serde_json::Value;
 
+const TABLE: &str = "rutter_services";
+
 pub type Nftables = KernelProxy<NftTable>;
 
-/// The name of an agent's table.
-pub struct NftTable(String);
+/// An agent's table.
+pub struct NftTable {
+    name: String,
+    /// Its rules translate a connection before those of another proxy do.
+    is_first: bool,
+}
 
 impl Nftables {
     /// The proxy of the agent with this id.
     #[must_use]
     pub fn new(agent: &str) -> Self {
-        Self::with_filter(NftTable(nft::table("rutter_services", agent)))
+        Self::with_filter(NftTable { name: nft::table(TABLE, agent), is_first: false })
+    }
+
+    /// As [`Self::new`], but its rules take precedence over those of an external proxy.
+    pub(super) fn before_others(agent: &str) -> Self {
+        Self::with_filter(NftTable { name: nft::table(TABLE, agent), is_first: true })
     }
 }
 
@@ -29,15 +40,19 @@ impl PacketFilter for NftTable {
     type Rules = Ruleset;
 
     fn render(&self, table: &[ServicePort], network: &NodeNetwork) -> Ruleset {
-        render::render(table, network)
+        let mut ruleset = render::render(table, network);
+        if self.is_first {
+            render::precede_others(&mut ruleset);
+        }
+        ruleset
     }
 
     fn change<'a>(&'a self, before: &'a Ruleset, after: &'a Ruleset) -> ProxyFuture<'a> {
-        Box::pin(async { Ok(nft::apply(&after.diff_script(before, &self.0)).await?) })
+        Box::pin(async { Ok(nft::apply(&after.diff_script(before, &self.name)).await?) })
     }
 
     fn replace<'a>(&'a self, rules: &'a Ruleset) -> ProxyFuture<'a> {
-        Box::pin(async { Ok(nft::apply(&rules.replace_script(&self.0)).await?) })
+        Box::pin(async { Ok(nft::apply(&rules.replace_script(&self.name)).await?) })
     }
 
     fn frontends(&self) -> ProxyFuture<'_, Vec<Frontend>> {
@@ -45,7 +60,7 @@ impl PacketFilter for NftTable {
             let mut frontends = Vec::new();
             for map in [SERVERS, NODE_PORTS] {
                 // This fails if there is no table.
-                let text = nft::list(&["--json", "list", "map", "ip", &self.0, map]).await;
+                let text = nft::list(&["--json", "list", "map", "ip", &self.name, map]).await;
                 let output = text.and_then(|text| serde_json::from_str(&text).ok());
                 frontends.extend(listed(&output.unwrap_or_default()));
             }
@@ -54,11 +69,11 @@ impl PacketFilter for NftTable {
     }
 
     fn is_installed(&self) -> ProxyFuture<'_, bool> {
-        Box::pin(async { Ok(nft::table_exists("ip", &self.0).await) })
+        Box::pin(async { Ok(nft::table_exists("ip", &self.name).await) })
     }
 
     fn remove(&self) -> ProxyFuture<'_> {
-        let script = format!("add table ip {0}\ndelete table ip {0}\n", self.0);
+        let script = format!("add table ip {0}\ndelete table ip {0}\n", self.name);
         Box::pin(async move { Ok(nft::apply(&script).await?) })
     }
 }

@@ -46,6 +46,16 @@ pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
     ruleset
 }
 
+/// Moves the translation of destinations before the usual priority -100, which kube-proxy has.
+pub(super) fn precede_others(ruleset: &mut Ruleset) {
+    for (name, hook) in [
+        ("prerouting", "type nat hook prerouting priority -101"),
+        ("output", "type nat hook output priority -101"),
+    ] {
+        ruleset.chains.get_mut(name).expect("every ruleset has this chain").hook = Some(hook);
+    }
+}
+
 /// Adds one set for the `loadBalancerSourceRanges` of each Service, and returns the names. A set is
 /// named after its elements, so it never changes.
 fn add_source_sets<'a>(

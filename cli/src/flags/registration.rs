@@ -1,0 +1,88 @@
+//! The flags that set what a node's agent writes into its Node. They have the kubelet's names.
+use crate::failure::Failure;
+use api::typed::TaintEffect;
+use api::validation::names;
+use control::nodes::may_set_label;
+use node::agent::{CloudController, NodeSettings, NodeTaint};
+use node_linux::network::kernel::RoutingMode;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum CloudProvider {
+    External,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RegistrationFlags {
+    /// Labels of a new Node, separated by commas.
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
+    node_labels: Vec<(String, String)>,
+    /// Taints of a new Node, separated by commas. The value may be left out.
+    #[arg(long, value_name = "KEY=VALUE:EFFECT", value_delimiter = ',', value_parser = taint)]
+    register_with_taints: Vec<NodeTaint>,
+    /// The id of this machine in its cloud, for spec.providerID of a new Node.
+    #[arg(long, value_name = "ID")]
+    provider_id: Option<String>,
+    /// A cloud-controller-manager initializes the Node and writes its addresses. Until then, a
+    /// taint keeps pods off a new Node.
+    #[arg(long, value_name = "PROVIDER")]
+    cloud_provider: Option<CloudProvider>,
+}
+
+impl RegistrationFlags {
+    pub(crate) fn settings(&self, routes: RoutingMode) -> Result<NodeSettings, Failure> {
+        let mut seen = BTreeSet::new();
+        for NodeTaint { key, effect, .. } in &self.register_with_taints {
+            let effect = effect.as_str();
+            if !seen.insert((key, effect)) {
+                let error = format!("--register-with-taints names the taint {key}:{effect} twice");
+                return Err(Failure::new(error, "remove one of them"));
+            }
+        }
+
+        let cloud = match (self.cloud_provider, routes) {
+            (None, _) => CloudController::None,
+            (Some(_), RoutingMode::None) => CloudController::InitializesAndRoutes,
+            (Some(_), _) => CloudController::Initializes,
+        };
+        Ok(NodeSettings {
+            labels: self.node_labels.iter().cloned().collect(),
+            taints: self.register_with_taints.clone(),
+            provider_id: self.provider_id.clone().filter(|id| !id.is_empty()),
+            cloud,
+        })
+    }
+}
+
+/// Reads `KEY=VALUE`, or `KEY` with an empty value.
+fn key_and_value(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').unwrap_or((text, ""));
+    if let Some(problem) = names::qualified(key).first() {
+        return Err(format!("the key {key:?} is not valid: {problem}"));
+    }
+    if let Some(problem) = names::label_value(value).first() {
+        return Err(format!("the value {value:?} is not valid: {problem}"));
+    }
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+fn label(text: &str) -> Result<(String, String), String> {
+    let (key, value) = key_and_value(text)?;
+    if !may_set_label(&key) {
+        return Err(format!(
+            "a node may not give itself the label {key}: set it with `kubectl label node`"
+        ));
+    }
+    Ok((key, value))
+}
+
+fn taint(text: &str) -> Result<NodeTaint, String> {
+    let (rest, effect) = text.split_once(':').unwrap_or((text, ""));
+    let effects = [TaintEffect::NoSchedule, TaintEffect::PreferNoSchedule, TaintEffect::NoExecute];
+    let effect = effects
+        .into_iter()
+        .find(|known| known.as_str() == effect)
+        .ok_or("a taint ends with :NoSchedule, :PreferNoSchedule or :NoExecute")?;
+    let (key, value) = key_and_value(rest)?;
+    Ok(NodeTaint { key, value: Some(value).filter(|value| !value.is_empty()), effect })
+}
