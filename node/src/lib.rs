@@ -2,6 +2,7 @@
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
 pub mod dns;
+pub mod grpc;
 pub mod image;
 pub mod kubelet_port;
 pub mod limits;

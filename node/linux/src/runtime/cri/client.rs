@@ -8,7 +8,6 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
-use tonic_prost::ProstCodec;
 
 pub(super) struct CriClient {
     channel: Channel,
@@ -68,12 +67,8 @@ impl CriClient {
                     error_chain(&error)
                 ))
             })?;
-            grpc.unary(
-                Request::new(message),
-                PathAndQuery::from_static(method),
-                ProstCodec::<M, R>::default(),
-            )
-            .await
+            node::grpc::unary(&mut grpc, Request::new(message), PathAndQuery::from_static(method))
+                .await
         };
         let name = method.rsplit('/').next().unwrap_or(method);
         match rt::timeout(wait, call).await {
@@ -82,7 +77,7 @@ impl CriClient {
                 wait.as_millis()
             ))),
             Some(Err(status)) => Err(to_runtime_error(name, &status)),
-            Some(Ok(response)) => Ok(response.into_inner()),
+            Some(Ok(response)) => Ok(response),
         }
     }
 }

@@ -10,7 +10,6 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
-use tonic_prost::ProstCodec;
 
 /// Connects for each call, so a driver may restart at any time.
 pub(super) async fn call<M, R>(
@@ -42,10 +41,10 @@ where
         grpc.ready().await.map_err(|error| unavailable(&error))?;
         let mut request = Request::new(message);
         request.set_timeout(wait);
-        grpc.unary(request, path, ProstCodec::<M, R>::default()).await
+        node::grpc::unary(&mut grpc, request, path).await
     };
     let late = || Status::deadline_exceeded(format!("no answer within {wait:?}"));
-    Ok(rt::timeout(wait, call).await.ok_or_else(late)??.into_inner())
+    rt::timeout(wait, call).await.ok_or_else(late)?
 }
 
 /// The code and the message.

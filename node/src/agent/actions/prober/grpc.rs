@@ -3,7 +3,6 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request};
-use tonic_prost::ProstCodec;
 
 /// `HealthCheckRequest` of the gRPC health checking protocol.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -36,14 +35,8 @@ pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(|error| failed(&error))?;
     let check = Request::new(HealthCheckRequest { service: service.to_owned() });
-    let answer = grpc
-        .unary(
-            check,
-            PathAndQuery::from_static(METHOD),
-            ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default(),
-        )
-        .await;
-    match answer.map(|answer| answer.into_inner().status) {
+    let answer = crate::grpc::unary(&mut grpc, check, PathAndQuery::from_static(METHOD)).await;
+    match answer.map(|answer: HealthCheckResponse| answer.status) {
         Ok(SERVING) => Ok(()),
         Ok(status) => Err(format!("service unhealthy (responded with status {status})")),
         Err(error) if error.code() == Code::Unimplemented => {
