@@ -204,7 +204,8 @@ impl PlannedFault {
 
 impl Fault {
     /// Whether the fault needs a cloud provider.
-    pub(crate) fn is_of_cloud(&self) -> bool {
+    #[must_use]
+    pub fn is_of_cloud(&self) -> bool {
         cloud::ALL.iter().any(|fault| fault.name == self.name)
     }
 

@@ -284,7 +284,7 @@ async fn await_nodes(
         for child in children.iter_mut() {
             child.check()?;
         }
-        let ready = operator::ready_nodes(target).await.unwrap_or(0);
+        let ready = operator::ready_nodes(target).await.unwrap_or(0).min(nodes);
         if ready > reported {
             reported = ready;
             report("ready", format!("{reported} of {nodes} nodes are ready"));

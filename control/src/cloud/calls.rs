@@ -99,13 +99,18 @@ struct Backoff {
 pub(super) struct Calls {
     running: FuturesUnordered<BoxFuture<'static, Finished>>,
     busy: BTreeSet<Subject>,
-    failed: BTreeMap<Subject, Backoff>,
+    /// Deletions count apart, so that one does not wait because the creation has failed.
+    failed: BTreeMap<(Subject, bool), Backoff>,
     throttled: Backoff,
     /// When a call of each subject last started.
     started: BTreeMap<Subject, rt::Instant>,
 }
 
 impl Call {
+    fn deletes(&self) -> bool {
+        matches!(self, Self::DeleteInstance { .. } | Self::DeleteLoadBalancer { .. })
+    }
+
     pub(super) fn subject(&self) -> Subject {
         match self {
             Self::Describe => (Topic::Read, "description".into()),
@@ -154,7 +159,10 @@ impl Calls {
         for (subject, call) in wanted {
             let others = self.busy.iter().filter(|(topic, _)| *topic == subject.0).count();
             if others >= CLOUD_CALLS_MAX
-                || self.failed.get(&subject).is_some_and(|backoff| backoff.waits(began))
+                || self
+                    .failed
+                    .get(&(subject.clone(), call.deletes()))
+                    .is_some_and(|backoff| backoff.waits(began))
                 || (subject.0 != Topic::Eviction && self.throttled.waits(began))
                 || !self.busy.insert(subject.clone())
             {
@@ -186,7 +194,7 @@ impl Calls {
         self.busy.remove(&subject);
         match result {
             Ok(_) => {
-                self.failed.remove(&subject);
+                self.failed.remove(&(subject, call.deletes()));
                 self.throttled.failures = 0;
             }
             // The calls that ran beside it are throttled too, and count as one failure.
@@ -198,7 +206,7 @@ impl Calls {
                 let is_eviction = subject.0 == Topic::Eviction;
                 let longest =
                     if is_eviction { CLOUD_SHORT_PAUSE_MAX } else { CLOUD_RETRY_PAUSES.1 };
-                self.failed.entry(subject).or_default().fail(*ended, longest);
+                self.failed.entry((subject, call.deletes())).or_default().fail(*ended, longest);
             }
         }
     }

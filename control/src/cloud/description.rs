@@ -25,6 +25,8 @@ pub(super) const IDLE_SECONDS_DEFAULT: u32 = 600;
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct GroupRecord {
     pub(super) nodes_max: u32,
+    /// The machines that stay for their local volumes, although their Nodes were deleted.
+    pub(super) machines_without_node: u32,
     pub(super) idle_seconds: u32,
     /// They include the labels of the zone, the region and the type.
     pub(super) labels: BTreeMap<String, String>,
@@ -70,14 +72,19 @@ pub(super) fn check(cloud: &Cloud) -> Result<(), CloudError> {
     }
 }
 
-/// Returns the write that brings the ConfigMap up to date with a checked description.
-pub(super) fn record(settings: &Object, cloud: &Cloud) -> Option<Write> {
+/// Returns the write that brings the ConfigMap up to date with a checked description. `kept` has
+/// the group of each machine without a Node.
+pub(super) fn record(settings: &Object, cloud: &Cloud, kept: &[&str]) -> Option<Write> {
     let mut config_map = settings.value();
     let labels = ConfigMap::FIELD.metadata().labels();
     labels.insert(&mut config_map, PROVIDER_LABEL, &*cloud.name);
     labels.insert(&mut config_map, LOAD_BALANCERS_LABEL, cloud.load_balancers.to_string());
 
-    let entry = |group: &Group| (group.name.clone(), json!(of_group(group)).to_string().into());
+    let entry = |group: &Group| {
+        let machines_without_node = kept.iter().map(|name| u32::from(*name == group.name)).sum();
+        let record = GroupRecord { machines_without_node, ..of_group(group) };
+        (group.name.clone(), json!(record).to_string().into())
+    };
     let data: Map<String, Value> = cloud.groups.iter().map(entry).collect();
     ConfigMap::FIELD.data().set_or_remove(&mut config_map, (!data.is_empty()).then_some(data));
     // `check` has limited the size.
@@ -106,6 +113,7 @@ fn of_group(group: &Group) -> GroupRecord {
     let idle_seconds = Some(group.idle_seconds).filter(|seconds| *seconds > 0);
     GroupRecord {
         nodes_max: group.nodes_max,
+        machines_without_node: 0,
         idle_seconds: idle_seconds.unwrap_or(IDLE_SECONDS_DEFAULT),
         labels,
         allocatable: group.allocatable.clone(),

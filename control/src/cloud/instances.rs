@@ -22,6 +22,7 @@ use controllers::framework::events;
 use controllers::framework::writes::replace;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
+use model::object::key::Key;
 use model::object::{Object, Uid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -227,7 +228,13 @@ impl Instances {
     }
 
     /// Adds the writes that record the machines, and the calls that create and delete them.
-    pub(super) fn plan(&self, context: Context<'_>, calls: &mut Vec<Call>, writes: &mut Decision) {
+    /// Returns the group of each machine that stays although it has no Node.
+    pub(super) fn plan(
+        &self,
+        context: Context<'_>,
+        calls: &mut Vec<Call>,
+        writes: &mut Decision,
+    ) -> Vec<&str> {
         for (name, node) in &self.nodes {
             match self.record_for(node) {
                 Ok(Some(record)) if node.record.as_ref() != Some(&record) => {
@@ -252,17 +259,25 @@ impl Instances {
 
         let records = self.nodes.values().filter_map(|node| node.record.as_ref());
         let in_use: BTreeSet<&str> = records.map(|record| &*record.id).collect();
+        let mut kept = Vec::new();
         for (name, machine) in &self.machines {
             let number = name.strip_prefix(&machine.group).and_then(|rest| rest.strip_prefix('-'));
-            // A user may have deleted the Node by mistake, so a machine with data stays.
-            if number.is_some_and(|number| number.parse::<u64>().is_ok())
-                && !in_use.contains(&*machine.id)
-                && self.nodes.get(&**name).is_none_or(KnownNode::is_waiting)
-                && drain::local_volume(context.view, name).is_none()
+            if number.is_none_or(|number| number.parse::<u64>().is_err())
+                || in_use.contains(&*machine.id)
+                || !self.nodes.get(&**name).is_none_or(KnownNode::is_waiting)
             {
-                calls.extend(self.deletion(name, &machine.id, &machine.group));
+                continue;
+            }
+            // A user may have deleted the Node by mistake, so a machine with data stays.
+            match drain::local_volume(context.view, name) {
+                Some(volume) => {
+                    kept.push(&*machine.group);
+                    report_kept(context, name, &volume, writes);
+                }
+                None => calls.extend(self.deletion(name, &machine.id, &machine.group)),
             }
         }
+        kept
     }
 
     fn machine(&self, node: &KnownNode) -> Option<&Instance> {
@@ -326,6 +341,23 @@ fn write_record(node: &KnownNode, record: &InstanceRecord, writes: &mut Decision
         }
         Err(error) => tracing::warn!(node = %node.object.key, %error, "cannot record a machine"),
     }
+}
+
+fn report_kept(
+    Context { view, now }: Context<'_>,
+    node: &str,
+    volume: &Key,
+    writes: &mut Decision,
+) {
+    let message = &format!(
+        "The machine of the deleted node {node} stays, and counts for the limit of its group, \
+         until {volume} is deleted"
+    );
+    let reason = "MachineKept";
+    let event = KubernetesEvent { component: drain::COMPONENT, warning: true, reason, message };
+    let write = cloud::settings(view)
+        .and_then(|about| events::write_once(view, &about.value(), event, now));
+    writes.push(Vec::from_iter(write), "a machine has a local volume");
 }
 
 fn report_invalid(

@@ -61,11 +61,15 @@ impl Observer {
     /// the same until [`Observer::follow`] reports a change or a call ends.
     pub(super) fn plan(&mut self, context: Context<'_>) -> (Vec<Call>, Decision) {
         let (mut calls, mut writes) = (Vec::new(), Decision::default());
-        self.instances.plan(context, &mut calls, &mut writes);
+        let kept = self.instances.plan(context, &mut calls, &mut writes);
         let (Some(cloud), Some(settings)) = (&self.cloud, cloud::settings(context.view)) else {
             return (calls, writes);
         };
-        writes.push(Vec::from_iter(description::record(&settings, cloud)), "what the cloud offers");
+        // Before its first list, a new leader does not know which machines are kept.
+        if self.instances_listed.is_some() || description::groups(&settings).is_empty() {
+            let write = description::record(&settings, cloud, &kept);
+            writes.push(Vec::from_iter(write), "what the cloud offers");
+        }
         if cloud.load_balancers {
             let is_on = cloud::is_on(context.view, api::parts::Part::LoadBalancer);
             let targets = is_on.then(|| self.instances.targets());

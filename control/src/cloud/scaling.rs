@@ -284,8 +284,11 @@ impl Scaler {
     /// example beside the pods of DaemonSets, would not fit on the next one. An empty node
     /// that must stay does not close its group for ever.
     fn open_groups(&self) -> BTreeMap<String, u32> {
-        let mut sizes: BTreeMap<String, u32> =
-            self.groups.keys().map(|name| (name.clone(), 0)).collect();
+        let mut sizes: BTreeMap<String, u32> = self
+            .groups
+            .iter()
+            .map(|(name, group)| (name.clone(), group.machines_without_node))
+            .collect();
         for node in self.nodes.values() {
             if node.stage == Stage::Refused
                 || (node.stage == Stage::Open && node.is_empty && !node.is_kept)

@@ -458,6 +458,11 @@ fn a_machine_without_a_node_is_deleted_if_rutter_created_it_and_it_has_no_volume
     let calls =
         leader.list(vec![machine("a-1", 1, "a"), machine("a-2", 2, "a"), machine("n1", 3, "")]);
     assert!(matches!(&calls[..], [Call::DeleteInstance { id, .. }] if id == "i-1"), "{calls:?}");
+
+    assert!(leader.events("MachineKept")[0].contains("a-2"));
+    (0..9).for_each(|number| leader.put("pods", pod(&format!("p{number}"), "", "1")));
+    leader.scale(1);
+    assert_eq!(leader.groups(), "abb", "the machine that stays counts for the limit");
 }
 
 #[test]

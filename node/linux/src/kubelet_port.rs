@@ -49,7 +49,13 @@ pub(crate) async fn listen(ip: &str, wanted: Option<u16>) -> Option<TcpListener>
     for port in first.into_iter().chain(SPARE_PORTS) {
         match TcpListener::bind((ip, port)).await {
             Ok(listener) => {
-                if Some(port) != first {
+                if first.is_none() {
+                    tracing::warn!(
+                        port,
+                        "/var/lib/kubelet belongs to a kubelet, so port 10250 is left to it; if \
+                         none runs, pass --kubelet-port 10250"
+                    );
+                } else if Some(port) != first {
                     let wanted = wanted.unwrap_or(DEFAULT_PORT);
                     tracing::warn!(wanted, port, "the kubelet port is taken; using another one");
                 }

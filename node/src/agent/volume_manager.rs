@@ -5,22 +5,23 @@ use super::claims::{self, Reclaims};
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
-use super::object_cache::ObjectKey;
+use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::volume_upkeep::{self, Upkeep};
-use super::{actions, pod_worker};
+use super::{actions, pod_worker, volume_requests};
 use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS, VOLUME_UPKEEP_WAIT_MAX};
 use crate::pod::action_key::ActionKey;
-use crate::pod::spec::Volume;
+use crate::pod::spec::{Pod, Volume};
 use crate::pod::storage::{self, DiskUsage};
 use crate::volume::driver;
 use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
-use api::typed::core_v1::PersistentVolume;
+use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use link::message::FromNode;
 use model::backoff::doubling;
 use model::revision::Millis;
+use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) struct VolumeManager {
@@ -263,6 +264,20 @@ pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut N
     }
 }
 
+/// The names of the CSI and flex drivers of the pod's volumes.
+fn plugin_drivers(pod: &Pod, cache: &ObjectCache) -> BTreeSet<String> {
+    let claimed = claims::of_pod(pod).filter_map(|(_, key)| {
+        let name = PersistentVolumeClaim::new(cache.get(&key)?).spec().volume_name();
+        cache.get(&ObjectKey::new(PersistentVolume::RESOURCE, "", name)).cloned()
+    });
+    let inline = pod.spec.volumes.iter().filter_map(|volume| volume_requests::inline(pod, volume));
+    let drivers = claimed.chain(inline).flat_map(|volume| {
+        let spec = PersistentVolume::new(&volume).spec();
+        [spec.csi().driver(), spec.flex_volume().driver()].map(str::to_owned)
+    });
+    drivers.filter(|name| !name.is_empty()).collect()
+}
+
 fn has_unfinished_call(state: &PodState) -> bool {
     state.volume_health.checking || state.observed.is_busy(&ActionKey::Volumes)
 }
@@ -279,10 +294,12 @@ fn count_unfinished(state: &mut PodState, context: &mut NodeContext) {
     let names: Vec<&str> = pod.spec.volumes.iter().map(|volume| volume.name.as_str()).collect();
     let names = names.join(" ");
     let seconds = (MEASURE_EVERY * (SLOW_MOUNT_CHECKS - 1)).as_secs();
+    let drivers = plugin_drivers(pod, &context.cache);
+    let drivers: String = drivers.iter().map(|name| format!("the driver {name}, or ")).collect();
     let message = format!(
-        "One of the volumes [{names}] has not answered for more than {seconds} s: check its disk \
-         or file server. If a large volume is getting an fsGroup, set fsGroupChangePolicy to \
-         OnRootMismatch. The node keeps waiting."
+        "One of the volumes [{names}] has not answered for more than {seconds} s: check \
+         {drivers}its disk or file server. If a large volume is getting an fsGroup, set \
+         fsGroupChangePolicy to OnRootMismatch. The node keeps waiting."
     );
     let reason = if health.checking { "VolumeConditionAbnormal" } else { "FailedMount" };
     context.outbox.record_pod_event(state, &Event::warning(reason, "", message));

@@ -22,6 +22,8 @@ pub(crate) const SPARE_MACHINES: u16 = 24;
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Ticks for which a list may be wrong, as the interface allows.
 const STALE_TICKS_MAX: u64 = 290;
+/// A little more than the time limit of a call.
+const HUNG_TICKS: u64 = 320;
 /// Ticks by which a call may be late.
 const LATE_TICKS_MAX: u64 = 150;
 
@@ -245,6 +247,11 @@ impl SimulatedCloud {
         } else {
             (change(&mut state), false)
         };
+        if hangs {
+            // The cluster is not at rest until the caller has given up.
+            let at = state.tick + HUNG_TICKS;
+            state.late.push((at, Box::new(|_| {})));
+        }
         Box::pin(async move {
             // A deleted machine has stopped after one tick.
             rt::sleep(2 * TICK).await;

@@ -34,6 +34,10 @@ fn arguments(kind: &str) -> &'static str {
         "disk-full" => "m1 100",
         "clock-jump" => "m1 60000",
         "power-loss" | "network-outage" | "stalled-watchers" => "",
+        "unlisted-machine" | "replaced-machine" => "n2",
+        "zone-down" => "1",
+        "cloud-throttled" | "cloud-lost-replies" | "cloud-late-calls" | "cloud-stale-lists"
+        | "lost-machine" => "",
         other => panic!("add arguments for the fault `{other}` here"),
     }
 }
@@ -48,10 +52,13 @@ fn outcome(kind: Option<&str>) -> String {
 }
 
 fn run(sessions: &str, faults: &str) -> String {
-    let text = format!("{SETTINGS}sessions {sessions}\n{faults}\n");
-    let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    summary(&format!("{SETTINGS}sessions {sessions}\n{faults}\n"))
+}
+
+fn summary(text: &str) -> String {
+    let settings = ScenarioFile::read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     let run = in_fresh_thread(&Scenario::drawn(1, &settings), simulation::Capture::default());
-    assert!(run.violations.is_empty(), "{faults}: {:?}", run.violations);
+    assert!(run.violations.is_empty(), "{text}: {:?}", run.violations);
     let evidence = &run.evidence;
     let connections: Vec<u32> = evidence.watches.iter().map(|watch| watch.connections).collect();
     let state = evidence.members.reference.at(u64::MAX).hash();
@@ -73,8 +80,22 @@ fn each_kind_changes_the_outcome(share: usize) {
         let with_fault = outcome(Some(kind));
         if kind == "address-change" { with_fault != outcome(None) } else { with_fault != simulated }
     };
-    let kinds = faults::ALL.iter().map(|fault| fault.name).skip(share).step_by(SHARES);
+    let kinds = faults::ALL.iter().filter(|fault| !fault.is_of_cloud());
+    let kinds = kinds.map(|fault| fault.name).skip(share).step_by(SHARES);
     let without_effect: Vec<&str> =
         kinds.filter(|kind| !TESTED_SEPARATELY.contains(kind) && !has_effect(kind)).collect();
     assert!(without_effect.is_empty(), "these faults have no effect: {without_effect:?}");
+}
+
+#[test]
+fn each_kind_of_the_cloud_changes_the_outcome() {
+    let run = |faults: &str| {
+        let settings = "members 1\nnodes 2\nfor 14s\nsessions simulated\nclient-pause 10ms\n\
+            runtime pull 50ms call 5ms failing 0 crashing 0\nclients 2 cloud";
+        summary(&format!("{settings}\n{faults}\n"))
+    };
+    let without = run("faults none");
+    for kind in faults::ALL.iter().filter(|fault| fault.is_of_cloud()).map(|fault| fault.name) {
+        assert_ne!(run(&format!("at 6s for 16s {kind} {}", arguments(kind))), without, "{kind}");
+    }
 }

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 /// How often the size of a running program's output is checked.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -23,12 +23,17 @@ pub(super) struct Output {
 pub(super) async fn run(mut command: Command, wait: Duration) -> io::Result<Output> {
     let (stdout, stderr) = (memory_file()?, memory_file()?);
     command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-    let mut child = command.process_group(0).spawn()?;
-    let group = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
+    let mut guard = start_guard()?;
+    let group = guard.id().and_then(|pid| i32::try_from(pid).ok());
+    let group = group.ok_or_else(|| io::Error::other("the guard of the program has ended"))?;
+    let mut child = command.process_group(group).spawn()?;
 
     let deadline = rt::now().after(wait);
     let error = loop {
         if let Some(status) = rt::timeout(CHECK_EVERY, child.wait()).await {
+            // A server that the program has started may stay. `kill` closes the guard's input only
+            // after the signal.
+            guard.kill().await?;
             return Ok(Output { status: status?, stdout: read(&stdout)?, stderr: read(&stderr)? });
         }
         if stdout.metadata()?.len() + stderr.metadata()?.len() > VOLUME_PLUGIN_ANSWER_MAX as u64 {
@@ -38,13 +43,19 @@ pub(super) async fn run(mut command: Command, wait: Duration) -> io::Result<Outp
             break io::Error::new(ErrorKind::TimedOut, format!("no answer within {wait:?}"));
         }
     };
-    if let Some(group) = group {
-        // The group may have ended meanwhile.
-        let _ = killpg(group, Signal::SIGKILL);
-    }
+    // The group may have ended meanwhile.
+    let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
     // A process in a system call may still mount something, so no other call may start yet.
     child.wait().await?;
     Err(error)
+}
+
+/// Starts a process group that is killed when its leader's input closes, as it does when the agent
+/// is killed. Otherwise the next agent's call would run beside this one.
+fn start_guard() -> io::Result<Child> {
+    let mut guard = Command::new("/bin/sh");
+    guard.args(["-c", "read line; kill -9 0"]).process_group(0);
+    guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 fn memory_file() -> io::Result<File> {
@@ -75,7 +86,21 @@ mod tests {
         let script = format!("exec 9>{}; flock 9; sleep 600 & wait", lock.display());
         let error = shell(&script, Duration::from_millis(300)).await.err().expect("it hangs");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
-        File::create(lock).and_then(|file| file.lock()).expect("the child has ended");
+        File::create(&lock).and_then(|file| file.lock()).expect("the child has ended");
+
+        // Dropping the call closes the guard's input, as the end of the agent does.
+        let is_locked = || File::open(&lock).is_ok_and(|file| file.try_lock().is_err());
+        let started = async {
+            while !is_locked() {
+                rt::sleep(CHECK_EVERY).await;
+            }
+        };
+        rt::race(started, async { drop(shell(&script, Duration::from_secs(600)).await) }).await;
+        File::open(&lock).and_then(|file| file.lock()).expect("the child has ended");
+
+        let script = format!("exec 9>{}; flock 9; sleep 5 &", lock.display());
+        shell(&script, Duration::from_secs(600)).await.expect("it ends");
+        assert!(is_locked(), "a server that the program has started stays");
 
         let script = "head -c 2000000 /dev/zero; sleep 600";
         let error = shell(script, Duration::from_secs(600)).await.err().expect("it prints");

@@ -21,8 +21,9 @@ use node::agent::pressure::{Availability, FreeResources};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const SCENARIO: &str =
-    "members 3\nnodes 2\nruntime pull 50ms call 5ms failing 0 crashing 0\nfaults none";
+/// No client runs. Naming one keeps the seed from drawing a cloud.
+const SCENARIO: &str = "members 3\nnodes 2\nruntime pull 50ms call 5ms failing 0 crashing 0\n\
+    clients 1 rollouts\nfaults none";
 const RUN_NANOS_MAX: u64 = 1_000_000_000_000;
 
 /// A cluster whose node `n1` runs on `machine`.

@@ -162,3 +162,17 @@ fn a_failed_deletion_is_retried_unless_the_user_cancels_it_during_a_partition() 
         assert_eq!(convergence::check(&cluster.harness), Ok(()));
     });
 }
+
+#[test]
+fn a_driver_that_hangs_is_named_in_an_event() {
+    simulate(|mut cluster| async move {
+        cluster.harness.break_volumes(N1, Some(VolumeFault::Hung));
+        let volume = json!({"name": "v", "flexVolume": {"driver": "example.com/simulated"}});
+        let mount = json!({"name": "v", "mountPath": "/v"});
+        let container = json!({"name": "a", "image": "web", "volumeMounts": [mount]});
+        let spec = json!({"nodeName": "n1", "containers": [container], "volumes": [volume]});
+        cluster.send("POST", "pods", json!({"metadata": {"name": "hung"}, "spec": spec})).await;
+        sleep(45).await;
+        cluster.assert_event("hung", "FailedMount", "check the driver example.com/simulated, or");
+    });
+}
