@@ -2,7 +2,9 @@
 //!
 //! A plug-in is a function of the request, the object and one view. It reads no clock and changes
 //! only the object. Plug-ins that depend on the user are in the API server.
+pub mod attributes;
 pub mod cloud_node;
+pub mod configuration;
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
@@ -11,9 +13,12 @@ pub mod deny_service_external_ips;
 mod fake_cluster;
 pub mod ingress;
 pub mod limit_ranger;
+pub mod match_conditions;
+pub mod matching;
 pub mod persistent_volume_claim_resize;
 pub mod pod_security;
 pub mod pod_topology_labels;
+pub mod policy;
 pub mod priority;
 pub mod request;
 pub mod runtime_class;
@@ -22,6 +27,7 @@ pub mod storage_object_in_use_protection;
 pub mod taint_nodes_by_condition;
 #[cfg(test)]
 mod tests;
+pub mod webhook;
 
 use crate::kind::Kind;
 use crate::kinds;

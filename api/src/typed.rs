@@ -24,6 +24,7 @@ mod macros;
 mod prelude;
 mod values;
 
+pub mod admissionregistration_v1;
 pub mod apps_v1;
 pub mod autoscaling_v2;
 pub mod batch_v1;

@@ -1,7 +1,9 @@
 //! A cluster of a few objects, for tests of plug-ins.
+use super::attributes::Attributes;
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use super::{admit, validate};
 use crate::kind::Kind;
+use crate::kinds::registry::KindRegistry;
 use crate::status::Status;
 use crate::user::UserInfo;
 use model::object::reader::ObjectReader;
@@ -78,6 +80,25 @@ impl FakeCluster {
 
 pub(super) fn kind(resource: &str) -> &'static Kind {
     crate::kinds::builtin().iter().find(|kind| &*kind.resource == resource).expect("a kind")
+}
+
+/// Bob's request to create `object` in the namespace `shop`, at a path such as `pods/exec`.
+pub(super) fn attributes(path: &str, object: Value) -> Attributes {
+    let (name, subresource) = path.split_once('/').unwrap_or((path, ""));
+    let kind = KindRegistry::new([]).by_name(name).expect("a kind").clone();
+    Attributes {
+        operation: Operation::Create,
+        subresource: subresource.into(),
+        namespace: if kind.namespaced { "shop" } else { "" }.into(),
+        name: object["metadata"]["name"].as_str().unwrap_or_default().into(),
+        request_kind: kind.clone(),
+        kind,
+        user: UserInfo::new("bob", &[]),
+        dry_run: false,
+        options: Value::Null,
+        object,
+        old_object: Value::Null,
+    }
 }
 
 impl ObjectReader for FakeCluster {

@@ -18,6 +18,19 @@ pub enum Operation {
     Connect,
 }
 
+impl Operation {
+    /// The name in rules and in an AdmissionReview.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Create => "CREATE",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+            Self::Connect => "CONNECT",
+        }
+    }
+}
+
 /// Everything about a request except the new object.
 pub struct AdmissionRequest<'a> {
     pub operation: Operation,

@@ -58,18 +58,30 @@ string_enums! {
     ConcurrencyPolicy { Allow, Forbid, Replace }
     /// The status of a condition.
     ConditionStatus { True, False, Unknown }
+    /// What happens to a request if a webhook or an expression fails.
+    FailurePolicy { Fail, Ignore }
+    /// Whether a rule also matches other versions of its resources.
+    MatchPolicy { Exact, Equivalent }
     /// The kind of a node's address.
     NodeAddressType { Hostname, InternalIP, ExternalIP, InternalDNS, ExternalDNS }
+    /// What a binding does if it finds no parameters.
+    ParameterNotFoundAction { Allow, Deny }
+    /// What the expression of a mutating policy returns.
+    PatchType { ApplyConfiguration, JSONPatch }
     /// Whether a StatefulSet changes its pods one at a time.
     PodManagementPolicy { OrderedReady, Parallel }
     /// The phase of a pod.
     PodPhase { Pending, Running, Succeeded, Failed, Unknown }
     /// What happens to a volume when its claim is deleted.
     ReclaimPolicy { Retain, Delete, Recycle }
+    /// Whether a mutating webhook or policy runs again after a later change.
+    ReinvocationPolicy { Never, IfNeeded }
     /// When a container that has exited starts again.
     RestartPolicy { Always, OnFailure, Never }
     /// How a Service is exposed.
     ServiceType { ClusterIP, NodePort, LoadBalancer, ExternalName }
+    /// Whether calling a webhook changes anything outside the request.
+    SideEffectClass { None, NoneOnDryRun }
     /// What a taint does to pods that do not tolerate it.
     TaintEffect { NoSchedule, PreferNoSchedule, NoExecute }
     /// Whether a Service's traffic may go to other nodes.

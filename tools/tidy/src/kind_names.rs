@@ -17,13 +17,18 @@ const WORKLOAD: &str = "the controller watches these kinds and manages its pods"
 /// A file, the kinds that it may compare with, and the reason.
 #[rustfmt::skip]
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
+    ("api/src/admission/attributes.rs", "Namespace", "a namespace is its own `namespace`"),
     ("api/src/admission/cloud_node.rs", "Node", PLUGIN),
+    ("api/src/admission/configuration.rs", "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding \
+        MutatingWebhookConfiguration ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding \
+        ValidatingWebhookConfiguration", "lists the resources that it is read from"),
     ("api/src/admission/default_ingress_class.rs", "Ingress", PLUGIN),
     ("api/src/admission/default_storage_class.rs", "PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/default_toleration_seconds.rs", "Pod", PLUGIN),
     ("api/src/admission/deny_service_external_ips.rs", "Service", PLUGIN),
     ("api/src/admission/ingress.rs", "ConfigMap Ingress", PLUGIN),
     ("api/src/admission/limit_ranger.rs", "PersistentVolumeClaim Pod", PLUGIN),
+    ("api/src/admission/matching.rs", "Namespace", "a namespace is selected by its own labels"),
     ("api/src/admission/persistent_volume_claim_resize.rs", "PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/pod_security.rs", "Namespace Pod", PLUGIN),
     ("api/src/admission/pod_topology_labels.rs", "Pod", PLUGIN),
