@@ -112,6 +112,14 @@ pub const WEBHOOK_REJECTED_TTL: Duration = Duration::from_secs(10);
 /// Attempts to call a token webhook, and the delay between them.
 pub const WEBHOOK_ATTEMPTS: usize = 3;
 pub const WEBHOOK_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Idle connections to one webhook or aggregated API server.
+pub const EXTENSION_IDLE_CONNECTIONS_MAX: usize = 64;
+/// Such a connection is closed after this time, or at most twice this time.
+pub const EXTENSION_IDLE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Endpoints of a Service that one call tries to connect to.
+pub const EXTENSION_ENDPOINTS_TRIED_MAX: usize = 3;
+/// How much of a webhook's error page is shown to the client.
+pub const WEBHOOK_ERROR_BYTES_MAX: usize = 512;
 /// How much of an unauthenticated client's body is discarded before responding.
 pub const ANONYMOUS_DISCARD_BYTES_MAX: usize = 64 * 1024;
 /// Time limit for the same.

@@ -8,6 +8,8 @@ pub(crate) mod served_kinds;
 use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
+use crate::extension::client::ExtensionClient;
+use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
 use crate::filters::max_in_flight::MaxInFlight;
 use crate::filters::priority_and_fairness::FlowClassifier;
@@ -40,6 +42,8 @@ pub struct ServerConfig {
     pub member: Member,
     /// `None`: logs and exec return 503.
     pub nodes: Option<Arc<dyn Nodes>>,
+    /// Reaches webhooks and aggregated API servers.
+    pub extensions: Arc<dyn ExtensionClient>,
     /// `None`: `/rutter/v1/` is not served.
     pub operator: Option<Arc<dyn Operator>>,
     /// `None`: `metrics.k8s.io` is not served.
@@ -58,6 +62,7 @@ impl ServerConfig {
     #[must_use]
     pub fn new(member: Member) -> Self {
         Self {
+            extensions: Arc::new(HttpsExtensionClient::new(member.clone(), None)),
             member,
             nodes: None,
             operator: None,

@@ -96,6 +96,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             cloud: open_cloud(config)?,
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
+            extensions: None,
             load_generator: config.load_generator,
         };
         let mut wired = match wire(parts).await {

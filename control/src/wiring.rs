@@ -22,6 +22,8 @@ use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
+use apiserver::extension::client::ExtensionClient;
+use apiserver::extension::https_client::HttpsExtensionClient;
 use apiserver::node_access::NodeAccess;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
@@ -53,6 +55,8 @@ pub struct MemberParts {
     pub others: Vec<Arc<dyn Authenticator>>,
     /// The cloud provider, which the member calls while it is the leader.
     pub cloud: Option<Arc<dyn CloudProvider>>,
+    /// Reaches webhooks and aggregated API servers. `None`: HTTPS.
+    pub extensions: Option<Arc<dyn ExtensionClient>>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
 }
@@ -88,6 +92,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             audit,
             others,
             cloud,
+            extensions,
             load_generator,
         } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
@@ -134,6 +139,9 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
         let authentication = authentication::of(&authority, others);
         let parts = ServerConfig {
+            extensions: extensions.unwrap_or_else(|| {
+                Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
+            }),
             nodes: node_streams,
             operator: operations,
             metrics: Some(metrics.clone()),

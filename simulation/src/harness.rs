@@ -384,6 +384,7 @@ impl Harness {
             audit: None,
             cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
+            extensions: None,
             load_generator: false,
         };
         let mut wired = match wire(parts).await {

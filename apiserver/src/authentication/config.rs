@@ -4,7 +4,7 @@
 use super::authenticator::Authenticator;
 use super::oidc::{ClaimMapping, IssuerConfig, Oidc};
 use super::webhook::Webhook;
-use crate::outbound_https::HttpsClient;
+use crate::extension::outbound_https::HttpsClient;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use https::Identity;

@@ -1,5 +1,6 @@
 //! Outgoing HTTPS: the TLS settings of every client, and an HTTP client that reuses connections.
 //! Sessions between members and nodes have their own settings, in `link`.
+mod bundle;
 mod client;
 mod machine;
 #[cfg(test)]

@@ -26,15 +26,23 @@ where
 
 /// Starts a server that responds with the number of the connection. Returns its certificate too.
 async fn server() -> (SocketAddr, String) {
+    server_with(|_| ()).await
+}
+
+/// As `server`, with a certificate that `change` modifies.
+async fn server_with(change: fn(&mut rcgen::CertificateParams)) -> (SocketAddr, String) {
     let names = ["registry.test".to_owned(), "127.0.0.1".to_owned()];
-    let own = rcgen::generate_simple_self_signed(names).expect("a certificate");
-    let key = own.signing_key.serialize_der().try_into().expect("a key");
+    let mut parameters = rcgen::CertificateParams::new(names).expect("names");
+    change(&mut parameters);
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let own = parameters.self_signed(&key).expect("a certificate");
+    let key = key.serialize_der().try_into().expect("a key");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_no_client_auth()
-        .with_single_cert(vec![own.cert.der().clone()], key)
+        .with_single_cert(vec![own.der().clone()], key)
         .expect("an identity");
     let config = Arc::new(config);
     let address = listen(move |number, stream| {
@@ -48,7 +56,7 @@ async fn server() -> (SocketAddr, String) {
             }
         }
     });
-    (address.await, own.cert.pem())
+    (address.await, own.pem())
 }
 
 fn trusting(pem: &str) -> Tls {
@@ -106,6 +114,28 @@ async fn a_private_authority_of_the_machine_is_trusted_and_a_missing_bundle_is_s
 
     let tls = Tls::with_bundles(Trust::Machine, None, || bundles.to_vec()).expect("settings");
     assert_eq!(get(&Client::new(tls), &format!("https://{address}/")).await, Some("1".into()));
+}
+
+#[tokio::test]
+async fn an_authority_may_be_the_server_itself_while_name_and_dates_fit() {
+    fn authority(parameters: &mut rcgen::CertificateParams) {
+        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    }
+    let accepts = async |address, bundle: &str, name| {
+        let stream = TcpStream::connect(address).await.expect("a connection");
+        trusting(bundle).connect(name, stream).await.is_ok()
+    };
+    let (address, certificate) = server_with(authority).await;
+    assert!(accepts(address, &certificate, "registry.test").await);
+    assert!(!accepts(address, &certificate, "other.test").await);
+
+    let (expired, expired_certificate) = server_with(|parameters| {
+        authority(parameters);
+        parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    })
+    .await;
+    assert!(!accepts(expired, &expired_certificate, "registry.test").await);
+    assert!(!accepts(address, &expired_certificate, "registry.test").await);
 }
 
 #[tokio::test]

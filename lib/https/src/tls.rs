@@ -1,7 +1,10 @@
 //! The TLS settings of a client: the servers that it trusts, and its own certificate.
+use crate::bundle::BundleVerifier;
 use crate::machine;
 use crate::unverified::NoServerVerification;
 use hyper_rustls::ConfigBuilderExt as _;
+use rustls::client::WebPkiServerVerifier;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -15,7 +18,7 @@ use tokio_rustls::client::TlsStream;
 /// The server certificates that a client accepts.
 #[derive(Clone, Copy)]
 pub enum Trust<'a> {
-    /// Those that one of these CAs (PEM) has signed.
+    /// Those that one of these CAs (PEM) has signed, and these themselves.
     Authorities(&'a [u8]),
     /// Those that a CA of this machine has signed, or a public CA if the machine has none.
     Machine,
@@ -64,9 +67,9 @@ impl Tls {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let builder =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+            ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
         let builder = match trust {
-            Trust::Authorities(pem) => builder.with_root_certificates(authorities(pem)?),
+            Trust::Authorities(pem) => builder.dangerous().with_custom_certificate_verifier(verifier(pem, provider)?),
             Trust::Machine => match machine::roots(&bundles()) {
                 roots if roots.is_empty() => builder.with_webpki_roots(),
                 roots => builder.with_root_certificates(roots),
@@ -125,8 +128,12 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(TlsError::Certificate)
 }
 
-fn authorities(pem: &[u8]) -> Result<RootCertStore, TlsError> {
+fn verifier(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Arc<BundleVerifier>, TlsError> {
+    let authorities = certificates(pem)?;
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(pem)?);
-    if roots.is_empty() { Err(TlsError::NoAuthority) } else { Ok(roots) }
+    roots.add_parsable_certificates(authorities.iter().cloned());
+    // Without revocation lists, this fails only if there are no roots.
+    let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let chains = chains.map_err(|_| TlsError::NoAuthority)?;
+    Ok(Arc::new(BundleVerifier { chains, authorities }))
 }

@@ -70,6 +70,6 @@ impl HttpsClient {
 }
 
 /// hyper's errors name only the step that failed, such as "client error (Connect)".
-fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+pub(super) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     error.source().map_or(error, root_cause)
 }

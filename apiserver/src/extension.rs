@@ -1,0 +1,7 @@
+//! Calls to other people's servers: webhooks, aggregated API servers and token issuers.
+pub mod client;
+mod endpoints;
+pub mod https_client;
+pub(crate) mod outbound_https;
+mod pool;
+pub mod webhook_client;

@@ -1,0 +1,127 @@
+//! What the client keeps for each server that was called recently: TLS settings, endpoints and idle
+//! connections.
+use super::client::{CallError, Server, Trust};
+use super::endpoints::{self, Endpoint};
+use crate::limits::{EXTENSION_IDLE_CONNECTIONS_MAX, EXTENSION_IDLE_TIMEOUT};
+use bytes::Bytes;
+use http_body_util::Full;
+use https::{Identity, Tls};
+use hyper::client::conn::http1::SendRequest;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use store::view::{ResourceSubset, View};
+
+#[derive(Default)]
+pub(super) struct Pool(Arc<Servers>);
+
+type Servers = Mutex<BTreeMap<Server, Arc<KnownServer>>>;
+
+pub(super) struct KnownServer {
+    pub tls: Tls,
+    state: Mutex<ServerState>,
+}
+
+struct ServerState {
+    used: rt::Instant,
+    /// The objects from which `endpoints` was computed.
+    source: ResourceSubset,
+    endpoints: Arc<[Endpoint]>,
+    /// The most recently used connection is the last.
+    idle: Vec<(rt::Instant, Connection)>,
+}
+
+pub(super) struct Connection {
+    pub endpoint: Endpoint,
+    pub sender: SendRequest<Full<Bytes>>,
+}
+
+impl Pool {
+    pub(super) fn server(&self, server: &Server) -> Result<Arc<KnownServer>, CallError> {
+        if let Some(known) = lock(&self.0).get(server) {
+            return Ok(known.clone());
+        }
+        let state = ServerState {
+            used: rt::now(),
+            source: ResourceSubset::default(),
+            endpoints: Arc::default(),
+            idle: Vec::new(),
+        };
+        let known = Arc::new(KnownServer { tls: tls(server)?, state: Mutex::new(state) });
+
+        let mut servers = lock(&self.0);
+        if servers.is_empty() {
+            drop(rt::spawn("extension connections", expire(Arc::downgrade(&self.0))));
+        }
+        Ok(servers.entry(server.clone()).or_insert(known).clone())
+    }
+}
+
+impl KnownServer {
+    /// The ready endpoints in `view`: at least one.
+    pub(super) fn endpoints(
+        &self,
+        view: &View,
+        server: &Server,
+    ) -> Result<Arc<[Endpoint]>, CallError> {
+        let mut state = lock(&self.state);
+        state.used = rt::now();
+        if !state.source.is_current(view) {
+            state.endpoints = endpoints::find(view, &server.address)?.into();
+            state.source = view.part(&endpoints::RESOURCES);
+        }
+        Ok(state.endpoints.clone())
+    }
+
+    pub(super) fn take(&self, endpoint: &Endpoint) -> Option<Connection> {
+        let idle = &mut lock(&self.state).idle;
+        idle.retain(|(_, connection)| !connection.sender.is_closed());
+        let index = idle.iter().rposition(|(_, connection)| connection.endpoint == *endpoint)?;
+        Some(idle.remove(index).1)
+    }
+
+    pub(super) fn keep(&self, connection: Connection) {
+        let idle = &mut lock(&self.state).idle;
+        if idle.len() >= EXTENSION_IDLE_CONNECTIONS_MAX {
+            idle.remove(0);
+        }
+        idle.push((rt::now(), connection));
+    }
+}
+
+/// Closes idle connections and forgets unused servers, until none is left.
+async fn expire(servers: Weak<Servers>) {
+    loop {
+        rt::sleep(EXTENSION_IDLE_TIMEOUT).await;
+        let Some(servers) = servers.upgrade() else { return };
+        let recent = |time: rt::Instant| rt::now().since(time) < EXTENSION_IDLE_TIMEOUT;
+        let mut servers = lock(&servers);
+        servers.retain(|_, known| {
+            let mut state = lock(&known.state);
+            state.idle.retain(|(since, _)| recent(*since));
+            recent(state.used)
+        });
+        if servers.is_empty() {
+            return;
+        }
+    }
+}
+
+fn tls(server: &Server) -> Result<Tls, CallError> {
+    let trust = match &server.trust {
+        Trust::Bundle(pem) => https::Trust::Authorities(pem),
+        Trust::Machine => https::Trust::Machine,
+        Trust::Anyone => https::Trust::Anyone,
+    };
+    let identity = server.identity.as_ref();
+    let identity = identity.map(|own| Identity { certificate: &own.certificate, key: &own.key });
+    match Tls::new(trust, identity) {
+        Ok(tls) => Ok(tls.with_protocol("http/1.1")),
+        Err(error) => {
+            Err(CallError::Configuration(format!("unable to load root certificates: {error}")))
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

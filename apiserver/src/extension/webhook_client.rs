@@ -1,0 +1,103 @@
+//! Posts reviews to the server of a `clientConfig`, for admission and conversion webhooks
+//! (Kubernetes' `util/webhook/client.go`).
+use super::client::{Address, CallError, ExtensionClient, ExtensionRequest, Server, Trust};
+use crate::http::request::JSON;
+use crate::limits::WEBHOOK_ERROR_BYTES_MAX;
+use bytes::Bytes;
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, USER_AGENT};
+use hyper::{HeaderMap, Method, StatusCode, Uri};
+use serde_json::Value;
+use std::time::Duration;
+
+const HTTPS_PORT: u16 = 443;
+
+/// A parsed `WebhookClientConfig`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebhookClient {
+    pub server: Server,
+    pub path: String,
+}
+
+/// Why a webhook did not answer with success.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PostError {
+    #[error("Post {url:?}: {source}")]
+    Call { url: String, source: CallError },
+    /// `body` is cut to `WEBHOOK_ERROR_BYTES_MAX`.
+    #[error("the server responded with the status code {}: {body:?}", code.as_u16())]
+    Status { code: StatusCode, body: String },
+}
+
+impl WebhookClient {
+    /// Parses the `clientConfig` of a webhook configuration or of a CustomResourceDefinition.
+    ///
+    /// # Errors
+    /// If the URL or the `caBundle` is invalid.
+    pub fn new(client_config: &Value) -> Result<Self, CallError> {
+        let trust = Trust::of_ca_bundle(client_config["caBundle"].as_str().unwrap_or_default())?;
+        let (address, path) = match client_config["url"].as_str() {
+            Some(url) => parse_url(url).ok_or_else(|| {
+                CallError::Configuration(format!("{url:?} is not a valid https URL"))
+            })?,
+            None => parse_service(&client_config["service"]),
+        };
+        Ok(Self { server: Server { address, trust, identity: None }, path })
+    }
+
+    /// Posts the JSON `review`, and returns the body of the response.
+    ///
+    /// # Errors
+    /// If the call fails, takes longer than `timeout`, returns more than `bytes_max` or returns a
+    /// status code other than 2xx.
+    pub async fn post(
+        &self,
+        client: &dyn ExtensionClient,
+        review: Bytes,
+        timeout: Duration,
+        bytes_max: usize,
+    ) -> Result<Bytes, PostError> {
+        let path = || format!("{}?timeout={}s", self.path, timeout.as_secs());
+        let headers = HeaderMap::from_iter([
+            (CONTENT_TYPE, JSON),
+            (ACCEPT, HeaderValue::from_static("application/json, */*")),
+            (USER_AGENT, HeaderValue::from_static("kube-apiserver-admission")),
+        ]);
+        let method = Method::POST;
+        let request =
+            ExtensionRequest { method, path: path(), headers, body: review, repeatable: true };
+        let exchange = async {
+            let response = client.send(&self.server, request).await?;
+            Ok((response.code, response.body.collect(bytes_max).await?))
+        };
+
+        match rt::timeout(timeout, exchange).await.unwrap_or(Err(CallError::Timeout)) {
+            Ok((code, body)) if code.is_success() => Ok(body),
+            Ok((code, body)) => {
+                let body = &body[..body.len().min(WEBHOOK_ERROR_BYTES_MAX)];
+                Err(PostError::Status { code, body: String::from_utf8_lossy(body).trim().into() })
+            }
+            Err(source) => {
+                let url = format!("https://{}{}", self.server.address, path());
+                Err(PostError::Call { url, source })
+            }
+        }
+    }
+}
+
+fn parse_url(url: &str) -> Option<(Address, String)> {
+    let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some("https"))?;
+    let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').into();
+    let port = uri.port_u16().unwrap_or(HTTPS_PORT);
+    Some((Address::Host { host, port }, uri.path().to_owned()))
+}
+
+fn parse_service(service: &Value) -> (Address, String) {
+    let text = |field: &str| service[field].as_str().unwrap_or_default();
+    let port = service["port"].as_u64().and_then(|port| u16::try_from(port).ok());
+    let address = Address::Service {
+        namespace: text("namespace").into(),
+        name: text("name").into(),
+        port: port.unwrap_or(HTTPS_PORT),
+    };
+    (address, format!("/{}", text("path").trim_start_matches('/')))
+}
