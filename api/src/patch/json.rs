@@ -52,7 +52,7 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
 }
 
 /// Rewrites Kubernetes' extensions as plain RFC 6902: a negative index counts from the end of a
-/// list, and a `test` without a value tests for null.
+/// list, a `test` without a value tests for null, and a `replace` may add a field to an object.
 fn normalize(document: &Value, operation: &Value) -> Value {
     let mut operation = operation.clone();
     let Some(fields) = operation.as_object_mut() else { return operation };
@@ -69,6 +69,11 @@ fn normalize(document: &Value, operation: &Value) -> Value {
             let counted = resolve_negative_indices(document, path, after);
             fields.insert(field.into(), counted.into());
         }
+    }
+    let parent = fields.get("path").and_then(|path| Some(path.as_str()?.rsplit_once('/')?.0));
+    if what == "replace" && parent.and_then(|at| document.pointer(at)).is_some_and(Value::is_object)
+    {
+        fields.insert("op".into(), "add".into());
     }
     operation
 }
@@ -179,8 +184,10 @@ mod tests {
             {"op": "replace", "path": "/list/-3", "value": 0},
             {"op": "remove", "path": "/deep/-1/a/-2"},
             {"op": "test", "path": "/list/-1", "value": 4},
+            {"op": "replace", "path": "/deep/0/b", "value": 5},
         ]);
-        let new = json!({"metadata": {"name": "x"}, "list": [0, 2, 4], "deep": [{"a": [2]}]});
+        let deep = json!([{"a": [2], "b": 5}]);
+        let new = json!({"metadata": {"name": "x"}, "list": [0, 2, 4], "deep": deep});
         assert_eq!(apply(&old, &patch), Ok(new));
         for patch in [
             json!([{"op": "test", "path": "/metadata/name", "value": null}]),
