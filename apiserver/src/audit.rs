@@ -20,6 +20,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 
+/// Begins the annotations that contain a webhook's patch. They need the level `Request`.
+pub(crate) const PATCH_ANNOTATION_PREFIX: &str = "patch.webhook.admission.k8s.io/";
 /// A successful response up to this size is checked for being a Status.
 const STATUS_BYTES_MAX: usize = 4_096;
 /// Marks an event whose objects were too large, as Kubernetes' truncating backend does.
@@ -124,7 +126,13 @@ fn emit(
     if level == Level::None {
         return;
     }
+    let annotations = context.admission.annotations();
     let mut event = AuditEvent::new(context, stage, level, code);
+    for (key, value) in &annotations {
+        if level >= Level::Request || !key.starts_with(PATCH_ANNOTATION_PREFIX) {
+            event.annotations.entry(key).or_insert(value);
+        }
+    }
     if stage != Stage::RequestReceived {
         complete_object_ref(&mut event, context);
     }

@@ -3,3 +3,4 @@ pub mod decode;
 pub mod negotiation;
 pub mod object;
 pub mod pretty;
+pub mod scale;

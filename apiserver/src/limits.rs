@@ -118,6 +118,23 @@ pub const EXTENSION_IDLE_CONNECTIONS_MAX: usize = 64;
 pub const EXTENSION_IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Endpoints of a Service that one call tries to connect to.
 pub const EXTENSION_ENDPOINTS_TRIED_MAX: usize = 3;
+/// Concurrent calls to one admission webhook, and to all. The first `WEBHOOK_CALLS_RESERVED` calls
+/// to a webhook do not count towards the second limit.
+pub const WEBHOOK_CALLS_MAX: usize = 64;
+pub const ALL_WEBHOOK_CALLS_MAX: usize = 256;
+pub const WEBHOOK_CALLS_RESERVED: usize = 8;
+/// Requests that call one admission webhook or wait for that, shared fairly between clients.
+pub const WEBHOOK_REQUESTS_MAX: usize = 512;
+/// Size of the answer of an admission webhook.
+pub const WEBHOOK_RESPONSE_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// As `WRITE_ATTEMPTS`, for a write that calls a webhook in each attempt.
+pub const WEBHOOK_WRITE_ATTEMPTS: usize = 32;
+/// A webhook's message is cut to this size.
+pub const WEBHOOK_MESSAGE_BYTES_MAX: usize = 32 * 1024;
+/// Warnings, audit annotations and causes that webhooks and policies give one request, each.
+pub const ADMISSION_REMARKS_MAX: usize = 128;
+/// The value of such an annotation is cut to this size.
+pub const ADMISSION_ANNOTATION_BYTES_MAX: usize = 32 * 1024;
 /// How much of a webhook's error page is shown to the client.
 pub const WEBHOOK_ERROR_BYTES_MAX: usize = 512;
 /// How much of an unauthenticated client's body is discarded before responding.

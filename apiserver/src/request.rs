@@ -1,4 +1,5 @@
 //! The parsed request: its path, options, kind and user, and the metadata of its object.
+pub(crate) mod admission_record;
 pub(crate) mod context;
 pub mod info;
 pub(crate) mod metadata;

@@ -104,6 +104,10 @@ impl ApiServer {
             tracing::debug!(parent: &context.span, code, "request served");
             state.metrics.count_request(&context, code, rt::now().since(context.began));
             let response = response.with(AUDIT_ID, &context.audit_id);
+            let response = match context.admission.take_warnings() {
+                warnings if warnings.is_empty() => response,
+                warnings => response.warn(&warnings),
+            };
             let response = state.flows.add_headers(&state.member().view(), &context, response);
             audit::record_response(state, context, response)
         })

@@ -5,6 +5,7 @@ pub mod nodes;
 pub mod operator;
 pub(crate) mod served_kinds;
 
+use crate::admission::cache::AdmissionCache;
 use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
@@ -80,6 +81,7 @@ pub(crate) struct ServerState {
     pub authenticators: TokenAuthenticators,
     served: KindCache,
     pub rbac: RbacAuthorizer,
+    pub admission: AdmissionCache,
     pub flows: FlowClassifier,
     /// The resource of each open watch.
     watches: DashMap<u64, Arc<str>, WatchIdHasher>,
@@ -103,6 +105,7 @@ impl ServerState {
             config,
             served: KindCache::default(),
             rbac: RbacAuthorizer::default(),
+            admission: AdmissionCache::default(),
             flows: FlowClassifier::default(),
             watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
             encoded_events: EncodedEventCache::default(),

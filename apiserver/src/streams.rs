@@ -1,5 +1,6 @@
 //! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node
 //! through the `nodes` interface and write nothing to the Raft log.
+mod connect;
 mod exec;
 mod exec_spdy;
 mod exec_websocket;
@@ -36,13 +37,16 @@ pub fn is_stream(target: &RequestInfo) -> bool {
 
 /// # Errors
 /// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
-pub async fn serve(request: ResourceRequest) -> Result<Response, Status> {
+pub async fn serve(mut request: ResourceRequest) -> Result<Response, Status> {
     if request.past.is_some() {
         return Err(Status::new(
             405,
             "MethodNotAllowed",
             "logs, exec, attach, port-forward and proxy are not available under /asof/",
         ));
+    }
+    if request.target.subresource != "log" {
+        connect::admit(&mut request).await?;
     }
     match request.target.subresource.as_str() {
         "log" => log::log(&request).await,

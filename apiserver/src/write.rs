@@ -13,7 +13,7 @@ pub mod quota;
 pub mod submit;
 pub mod subresource;
 
-use crate::admission::{AdmissionChain, namespace_lifecycle};
+use crate::admission::{self, AdmissionChain, namespace_lifecycle};
 use crate::authentication::token_secret;
 use crate::authorization::rbac::escalation;
 use crate::authorization::{attributes, authorize};
@@ -77,20 +77,16 @@ async fn create_object(
     mut object: Value,
 ) -> Result<(Written, Warnings), Status> {
     let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
-    metadata::reset_for_create(kind, &mut object)?;
-    let view = consistency::for_write(&request.state).await?;
-    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(&object, "name"))
-        .await?;
+    let mut view = view_for_create(request, &object).await?;
 
     let admission = AdmissionChain::new(request, &view, options.dry_run, None);
-    admission.run(strategy.reset_fields, &mut object);
-    kinds::default(kind, &mut object);
-    escalation::create(request, &view, &object)?;
+    admission.reset(&mut object)?;
     // The client owns its fields and their defaults, but not the fields that the next steps add.
     if !options.applies {
         managed_fields::update(request, None, &mut object, options);
     }
-    admission.mutate(&mut object)?;
+    admission.mutate(&mut object).await?;
+    escalation::create(request, &view, &object)?;
     if metadata::needs_generated_name(&object) {
         metadata::generate_name(&mut object);
     }
@@ -99,11 +95,16 @@ async fn create_object(
     let hide_token = token_secret::prepare(request, &view, &mut object);
 
     validation::create(kind, &object)?;
-    let mut warnings = admission.validate(&object)?;
+    let mut warnings =
+        admission.validate(&token_secret::for_admission(&object, hide_token)).await?;
     warnings.extend((strategy.warnings)(&object));
     warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
     warnings.extend(unimplemented::warnings(kind, &object));
 
+    if admission.is_dynamic() && request.origin.admission.webhook_called() {
+        // The namespace may have been deleted, or have got a quota, while the webhook answered.
+        view = Box::pin(view_for_create(request, &object)).await?;
+    }
     if options.dry_run {
         commit::create_dry_run(request, &view, &mut object)?;
         if hide_token {
@@ -116,6 +117,14 @@ async fn create_object(
         Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }),
         warnings,
     ))
+}
+
+/// A view in which the namespace of the new `object` is active.
+async fn view_for_create(request: &ResourceRequest, object: &Value) -> Result<Arc<View>, Status> {
+    let view = consistency::for_write(&request.state).await?;
+    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))
+        .await?;
+    Ok(view)
 }
 
 /// PUT of an object or of a subresource such as `/status`.
@@ -166,13 +175,14 @@ pub async fn guaranteed_update(
     let mut number = 0;
     loop {
         number += 1;
+        admission::check_attempt(request, number)?;
         let (view, current) = read_current(request, number).await?;
         let mut old = crate::encoding::object::value(request, &current);
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change.
         kinds::default(&request.kind, &mut old);
         let (mut new, mut warnings) = change(&current, &old)?;
-        warnings.extend(before_update(request, &view, options, &old, &mut new)?);
+        warnings.extend(before_update(request, &view, options, &old, &mut new).await?);
         if let Some(stored) = stored_template {
             kinds::keep_stored_template(&request.kind, stored, &old, &mut new);
         }
@@ -192,7 +202,7 @@ pub async fn guaranteed_update(
 
 /// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both
 /// admission passes).
-fn before_update(
+async fn before_update(
     request: &ResourceRequest,
     view: &View,
     options: &WriteOptions,
@@ -205,24 +215,21 @@ fn before_update(
     let applied_fields = new["metadata"].get("managedFields").filter(|_| options.applies).cloned();
 
     let admission = AdmissionChain::new(request, view, options.dry_run, Some(old));
-    if main_resource || subresource == "scale" {
-        metadata::keep_server_fields(kind, old, new)?;
-        admission.run(strategy.reset_fields, new);
-    } else {
-        *new = subresource::merge(&admission, old, new);
+    admission.reset(new)?;
+    let mut requested = (!options.applies && admission.is_dynamic()).then(|| new.clone());
+    if admission.mutate(new).await?.is_empty() {
+        requested = None;
     }
-    if main_resource {
-        metadata::check_no_new_finalizers(kind, old, new)?;
-    }
-    kinds::default(kind, new);
     escalation::update(request, view, old, new)?;
-    admission.mutate(new)?;
+    let mut hide_token = false;
     if main_resource {
         admission.run(strategy.prepare, new)?;
-        token_secret::prepare(request, view, new);
+        hide_token = token_secret::prepare(request, view, new);
     }
     metadata::update_generation(kind, old, new);
-    if !options.applies {
+    if let Some(requested) = requested {
+        managed_fields::update_as_requested(request, old, requested, new, options);
+    } else if !options.applies {
         managed_fields::update(request, Some(old), new, options);
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
@@ -230,7 +237,7 @@ fn before_update(
     (strategy.update_unmanaged_fields)(old, new);
 
     validation::update(kind, old, new, subresource)?;
-    let mut warnings = admission.validate(new)?;
+    let mut warnings = admission.validate(&token_secret::for_admission(new, hide_token)).await?;
     if main_resource {
         warnings.extend((strategy.warnings)(new));
         warnings.extend(kinds::core::pod::warnings::on_write(kind, Some(old), new));
@@ -264,7 +271,8 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
         metadata::check_uid_unchanged(request, current, configuration)?;
         Ok((managed_fields::apply(request, Some(old), configuration, options)?, Vec::new()))
     };
-    for _ in 0..WRITE_ATTEMPTS {
+    for attempt in 1..=WRITE_ATTEMPTS {
+        admission::check_attempt(request, attempt)?;
         match guaranteed_update(request, options, conditional, change).await {
             Ok((written, warnings)) => {
                 return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
@@ -315,9 +323,10 @@ async fn delete_object(
     options: &DeleteOptions,
 ) -> Result<Response, Status> {
     for attempt in 1..=WRITE_ATTEMPTS {
+        admission::check_attempt(request, attempt)?;
         let (view, current) = read_current(request, attempt).await?;
         deletion::check_preconditions(request, options, &current)?;
-        let outcome = deletion::plan(request, &view, options, &current)?;
+        let outcome = deletion::plan(request, &view, options, &current).await?;
         let removed = matches!(outcome, DeleteOutcome::Removed(_));
         let writes = match outcome {
             DeleteOutcome::Marked(object) if options.dry_run => {

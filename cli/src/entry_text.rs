@@ -58,14 +58,17 @@ pub(crate) fn format_entry(entry: &Value) -> String {
     lines
 }
 
-/// Formats the API server's note: the authorizing rule, the source address, the impersonator and
-/// the audit id.
+/// Formats the API server's note: the authorizing rule, the source address, the impersonator,
+/// the audit id and the webhooks that changed the object.
 fn format_origin(note: &str) -> Option<String> {
     let note: serde_json::Value = serde_json::from_str(note).ok()?;
     let mut line = format!("    allowed: {}", note["rule"].as_str()?);
-    for (member, label) in
-        [("from", ", from "), ("by", ", impersonated by "), ("audit", ", audit id ")]
-    {
+    for (member, label) in [
+        ("from", ", from "),
+        ("by", ", impersonated by "),
+        ("audit", ", audit id "),
+        ("admission", "; "),
+    ] {
         if let Some(text) = note[member].as_str() {
             line += label;
             line += text;

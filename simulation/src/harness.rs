@@ -336,12 +336,8 @@ impl Harness {
         let log = match Log::open(disk.clone(), options) {
             Ok(log) => log,
             Err(error) if error.lost() => {
-                return self.handle_damage(
-                    node,
-                    life,
-                    "damage found at a start",
-                    error.to_string(),
-                );
+                let error = error.to_string();
+                return self.handle_damage(node, life, "damage found at a start", error);
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };

@@ -45,7 +45,7 @@ pub(super) struct AuditEvent<'a> {
     request_received_timestamp: String,
     stage_timestamp: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) annotations: BTreeMap<&'static str, &'a str>,
+    pub(super) annotations: BTreeMap<&'a str, &'a str>,
 }
 
 /// The requested object. Empty fields are omitted.

@@ -3,8 +3,8 @@
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
-use crate::limits::{ISSUER_KEYS_TTL, ISSUER_REFRESH_MIN};
 use crate::extension::outbound_https::HttpsClient;
+use crate::limits::{ISSUER_KEYS_TTL, ISSUER_REFRESH_MIN};
 use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;

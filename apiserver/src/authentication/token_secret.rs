@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::object::Object;
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::sync::Arc;
 use store::view::View;
 
@@ -33,6 +34,16 @@ pub fn hide_token(secret: &mut Value) {
     if let Some(data) = secret["data"].as_object_mut() {
         data.remove("token");
     }
+}
+
+/// `object` as webhooks and policies see it: without a token that `prepare` has just signed.
+#[must_use]
+pub fn for_admission(object: &Value, has_new_token: bool) -> Cow<'_, Value> {
+    let mut shown = Cow::Borrowed(object);
+    if has_new_token {
+        hide_token(shown.to_mut());
+    }
+    shown
 }
 
 /// The Secret as it is returned to its creator.

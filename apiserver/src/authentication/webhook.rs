@@ -2,10 +2,10 @@
 //! server.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::token_cache::TokenCache;
+use crate::extension::outbound_https::HttpsClient;
 use crate::limits::{
     WEBHOOK_ACCEPTED_TTL, WEBHOOK_ATTEMPTS, WEBHOOK_REJECTED_TTL, WEBHOOK_RETRY_DELAY,
 };
-use crate::extension::outbound_https::HttpsClient;
 use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;

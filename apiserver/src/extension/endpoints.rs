@@ -59,7 +59,8 @@ pub(super) fn find(view: &View, address: &Address) -> Result<Vec<Endpoint>, Call
 /// A slice can only name a pod of its own namespace.
 fn endpoint(namespace: &Arc<str>, one: discovery_v1::Endpoint<'_>, port: u16) -> Option<Endpoint> {
     let target = one.target_ref();
-    if target.kind() == "Pod" && (target.namespace().is_empty() || target.namespace() == &**namespace)
+    if target.kind() == "Pod"
+        && (target.namespace().is_empty() || target.namespace() == &**namespace)
     {
         let (namespace, name) = (namespace.clone(), target.name().into());
         return Some(Endpoint::Pod { namespace, name, port });

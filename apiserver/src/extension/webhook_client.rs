@@ -3,6 +3,8 @@
 use super::client::{Address, CallError, ExtensionClient, ExtensionRequest, Server, Trust};
 use crate::http::request::JSON;
 use crate::limits::WEBHOOK_ERROR_BYTES_MAX;
+use api::admission::webhook::{self, ClientConfig};
+use api::typed::admissionregistration_v1::WebhookClientConfig;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method, StatusCode, Uri};
@@ -32,14 +34,27 @@ impl WebhookClient {
     /// Parses the `clientConfig` of a webhook configuration or of a CustomResourceDefinition.
     ///
     /// # Errors
-    /// If the URL or the `caBundle` is invalid.
+    /// If the URL is invalid.
     pub fn new(client_config: &Value) -> Result<Self, CallError> {
-        let trust = Trust::of_ca_bundle(client_config["caBundle"].as_str().unwrap_or_default())?;
-        let (address, path) = match client_config["url"].as_str() {
-            Some(url) => parse_url(url).ok_or_else(|| {
+        Self::of(&ClientConfig::new(WebhookClientConfig::new(client_config)))
+    }
+
+    /// # Errors
+    /// If the URL is invalid.
+    pub fn of(config: &ClientConfig) -> Result<Self, CallError> {
+        let trust = match config.ca_bundle.clone() {
+            pem if pem.is_empty() => Trust::Machine,
+            pem => Trust::Bundle(pem.into()),
+        };
+        let (address, path) = match &config.address {
+            webhook::Address::Url(url) => parse_url(url).ok_or_else(|| {
                 CallError::Configuration(format!("{url:?} is not a valid https URL"))
             })?,
-            None => parse_service(&client_config["service"]),
+            webhook::Address::Service { namespace, name, port, path } => {
+                let (namespace, name) = (namespace.as_str().into(), name.as_str().into());
+                let path = format!("/{}", path.trim_start_matches('/'));
+                (Address::Service { namespace, name, port: *port }, path)
+            }
         };
         Ok(Self { server: Server { address, trust, identity: None }, path })
     }
@@ -56,7 +71,7 @@ impl WebhookClient {
         timeout: Duration,
         bytes_max: usize,
     ) -> Result<Bytes, PostError> {
-        let path = || format!("{}?timeout={}s", self.path, timeout.as_secs());
+        let path = || format!("{}?timeout={}s", self.path, timeout.as_millis().div_ceil(1_000));
         let headers = HeaderMap::from_iter([
             (CONTENT_TYPE, JSON),
             (ACCEPT, HeaderValue::from_static("application/json, */*")),
@@ -89,15 +104,4 @@ fn parse_url(url: &str) -> Option<(Address, String)> {
     let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').into();
     let port = uri.port_u16().unwrap_or(HTTPS_PORT);
     Some((Address::Host { host, port }, uri.path().to_owned()))
-}
-
-fn parse_service(service: &Value) -> (Address, String) {
-    let text = |field: &str| service[field].as_str().unwrap_or_default();
-    let port = service["port"].as_u64().and_then(|port| u16::try_from(port).ok());
-    let address = Address::Service {
-        namespace: text("namespace").into(),
-        name: text("name").into(),
-        port: port.unwrap_or(HTTPS_PORT),
-    };
-    (address, format!("/{}", text("path").trim_start_matches('/')))
 }

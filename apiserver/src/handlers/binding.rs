@@ -1,4 +1,5 @@
 //! `pods/binding` and `bindings`: assigns a pod to the node that the client names.
+use crate::admission;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
@@ -28,12 +29,14 @@ pub(crate) fn created(request: &ResourceRequest) -> Result<Response, Status> {
 pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &request.query)?;
     let decoded = decode::message(&request.http, "api.core.v1.Binding", options.validation)?;
-    let decode::Decoded { value: binding, warnings } =
+    let decode::Decoded { value: mut binding, warnings } =
         decoded.ok_or_else(|| Status::bad_request("a Binding is required"))?;
-    let name = metadata::text(&binding, "name");
-    if !request.target.subresource.is_empty() && name != request.target.name {
+    let target = &request.target;
+    if !target.subresource.is_empty() && metadata::text(&binding, "name") != target.name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
+    admission::admit_body(request, options.dry_run, &mut binding).await?;
+    let name = metadata::text(&binding, "name");
     let node = target_node(&binding)?;
     let conflict = |reason: &str| Status::conflict("", "pods/binding", name, reason);
     let key = model::object::key::Key::new("pods", &request.target.namespace, name);

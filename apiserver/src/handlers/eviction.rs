@@ -1,6 +1,7 @@
 //! `pods/eviction`: deletes a pod if its PodDisruptionBudget allows it. One command updates the
 //! budget and deletes the pod, so a failed eviction costs nothing and two evictions cannot use the
 //! same allowance. The disruption controller computes the allowance.
+use crate::admission;
 use crate::encoding::decode;
 use crate::handlers::binding::created;
 use crate::http::request::Response;
@@ -27,13 +28,16 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     let validation = write_options("CreateOptions", &request.query)?.validation;
     let decoded = decode::message(&request.http, "api.policy.v1.Eviction", validation)?;
-    let (eviction, warnings) =
+    let (mut eviction, warnings) =
         decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
     let named = crate::request::metadata::text(&eviction, "name");
     if !named.is_empty() && named != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
+    let dry_run = delete_options(&request.query, eviction.get("deleteOptions"))?.dry_run;
+    admission::admit_body(request, dry_run, &mut eviction).await?;
     let options = delete_options(&request.query, eviction.get("deleteOptions"))?;
+    let options = DeleteOptions { dry_run, ..options };
     for _ in 0..WRITE_ATTEMPTS {
         let view = consistency::newest(&request.state).await?;
         let pod = view
@@ -41,7 +45,7 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
             .cloned()
             .ok_or_else(|| request.not_found())?;
         deletion::check_preconditions(request, &options, &pod)?;
-        let mut writes = deletion_writes(request, &view, &options, &pod)?;
+        let mut writes = deletion_writes(request, &view, &options, &pod).await?;
         writes.extend(consume_budget(request, &view, &pod)?);
         if writes.is_empty() || options.dry_run {
             return created(request).map(|answer| answer.warn(&warnings));
@@ -58,13 +62,13 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
 }
 
 /// The writes that remove the pod or mark it for deletion.
-fn deletion_writes(
+async fn deletion_writes(
     request: &ResourceRequest,
     view: &View,
     options: &DeleteOptions,
     pod: &Arc<Object>,
 ) -> Result<Vec<Write>, Status> {
-    let mut outcome = deletion::plan(request, view, options, pod)?;
+    let mut outcome = deletion::plan(request, view, options, pod).await?;
     if let DeleteOutcome::Marked(value) = &mut outcome {
         set_disruption_target(value);
     }

@@ -2,6 +2,7 @@
 mod access;
 mod rules;
 
+use crate::admission;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
     let decoded = decode::object(request, crate::request::options::FieldValidation::Ignore).await?;
     let mut review = decoded.value;
+    admission::admit_body(request, request.query.get("dryRun").is_some(), &mut review).await?;
     review["status"] = match &*request.kind.kind {
         "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
             access::evaluate(request, &mut review).await?

@@ -1,5 +1,5 @@
 //! The `token` subresource of a ServiceAccount. A TokenRequest is not stored.
-use crate::admission::node_restriction;
+use crate::admission::{self, node_restriction};
 use crate::authentication::token_request;
 use crate::authorization;
 use crate::encoding::{decode, object};
@@ -15,9 +15,10 @@ use serde_json::{Value, json};
 /// # Errors
 /// 404 if the account does not exist; 400, 409 or 422 for an invalid request.
 pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
-    write_options("CreateOptions", &request.query)?;
+    let options = write_options("CreateOptions", &request.query)?;
     let mut body = decode::untyped(&request.http)?.unwrap_or_else(|| json!({}));
     check_type_meta(&mut body)?;
+    admission::admit_body(request, options.dry_run, &mut body).await?;
     let ResourceRequest { target, state, .. } = request;
     let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;
     let view = consistency::for_write(state).await?;

@@ -4,6 +4,7 @@ use crate::authorization::attributes;
 use crate::filters::holder::Holder;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
+use crate::request::admission_record::AdmissionRecord;
 use crate::request::info::RequestInfo;
 use api::audit::AuditAttributes;
 use api::authorization::AuthorizationAttributes;
@@ -29,11 +30,12 @@ pub struct RequestOrigin {
     pub rule: Arc<str>,
     /// The authenticated user, if the request uses impersonation.
     pub impersonator: Option<Box<str>>,
+    pub admission: AdmissionRecord,
 }
 
 impl RequestOrigin {
     /// The note of a command: `{"audit": id, "by": impersonator, "from": address, "rule":
-    /// authorizing rule}`.
+    /// authorizing rule, "admission": "changed by webhook NAME, NAME"}`.
     #[must_use]
     pub fn note(&self) -> Box<str> {
         let mut note = json!({"audit": &*self.audit_id, "rule": &*self.rule});
@@ -42,6 +44,9 @@ impl RequestOrigin {
         }
         if let Some(by) = &self.impersonator {
             note["by"] = (&**by).into();
+        }
+        if let Some(changes) = self.admission.changes() {
+            note["admission"] = changes.into();
         }
         note.to_string().into()
     }
@@ -67,6 +72,7 @@ pub struct RequestContext {
     pub kind_served: bool,
     pub rule: Option<Arc<str>>,
     pub dry_run: bool,
+    pub admission: AdmissionRecord,
     /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
     pub span: Span,
 }
@@ -93,6 +99,7 @@ impl RequestContext {
             kind_served: false,
             rule: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
+            admission: AdmissionRecord::default(),
             span: tracing::debug_span!(
                 "request",
                 method = %request.method,
@@ -131,6 +138,7 @@ impl RequestContext {
             audit_id: self.audit_id.clone(),
             from: self.from,
             rule: self.describe_rule(),
+            admission: self.admission.clone(),
             impersonator: self
                 .impersonated
                 .as_ref()

@@ -1,5 +1,6 @@
 //! DELETE of a collection: deletes the selected objects in batches, with one command for each
 //! batch.
+use crate::admission::{self, AdmissionChain};
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
 use crate::read::list::{page, respond};
@@ -9,6 +10,7 @@ use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::write::deletion;
 use crate::write::submit::submit;
+use api::admission::request::Operation;
 use api::status::Status;
 use model::object::Object;
 use serde_json::json;
@@ -23,10 +25,17 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     // With a limit, only the page that a list would return is deleted.
     let mut objects = page(request, &list, &selection).await?.objects;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
-    if !options.dry_run {
-        for batch in batches(&objects, |object| object.bytes.len()) {
-            delete_batch(request, &options, batch).await?;
-        }
+    let view = request.state.member().view();
+    // A conflict in a batch would make webhooks see all of its objects again.
+    let batches = if AdmissionChain::of(request, &view, Operation::Delete, false, None).is_dynamic()
+    {
+        objects.chunks(1).collect()
+    } else {
+        batches(&objects, |object| object.bytes.len())
+    };
+    drop(view);
+    for batch in batches {
+        delete_batch(request, &options, batch).await?;
     }
     let meta = json!({"resourceVersion": request.state.member().view().revision().to_string()});
     respond(request, meta, objects).await
@@ -58,7 +67,8 @@ async fn delete_batch(
     options: &DeleteOptions,
     batch: &[Arc<Object>],
 ) -> Result<(), Status> {
-    for _ in 0..WRITE_ATTEMPTS {
+    for attempt in 1..=WRITE_ATTEMPTS {
+        admission::check_attempt(request, attempt)?;
         let view = consistency::newest(&request.state).await?;
         let mut writes = Vec::with_capacity(batch.len());
         for object in batch {
@@ -68,11 +78,13 @@ async fn delete_batch(
             else {
                 continue;
             };
-            writes.extend(
-                deletion::plan(request, &view, options, current)?.into_writes(request, current)?,
-            );
+            let outcome = deletion::plan(request, &view, options, current).await?;
+            writes.extend(outcome.into_writes(request, current)?);
         }
-        if writes.is_empty() || submit(request, view.revision(), writes).await?.is_ok() {
+        if writes.is_empty() || options.dry_run {
+            return Ok(());
+        }
+        if submit(request, view.revision(), writes).await?.is_ok() {
             return Ok(());
         }
     }

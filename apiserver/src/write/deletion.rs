@@ -97,12 +97,11 @@ pub fn check_preconditions(
     Ok(())
 }
 
-/// Runs validating admission, then applies the propagation policy, the finalizers and the grace
-/// period.
+/// Runs admission, then applies the propagation policy, the finalizers and the grace period.
 ///
 /// # Errors
-/// 403 from an admission plug-in, 400 for an object with damaged metadata.
-pub fn plan(
+/// The rejection of admission, 400 for an object with damaged metadata.
+pub async fn plan(
     request: &ResourceRequest,
     view: &View,
     options: &DeleteOptions,
@@ -110,14 +109,16 @@ pub fn plan(
 ) -> Result<DeleteOutcome, Status> {
     let strategy = &kinds::strategy(&request.kind).delete;
     let old = object::value(request, current);
-    // For admission, an eviction is the creation of an Eviction.
-    let operation = if request.target.subresource == "eviction" {
-        Operation::Create
+    if request.target.subresource == "eviction" {
+        // An eviction is the creation of an Eviction, which webhooks have seen already.
+        AdmissionChain::of(request, view, Operation::Create, options.dry_run, Some(&old))
+            .validate_with_plugins(&old)?;
     } else {
-        Operation::Delete
-    };
-    AdmissionChain { request, view, operation, dry_run: options.dry_run, old: Some(&old) }
-        .validate(&old)?;
+        let admission =
+            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(&old));
+        admission.mutate(&mut Value::Null).await?;
+        admission.validate(&old).await?;
+    }
 
     let mut new = old.clone();
     let meta = metadata::fields_mut(&request.kind, &mut new)?;

@@ -64,6 +64,23 @@ pub fn update(
     }
 }
 
+/// As `update`, if admission has changed `requested` into `new`: the client does not own those
+/// changes.
+pub fn update_as_requested(
+    request: &ResourceRequest,
+    old: &Value,
+    mut requested: Value,
+    new: &mut Value,
+    options: &WriteOptions,
+) {
+    update(request, Some(old), &mut requested, options);
+    let Some(metadata) = new["metadata"].as_object_mut() else { return };
+    match requested["metadata"].get_mut("managedFields") {
+        Some(fields) => metadata.insert("managedFields".into(), fields.take()),
+        None => metadata.remove("managedFields"),
+    };
+}
+
 fn now() -> String {
     rt::wall().rfc3339().to_string()
 }

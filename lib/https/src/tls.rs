@@ -66,10 +66,12 @@ impl Tls {
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
-        let builder =
-            ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
+        let builder = ClientConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()?;
         let builder = match trust {
-            Trust::Authorities(pem) => builder.dangerous().with_custom_certificate_verifier(verifier(pem, provider)?),
+            Trust::Authorities(pem) => {
+                builder.dangerous().with_custom_certificate_verifier(verifier(pem, provider)?)
+            }
             Trust::Machine => match machine::roots(&bundles()) {
                 roots if roots.is_empty() => builder.with_webpki_roots(),
                 roots => builder.with_root_certificates(roots),

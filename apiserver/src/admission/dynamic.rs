@@ -1,0 +1,215 @@
+//! Dynamic admission: runs the webhooks that match one request (Kubernetes' mutating and
+//! validating `dispatcher.go`).
+use super::cache::Loaded;
+use super::patch;
+use super::review::JSON_PATCH;
+use super::webhook::{CallContext, Verdict, WebhookCaller, internal_error};
+use crate::audit::PATCH_ANNOTATION_PREFIX;
+use crate::request::resource::ResourceRequest;
+use api::admission::attributes::Attributes;
+use api::admission::webhook::Webhook;
+use api::kind::{Kind, Schema};
+use api::kinds;
+use api::kinds::registry::KindRegistry;
+use api::status::Status;
+use api::typed::ReinvocationPolicy;
+use serde_json::{Value, json};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::view::View;
+
+const MUTATION: &str = "mutation.webhook.admission.k8s.io/";
+const VALIDATING: &str = "validating.webhook.admission.k8s.io/";
+
+pub(super) struct DynamicAdmission<'a> {
+    request: &'a ResourceRequest,
+    view: &'a View,
+    loaded: &'a Loaded,
+    kinds: Arc<KindRegistry>,
+}
+
+/// The state of the mutating pass, which has one or two rounds.
+#[derive(Default)]
+pub(super) struct Mutations {
+    /// 0, or 1 for the reinvocation.
+    pub round: usize,
+    /// The names of the webhooks that changed the object, each once.
+    pub changed_by: Vec<String>,
+    /// The indices of the called webhooks that have `reinvocationPolicy: IfNeeded`.
+    reinvocable: Vec<usize>,
+    /// Those of them whose result was changed afterwards.
+    outdated: BTreeSet<usize>,
+}
+
+impl Mutations {
+    /// Notes that the object has changed since the calls so far.
+    pub(super) fn outdate(&mut self) {
+        self.outdated.extend(self.reinvocable.drain(..));
+    }
+
+    fn record_change(&mut self, name: &str) {
+        self.outdate();
+        if !self.changed_by.iter().any(|known| known == name) {
+            self.changed_by.push(name.to_owned());
+        }
+    }
+}
+
+impl<'a> DynamicAdmission<'a> {
+    pub(super) fn new(request: &'a ResourceRequest, view: &'a View, loaded: &'a Loaded) -> Self {
+        Self { request, view, loaded, kinds: request.state.kinds(view) }
+    }
+
+    /// Runs one round of the mutating webhooks, one at a time. Returns whether they changed
+    /// `attributes.object`.
+    pub(super) async fn mutate(
+        &self,
+        attributes: &mut Attributes,
+        mutations: &mut Mutations,
+    ) -> Result<bool, Status> {
+        let mut changed = false;
+        for (index, caller) in self.loaded.mutating.iter().enumerate() {
+            if mutations.round > 0 && !mutations.outdated.contains(&index) {
+                continue;
+            }
+            let Some(shown) = self.input_of(&caller.webhook, attributes).await? else { continue };
+            let position = format!("round_{}_index_{index}", mutations.round);
+            if let Some(object) = self.call_mutating(caller, &shown, &position).await? {
+                let version = shown.kind.clone();
+                attributes.object =
+                    self.convert(attributes, object, &version, &attributes.kind).await?;
+                mutations.record_change(&caller.webhook.name);
+                changed = true;
+            }
+            if caller.webhook.reinvocation_policy == ReinvocationPolicy::IfNeeded {
+                mutations.reinvocable.push(index);
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Calls the validating webhooks in parallel. The first refusal in their order counts.
+    pub(super) async fn validate(&self, attributes: &Attributes) -> Result<(), Status> {
+        let mut matching = Vec::new();
+        for caller in &self.loaded.validating {
+            if let Some(shown) = self.input_of(&caller.webhook, attributes).await? {
+                matching.push((caller, shown));
+            }
+        }
+        if matching.is_empty() {
+            return Ok(());
+        }
+
+        let context = self.context();
+        let calls: Vec<_> =
+            matching.iter().map(|(caller, shown)| caller.call(&context, shown)).collect();
+        let verdicts = futures::future::join_all(calls).await;
+        for (index, (verdict, (caller, _))) in verdicts.iter().zip(&matching).enumerate() {
+            if matches!(verdict, Ok(Verdict::FailedOpen)) {
+                let key = format!("failed-open.{VALIDATING}round_0_index_{index}");
+                context.record.annotate(key, &caller.webhook.name);
+            }
+        }
+        verdicts.into_iter().try_for_each(|verdict| verdict.map(drop))
+    }
+
+    /// The request as `webhook` must see it; `None` if the webhook is not to be called.
+    async fn input_of<'b>(
+        &self,
+        webhook: &Webhook,
+        attributes: &'b Attributes,
+    ) -> Result<Option<Cow<'b, Attributes>>, Status> {
+        let Some(kind) = webhook.matcher.matches(attributes, self.view, &self.kinds)? else {
+            return Ok(None);
+        };
+        Ok(Some(self.in_version(attributes, kind).await?))
+    }
+
+    /// Returns the object if the webhook changed it. `position` ends the keys of audit annotations.
+    async fn call_mutating(
+        &self,
+        caller: &WebhookCaller,
+        shown: &Attributes,
+        position: &str,
+    ) -> Result<Option<Value>, Status> {
+        let Webhook { name, configuration, .. } = &*caller.webhook;
+        let context = self.context();
+        let (record, mut changed) = (context.record, None);
+        match caller.call(&context, shown).await? {
+            Verdict::Allowed { patch: None } => {}
+            Verdict::Allowed { patch: Some(patch) } => {
+                let patched = patch::apply(self.request, shown, &patch).map_err(|reason| {
+                    internal_error(&format!("admission webhook {name:?} {reason}"))
+                })?;
+                changed = (patched != shown.object).then_some(patched);
+                if self.request.state.config.audit.is_some() {
+                    let value = json!({
+                        "configuration": configuration, "webhook": name,
+                        "patch": patch, "patchType": JSON_PATCH,
+                    });
+                    let key = format!("{PATCH_ANNOTATION_PREFIX}{position}");
+                    record.annotate(key, &value.to_string());
+                }
+            }
+            Verdict::FailedOpen => {
+                record.annotate(format!("failed-open.{MUTATION}{position}"), name)
+            }
+        }
+
+        let value =
+            json!({"configuration": configuration, "webhook": name, "mutated": changed.is_some()});
+        record.annotate(format!("{MUTATION}{position}"), &value.to_string());
+        Ok(changed)
+    }
+
+    /// `attributes` with both objects in the version `kind`, for `matchPolicy: Equivalent`.
+    async fn in_version<'b>(
+        &self,
+        attributes: &'b Attributes,
+        kind: Arc<Kind>,
+    ) -> Result<Cow<'b, Attributes>, Status> {
+        if is_same_version(&kind, &attributes.kind) {
+            return Ok(Cow::Borrowed(attributes));
+        }
+        let mut converted = Attributes { kind, ..attributes.clone() };
+        for object in [&mut converted.object, &mut converted.old_object] {
+            *object =
+                self.convert(attributes, object.take(), &attributes.kind, &converted.kind).await?;
+        }
+        Ok(Cow::Owned(converted))
+    }
+
+    /// Converts an object of `attributes` between two versions of its kind.
+    async fn convert(
+        &self,
+        attributes: &Attributes,
+        object: Value,
+        from: &Arc<Kind>,
+        to: &Arc<Kind>,
+    ) -> Result<Value, Status> {
+        if object.is_null() || is_same_version(from, to) || !attributes.has_parent_kind() {
+            return Ok(object);
+        }
+        let mut object = kinds::from_storage(to, kinds::to_storage(from, &object).into_owned());
+        object["apiVersion"] = to.api_version().into();
+        if let Schema::Custom(schema) = &to.schema {
+            schema.prune(&mut object);
+        }
+        Ok(object)
+    }
+
+    fn context(&self) -> CallContext<'a> {
+        let ResourceRequest { state, holder, origin, .. } = self.request;
+        CallContext {
+            client: &*state.config.extensions,
+            all_calls: &state.admission.all_calls,
+            holder,
+            record: &origin.admission,
+        }
+    }
+}
+
+fn is_same_version(one: &Kind, other: &Kind) -> bool {
+    one.version == other.version && one.group == other.group
+}

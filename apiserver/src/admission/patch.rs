@@ -1,0 +1,87 @@
+//! Applies the patch of a mutating webhook, and decodes the result as a client's object would be.
+use crate::request::metadata;
+use crate::request::resource::ResourceRequest;
+use api::admission::attributes::Attributes;
+use api::admission::request::Operation;
+use api::schema::{fields, structure};
+use api::{kinds, schema};
+use serde_json::Value;
+
+/// Metadata that keeps its value, whatever a patch says.
+const KEPT: [&str; 4] = ["namespace", "uid", "resourceVersion", "managedFields"];
+
+/// Returns the patched object of `attributes`. The error continues "the webhook ...".
+pub(super) fn apply(
+    request: &ResourceRequest,
+    attributes: &Attributes,
+    patch: &Value,
+) -> Result<Value, String> {
+    let is_exec = matches!(attributes.subresource.as_str(), "exec" | "attach");
+    if attributes.object.is_null() || (attributes.operation == Operation::Connect && !is_exec) {
+        return Err(
+            "attempted to modify the object, which is not supported for this operation".into()
+        );
+    }
+    let patched = api::patch::json::apply(&attributes.object, patch)
+        .map_err(|status| format!("returned a patch that cannot be applied: {status}"))?;
+    accept(request, attributes, patched)
+}
+
+/// Prunes and defaults `patched`, which is to replace the object of `attributes`, and checks that
+/// it is still the same object. The error is as that of `apply`.
+pub(super) fn accept(
+    request: &ResourceRequest,
+    attributes: &Attributes,
+    mut patched: Value,
+) -> Result<Value, String> {
+    let before = &attributes.object;
+    let changed = |field: &str| format!("changed the {field} of the object, which is not allowed");
+    for field in ["apiVersion", "kind"] {
+        if patched.get(field) != before.get(field) {
+            return Err(changed(field));
+        }
+    }
+    prune(attributes, &mut patched)
+        .map_err(|reason| format!("returned a patch whose result cannot be decoded: {reason}"))?;
+    if attributes.operation == Operation::Connect {
+        return Ok(patched);
+    }
+
+    let differs = |field: &str| metadata::text(&patched, field) != metadata::text(before, field);
+    if differs("name") && !request.target.name.is_empty() {
+        return Err(changed("name"));
+    }
+    for field in ["namespace", "uid"] {
+        let are_set = [before, &patched].iter().all(|one| !metadata::text(one, field).is_empty());
+        if are_set && differs(field) {
+            return Err(changed(field));
+        }
+    }
+    let kept =
+        metadata::fields_mut(&attributes.kind, &mut patched).map_err(|_| changed("metadata"))?;
+    for field in KEPT {
+        match before["metadata"].get(field) {
+            Some(value) => kept.insert(field.into(), value.clone()),
+            None => kept.remove(field),
+        };
+    }
+
+    if attributes.has_parent_kind() {
+        kinds::default(&attributes.kind, &mut patched);
+    }
+    Ok(patched)
+}
+
+fn prune(attributes: &Attributes, object: &mut Value) -> Result<(), String> {
+    let body = match attributes.subresource.as_str() {
+        _ if attributes.has_parent_kind() => {
+            return schema::read_fields(&attributes.kind, object).map(drop);
+        }
+        "binding" => "api.core.v1.Binding",
+        "eviction" => "api.policy.v1.Eviction",
+        "scale" => "api.autoscaling.v1.Scale",
+        "token" => "api.authentication.v1.TokenRequest",
+        _ => return Ok(()),
+    };
+    structure::message(body).map_or(Ok(()), |message| fields::check(message, object).map(drop))
+}

@@ -1,0 +1,220 @@
+//! Encodes an AdmissionReview and checks the webhook's answer, in the versions v1 and v1beta1
+//! (Kubernetes' `webhook/request/admissionreview.go`).
+use crate::limits::{ADMISSION_REMARKS_MAX, WEBHOOK_MESSAGE_BYTES_MAX};
+use api::admission::attributes::Attributes;
+use api::format::base64;
+use api::status::{Cause, Status};
+use bytes::Bytes;
+use model::object::Uid;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+const V1: &str = "admission.k8s.io/v1";
+const V1BETA1: &str = "admission.k8s.io/v1beta1";
+const KIND: &str = "AdmissionReview";
+pub(super) const JSON_PATCH: &str = "JSONPatch";
+
+/// The reasons of a Status and of its causes that clients know. A webhook's other reasons are
+/// dropped.
+const REASONS: &str = "AlreadyExists BadRequest Conflict Expired Forbidden Gone InternalError \
+    Invalid MethodNotAllowed NotAcceptable NotFound RequestEntityTooLarge ServerTimeout \
+    ServiceUnavailable Timeout TooManyRequests Unauthorized UnsupportedMediaType \
+    FieldValueDuplicate FieldValueForbidden FieldValueInvalid FieldValueNotFound \
+    FieldValueNotSupported FieldValueRequired FieldValueTooLong FieldValueTooMany \
+    FieldValueTypeInvalid";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Mutating,
+    Validating,
+}
+
+/// One question to one webhook.
+pub(super) struct Review {
+    api_version: &'static str,
+    uid: String,
+}
+
+/// The checked `response` of an AdmissionReview.
+pub(super) struct Answer {
+    /// A list of JSON Patch operations that is not empty.
+    pub patch: Option<Value>,
+    pub denial: Option<Status>,
+    pub warnings: Vec<String>,
+    pub annotations: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Sent<'a> {
+    kind: &'static str,
+    api_version: &'static str,
+    request: SentRequest<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SentRequest<'a> {
+    uid: &'a str,
+    #[serde(flatten)]
+    attributes: Value,
+    object: &'a Value,
+    old_object: &'a Value,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Received {
+    kind: Option<String>,
+    api_version: Option<String>,
+    response: Option<ReceivedResponse>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ReceivedResponse {
+    uid: Option<String>,
+    allowed: Option<bool>,
+    status: Option<Value>,
+    patch: Option<GoBytes>,
+    patch_type: Option<String>,
+    warnings: Option<Vec<String>>,
+    audit_annotations: Option<BTreeMap<String, String>>,
+}
+
+/// Go decodes a `[]byte` from both forms, and some libraries send the second.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum GoBytes {
+    Base64(String),
+    Numbers(Vec<u8>),
+}
+
+impl Review {
+    /// Uses the first of the webhook's `versions` that is known.
+    pub(super) fn new(versions: &[String]) -> Result<Self, String> {
+        let known = versions.iter().find_map(|version| match version.as_str() {
+            "v1" => Some(V1),
+            "v1beta1" => Some(V1BETA1),
+            _ => None,
+        });
+        let api_version =
+            known.ok_or("webhook does not accept known AdmissionReview versions (v1, v1beta1)")?;
+        Ok(Self { api_version, uid: Uid(rt::unique()).to_string() })
+    }
+
+    pub(super) fn encode(&self, attributes: &Attributes) -> Bytes {
+        let request = SentRequest {
+            uid: &self.uid,
+            attributes: attributes.request(),
+            object: &attributes.object,
+            old_object: &attributes.old_object,
+        };
+        let sent = Sent { kind: KIND, api_version: self.api_version, request };
+        serde_json::to_vec(&sent).expect("all keys are strings").into()
+    }
+
+    /// Decodes the answer of the webhook `name`. The error says why it is not valid.
+    pub(super) fn decode(&self, body: &[u8], name: &str, phase: Phase) -> Result<Answer, String> {
+        let invalid = |reason: &str| format!("received invalid webhook response: {reason}");
+        let received: Received =
+            serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
+        let mut response =
+            received.response.ok_or_else(|| invalid("webhook response was absent"))?;
+        let patch = match response.patch.take() {
+            None => Vec::new(),
+            Some(GoBytes::Numbers(bytes)) => bytes,
+            Some(GoBytes::Base64(text)) => {
+                base64::decode(&text).ok_or_else(|| invalid("response.patch is not base64"))?
+            }
+        };
+        // Kubernetes checks nothing of this in v1beta1.
+        if self.api_version == V1 {
+            self.check_uid(&response).map_err(|reason| invalid(&reason))?;
+            check_type(received.api_version, received.kind).map_err(|reason| invalid(&reason))?;
+            check_patch_type(&patch, response.patch_type.as_deref(), phase)
+                .map_err(|reason| invalid(&reason))?;
+        }
+
+        let allowed = response.allowed == Some(true);
+        let has_patch = allowed && phase == Phase::Mutating && !patch.is_empty();
+        Ok(Answer {
+            patch: if has_patch { decode_patch(&patch)? } else { None },
+            denial: (!allowed).then(|| denial(name, &response.status.unwrap_or_default())),
+            warnings: response.warnings.unwrap_or_default(),
+            annotations: response.audit_annotations.unwrap_or_default(),
+        })
+    }
+
+    fn check_uid(&self, response: &ReceivedResponse) -> Result<(), String> {
+        match response.uid.as_deref().unwrap_or_default() {
+            uid if uid == self.uid => Ok(()),
+            uid => Err(format!("expected response.uid={:?}, got {uid:?}", self.uid)),
+        }
+    }
+}
+
+/// Cuts a text that a webhook chose.
+pub(super) fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(WEBHOOK_MESSAGE_BYTES_MAX)]
+}
+
+fn check_type(api_version: Option<String>, kind: Option<String>) -> Result<(), String> {
+    let (api_version, kind) = (api_version.unwrap_or_default(), kind.unwrap_or_default());
+    if api_version == V1 && kind == KIND {
+        return Ok(());
+    }
+    let slash = if api_version.contains('/') { "" } else { "/" };
+    Err(format!(
+        "expected webhook response of {V1}, Kind={KIND}, got {slash}{api_version}, Kind={kind}"
+    ))
+}
+
+fn check_patch_type(patch: &[u8], patch_type: Option<&str>, phase: Phase) -> Result<(), String> {
+    Err(match (phase, patch.is_empty(), patch_type) {
+        (_, true, None) | (Phase::Mutating, false, Some(JSON_PATCH)) => return Ok(()),
+        (Phase::Validating, false, _) => "validating webhook may not return response.patch".into(),
+        (Phase::Validating, ..) => "validating webhook may not return response.patchType".into(),
+        (_, false, None) => "webhook returned response.patch but not response.patchType".into(),
+        (_, true, Some(_)) => "webhook returned response.patchType but not response.patch".into(),
+        (_, _, Some(other)) => format!("webhook returned invalid response.patchType of {other:?}"),
+    })
+}
+
+fn decode_patch(patch: &[u8]) -> Result<Option<Value>, String> {
+    let operations: Option<Vec<serde_json::Map<String, Value>>> = serde_json::from_slice(patch)
+        .map_err(|error| format!("received undecodable patch in webhook response: {error}"))?;
+    Ok(operations.filter(|list| !list.is_empty()).map(Value::from))
+}
+
+/// The error for the client, from the `status` of a response that does not allow the request.
+fn denial(name: &str, status: &Value) -> Status {
+    let text = |value: &Value| shortened(value.as_str().unwrap_or_default()).to_owned();
+    let reason =
+        |value: &Value| REASONS.split(' ').find(|known| value == known).unwrap_or_default();
+    let denied = format!("admission webhook {name:?} denied the request");
+    let explanations = [text(&status["message"]), text(&status["reason"])];
+    let message = match explanations.iter().find(|text| !text.is_empty()) {
+        Some(explanation) => format!("{denied}: {explanation}"),
+        None => format!("{denied} without explanation"),
+    };
+    let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
+    let code = code.filter(|code| (400..600).contains(code)).unwrap_or(400);
+
+    let details = &status["details"];
+    let mut denial = Status::new(code, reason(&status["reason"]), message).about(
+        &text(&details["group"]),
+        &text(&details["kind"]),
+        &text(&details["name"]),
+    );
+    let causes = details["causes"].as_array().into_iter().flatten().map(|cause| Cause {
+        reason: reason(&cause["reason"]),
+        message: text(&cause["message"]),
+        field: text(&cause["field"]),
+    });
+    denial.causes = causes.take(ADMISSION_REMARKS_MAX).collect();
+    let retry = details["retryAfterSeconds"].as_u64().and_then(|seconds| seconds.try_into().ok());
+    denial.retry_after_seconds = retry.unwrap_or_default();
+    denial
+}

@@ -1,0 +1,136 @@
+//! Calls one admission webhook, within its timeout and the limits of concurrent calls, and applies
+//! its failure policy.
+use super::review::{Answer, Phase, Review, shortened};
+use crate::extension::client::{CallError, ExtensionClient};
+use crate::extension::webhook_client::WebhookClient;
+use crate::filters::holder::Holder;
+use crate::limits::{
+    WEBHOOK_CALLS_MAX, WEBHOOK_CALLS_RESERVED, WEBHOOK_REQUESTS_MAX, WEBHOOK_RESPONSE_BYTES_MAX,
+};
+use crate::request::admission_record::AdmissionRecord;
+use api::admission::attributes::Attributes;
+use api::admission::webhook::Webhook;
+use api::status::Status;
+use api::typed::{FailurePolicy, SideEffectClass};
+use api::validation::names;
+use rt::fair::Slots;
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// A webhook, and the calls to it that are open.
+pub(super) struct WebhookCaller {
+    pub webhook: Arc<Webhook>,
+    phase: Phase,
+    client: Result<WebhookClient, CallError>,
+    /// The requests that call the webhook or wait for that.
+    requests: Slots<Holder>,
+    calls: Semaphore,
+}
+
+/// What a call needs of the server and of the request.
+pub(super) struct CallContext<'a> {
+    pub client: &'a dyn ExtensionClient,
+    /// Limits the calls to all webhooks.
+    pub all_calls: &'a Semaphore,
+    pub holder: &'a Holder,
+    pub record: &'a AdmissionRecord,
+}
+
+/// The result of a call that does not end the request.
+pub(super) enum Verdict {
+    Allowed {
+        patch: Option<Value>,
+    },
+    /// The call failed, and the failure policy is `Ignore`.
+    FailedOpen,
+}
+
+impl WebhookCaller {
+    pub(super) fn new(webhook: Arc<Webhook>, phase: Phase) -> Self {
+        Self {
+            client: WebhookClient::of(&webhook.client),
+            webhook,
+            phase,
+            requests: Slots::new(WEBHOOK_REQUESTS_MAX),
+            calls: Semaphore::new(WEBHOOK_CALLS_MAX),
+        }
+    }
+
+    /// Asks the webhook, and records its warnings and audit annotations.
+    ///
+    /// # Errors
+    /// The webhook's denial, or 500 if the call fails. The message names the webhook.
+    pub(super) async fn call(
+        &self,
+        context: &CallContext<'_>,
+        attributes: &Attributes,
+    ) -> Result<Verdict, Status> {
+        let Webhook { name, side_effects, .. } = &*self.webhook;
+        let is_harmless =
+            matches!(side_effects, SideEffectClass::None | SideEffectClass::NoneOnDryRun);
+        if attributes.dry_run && !is_harmless {
+            let message = format!("admission webhook {name:?} does not support dry run");
+            return Err(Status::bad_request(message));
+        }
+
+        context.record.set_webhook_called();
+        let answer = match self.ask(context, attributes).await {
+            Ok(answer) => answer,
+            Err(reason) => return self.fail(shortened(&reason)),
+        };
+        for warning in &answer.warnings {
+            context.record.warn(warning);
+        }
+        for (key, value) in &answer.annotations {
+            let key = format!("{name}/{key}");
+            if names::qualified(&key).is_empty() {
+                context.record.annotate(key, value);
+            }
+        }
+        answer.denial.map_or(Ok(Verdict::Allowed { patch: answer.patch }), Err)
+    }
+
+    fn fail(&self, error: &str) -> Result<Verdict, Status> {
+        let name = &self.webhook.name;
+        if self.webhook.failure_policy == FailurePolicy::Ignore {
+            tracing::warn!(webhook = name, error, "calling a webhook failed; it is skipped");
+            return Ok(Verdict::FailedOpen);
+        }
+        Err(internal_error(&format!("failed calling webhook {name:?}: {error}")))
+    }
+
+    async fn ask(
+        &self,
+        context: &CallContext<'_>,
+        attributes: &Attributes,
+    ) -> Result<Answer, String> {
+        let Webhook { name, timeout, review_versions, .. } = &*self.webhook;
+        let client =
+            self.client.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
+        let review = Review::new(review_versions)?;
+        let overloaded = || "too many requests are waiting for this webhook".to_owned();
+        let slot = self.requests.acquire_busy(context.holder.clone()).ok_or_else(overloaded)?;
+
+        let deadline = rt::now().after(*timeout);
+        let waiting = async {
+            let own = self.calls.acquire().await;
+            // Webhooks that hang must not keep the others from being called.
+            let is_reserved =
+                WEBHOOK_CALLS_MAX - self.calls.available_permits() <= WEBHOOK_CALLS_RESERVED;
+            (own, if is_reserved { None } else { Some(context.all_calls.acquire().await) })
+        };
+        let _permits =
+            rt::timeout(*timeout, slot.run(waiting)).await.flatten().ok_or_else(overloaded)?;
+
+        let (question, remaining) = (review.encode(attributes), deadline.since(rt::now()));
+        let body = client.post(context.client, question, remaining, WEBHOOK_RESPONSE_BYTES_MAX);
+        let body = body.await.map_err(|error| format!("failed to call webhook: {error}"))?;
+        review.decode(&body, name, self.phase)
+    }
+}
+
+/// Kubernetes' `NewInternalError`.
+pub(super) fn internal_error(reason: &str) -> Status {
+    Status::internal(format!("Internal error occurred: {reason}"))
+}

@@ -1,0 +1,72 @@
+//! What webhooks and policies add to a request apart from its object: warnings for the response,
+//! annotations for the audit event, and their names for the note of the command.
+use crate::limits::{ADMISSION_ANNOTATION_BYTES_MAX, ADMISSION_REMARKS_MAX, WARNINGS_BYTES_MAX};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Clones share their content, so the filters see it even if the request fails.
+#[derive(Clone, Debug, Default)]
+pub struct AdmissionRecord(Arc<Mutex<Content>>);
+
+#[derive(Debug, Default)]
+struct Content {
+    warnings: Vec<String>,
+    annotations: BTreeMap<String, String>,
+    changed_by: Vec<String>,
+    webhook_called: bool,
+}
+
+impl AdmissionRecord {
+    /// Adds a warning, unless the request has it already or has too many.
+    pub(crate) fn warn(&self, warning: &str) {
+        let warning = &warning[..warning.floor_char_boundary(WARNINGS_BYTES_MAX)];
+        let warnings = &mut self.content().warnings;
+        if !warning.is_empty()
+            && warnings.len() < ADMISSION_REMARKS_MAX
+            && !warnings.iter().any(|known| known == warning)
+        {
+            warnings.push(warning.to_owned());
+        }
+    }
+
+    /// Sets an annotation of the audit event, unless the request has too many.
+    pub(crate) fn annotate(&self, key: String, value: &str) {
+        let value = &value[..value.floor_char_boundary(ADMISSION_ANNOTATION_BYTES_MAX)];
+        let annotations = &mut self.content().annotations;
+        if annotations.len() < ADMISSION_REMARKS_MAX {
+            annotations.insert(key, value.to_owned());
+        }
+    }
+
+    /// Replaces the names of an earlier attempt.
+    pub(crate) fn set_changed_by(&self, names: Vec<String>) {
+        self.content().changed_by = names;
+    }
+
+    pub(crate) fn set_webhook_called(&self) {
+        self.content().webhook_called = true;
+    }
+
+    pub(crate) fn take_warnings(&self) -> Vec<String> {
+        std::mem::take(&mut self.content().warnings)
+    }
+
+    pub(crate) fn annotations(&self) -> BTreeMap<String, String> {
+        self.content().annotations.clone()
+    }
+
+    /// Such as `changed by webhook a, b`; `None` if nothing changed the object.
+    pub(crate) fn changes(&self) -> Option<String> {
+        let names = &self.content().changed_by;
+        (!names.is_empty()).then(|| format!("changed by webhook {}", names.join(", ")))
+    }
+
+    /// Whether the request has waited for a webhook, so that its view may be old.
+    pub(crate) fn webhook_called(&self) -> bool {
+        self.content().webhook_called
+    }
+
+    fn content(&self) -> MutexGuard<'_, Content> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
