@@ -7,6 +7,7 @@ pub mod authorization;
 pub mod cloud;
 pub mod codec;
 pub mod event_recorder;
+pub mod expressions;
 pub mod flow_control;
 pub mod format;
 pub mod jsonpath;

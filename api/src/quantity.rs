@@ -94,6 +94,11 @@ impl Quantity {
         if self.nanos < 0 { -milli } else { milli }
     }
 
+    /// The amount in billionths.
+    pub(crate) fn nanos(&self) -> i128 {
+        self.nanos
+    }
+
     #[must_use]
     pub fn is_negative(&self) -> bool {
         self.nanos < 0

@@ -14,24 +14,27 @@ use crate::kind::Kind;
 use crate::kinds;
 use crate::kinds::strategy::Validate;
 use crate::status::{Cause, Status};
+use cel::Effort;
 use errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+/// A new object, or with `old` an update.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'c> {
+    pub old: Option<&'c Value>,
+    pub new: &'c Value,
+    /// Empty for a write of the object itself.
+    pub subresource: &'c str,
+}
 
 /// Validates a new object.
 ///
 /// # Errors
 /// 422 with all field errors.
 pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
-    if !kind.stored() {
-        return Ok(());
-    }
-    let strategy = kinds::strategy(kind);
-    let mut errors = FieldErrors::default();
-    metadata::validate_create(kind, strategy, object, &mut errors);
-    (strategy.validate)(kind, object, &mut errors);
-    (strategy.validate_create)(kind, object, &mut errors);
-    errors.into_result(kind, checks::text(&object["metadata"], "name"))
+    let change = Change { old: None, new: object, subresource: "" };
+    check(kind, change, &Effort::unlimited()).map(|_| ())
 }
 
 /// Validates the change from `old` to `new`. `subresource` is empty for an update of the object
@@ -40,21 +43,38 @@ pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
 /// # Errors
 /// 422 with all field errors.
 pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Result<(), Status> {
+    check(kind, Change { old: Some(old), new, subresource }, &Effort::unlimited()).map(|_| ())
+}
+
+/// Validates a change, and returns warnings. The result is void if it exhausts `effort`.
+///
+/// # Errors
+/// 422 with all field errors.
+pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<String>, Status> {
     if !kind.stored() {
-        return Ok(());
+        return Ok(Vec::new());
     }
+    let Change { old, new, subresource } = change;
     let strategy = kinds::strategy(kind);
     let mut errors = FieldErrors::default();
-    metadata::validate_update(old, new, &mut errors);
-    if matches!(subresource, "" | "scale") {
-        if content_differs(old, new) {
-            errors.causes.extend(new_causes(strategy.validate, kind, old, new));
+    if let Some(old) = old {
+        metadata::validate_update(old, new, &mut errors);
+        if matches!(subresource, "" | "scale") {
+            if content_differs(old, new) {
+                errors.causes.extend(new_causes(strategy.validate, kind, old, new));
+            }
+            (strategy.validate_update)(kind, old, new, &mut errors);
+        } else {
+            (strategy.subresource(subresource).validate_update)(kind, old, new, &mut errors);
         }
-        (strategy.validate_update)(kind, old, new, &mut errors);
     } else {
-        (strategy.subresource(subresource).validate_update)(kind, old, new, &mut errors);
+        metadata::validate_create(kind, strategy, new, &mut errors);
+        (strategy.validate)(kind, new, &mut errors);
+        (strategy.validate_create)(kind, new, &mut errors);
     }
-    errors.into_result(kind, checks::text(&new["metadata"], "name"))
+
+    let warnings = (strategy.validate_expressions)(kind, old, new, effort, &mut errors);
+    errors.into_result(kind, checks::text(&new["metadata"], "name")).map(|()| warnings)
 }
 
 /// The errors of `new` that `old` does not have. An object that an earlier version accepted can

@@ -176,3 +176,10 @@ pub const STREAMS_WAIT_MAX: Duration = Duration::from_secs(30);
 pub const STREAMS_LINGER: Duration = Duration::from_secs(5);
 /// Buffer size for an incomplete terminal resize message.
 pub const RESIZE_BYTES_MAX: usize = 4 * 1024;
+
+/// The costly evaluations of expressions that run at once, each on a blocking thread.
+pub const EXPRESSION_THREADS_MAX: usize = 8;
+/// The queues over which the clients that wait for such a thread are spread.
+pub const EXPRESSION_QUEUES: usize = 61;
+/// The threads that the clients of one queue can have.
+pub const EXPRESSION_THREADS_PER_QUEUE: usize = 2;

@@ -1,5 +1,6 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
 pub(crate) mod consistency;
+pub(crate) mod expression_threads;
 pub mod metrics_source;
 pub mod nodes;
 pub mod operator;
@@ -25,6 +26,7 @@ use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use consensus::Member;
 use dashmap::DashMap;
+use expression_threads::ExpressionThreads;
 use model::revision::Revision;
 use rt::fair::{Slot, Slots};
 use std::collections::BTreeMap;
@@ -82,6 +84,7 @@ pub(crate) struct ServerState {
     served: KindCache,
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
+    pub expressions: ExpressionThreads,
     pub flows: FlowClassifier,
     /// The resource of each open watch.
     watches: DashMap<u64, Arc<str>, WatchIdHasher>,
@@ -106,6 +109,7 @@ impl ServerState {
             served: KindCache::default(),
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
+            expressions: ExpressionThreads::default(),
             flows: FlowClassifier::default(),
             watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
             encoded_events: EncodedEventCache::default(),

@@ -12,6 +12,7 @@ pub mod patch;
 pub mod quota;
 pub mod submit;
 pub mod subresource;
+mod validation;
 
 use crate::admission::{self, AdmissionChain, namespace_lifecycle};
 use crate::authentication::token_secret;
@@ -26,7 +27,7 @@ use crate::request::options::{DeleteOptions, WriteOptions, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::state::consistency;
 use api::status::Status;
-use api::{kinds, unimplemented, validation};
+use api::{kinds, unimplemented};
 use commit::{UpdateAttempt, Written};
 use deletion::DeleteOutcome;
 use model::command::Refusal;
@@ -94,9 +95,8 @@ async fn create_object(
     // This is not part of the Secret's strategy, because the signing key never enters `api`.
     let hide_token = token_secret::prepare(request, &view, &mut object);
 
-    validation::create(kind, &object)?;
-    let mut warnings =
-        admission.validate(&token_secret::for_admission(&object, hide_token)).await?;
+    let mut warnings = validation::validate(request, None, &object).await?;
+    warnings.extend(admission.validate(&token_secret::for_admission(&object, hide_token)).await?);
     warnings.extend((strategy.warnings)(&object));
     warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
     warnings.extend(unimplemented::warnings(kind, &object));
@@ -236,8 +236,8 @@ async fn before_update(
     }
     (strategy.update_unmanaged_fields)(old, new);
 
-    validation::update(kind, old, new, subresource)?;
-    let mut warnings = admission.validate(&token_secret::for_admission(new, hide_token)).await?;
+    let mut warnings = validation::validate(request, Some(old), new).await?;
+    warnings.extend(admission.validate(&token_secret::for_admission(new, hide_token)).await?);
     if main_resource {
         warnings.extend((strategy.warnings)(new));
         warnings.extend(kinds::core::pod::warnings::on_write(kind, Some(old), new));

@@ -594,16 +594,3 @@ async fn many_kinds_are_created_and_deleted() {
     let made = post(&server, "/apis/rutter.dev/v1/b0s", &json!({"metadata": {"name": "x"}})).await;
     assert_eq!(made.code, 201, "{}", made.body);
 }
-
-#[tokio::test]
-async fn unevaluated_rules_are_stored_with_a_warning() {
-    let server = standalone().await;
-    let mut ruled = version("v1", true, spec());
-    ruled["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] = json!([{"rule": "true"}]);
-    let made = post(&server, DEFINITIONS, &definition(vec![ruled])).await;
-    assert_eq!(made.code, 201, "{}", made.body);
-    let warning =
-        made.headers.get("warning").and_then(|text| text.to_str().ok()).unwrap_or_default();
-    assert!(warning.contains("not evaluated by this server yet"), "{warning}");
-    assert!(made.body.contains("x-kubernetes-validations"), "they are kept");
-}

@@ -114,17 +114,20 @@ fn main() -> ExitCode {
     }
     init_logging(matches!(cli.command, Command::Simulate(_)));
     raise_open_file_limit();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            Failure::new(
-                format!("cannot start the async runtime: {error}"),
-                "check the limits on threads and open files",
-            )
-            .print(cli.output);
-            return ExitCode::FAILURE;
-        }
-    };
+    // The blocking threads get this stack too.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        match builder.enable_all().thread_stack_size(api::expressions::STACK_BYTES).build() {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                Failure::new(
+                    format!("cannot start the async runtime: {error}"),
+                    "check the limits on threads and open files",
+                )
+                .print(cli.output);
+                return ExitCode::FAILURE;
+            }
+        };
     let result = runtime.block_on(run(&cli));
     // A system call that hangs, such as a mount, must not prevent the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(5));

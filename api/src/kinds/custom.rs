@@ -21,6 +21,10 @@ pub const STRATEGY: Strategy = Strategy {
     unqualified_finalizers: true,
     validate_create: |kind, object, errors| validate(kind, None, object, errors),
     validate_update,
+    validate_expressions: |kind, old, new, effort, errors| match &kind.schema {
+        Schema::Custom(schema) => schema.check_rules(new, old, effort, errors),
+        _ => Vec::new(),
+    },
     subresources: &[SubresourceStrategy {
         validate_update,
         metadata: &[],

@@ -67,6 +67,10 @@ pub struct Strategy {
     pub validate_create: Validate,
     /// Runs on each update of the object itself or of its scale, after `validate`.
     pub validate_update: ValidateUpdate,
+    /// Compiles or evaluates CEL, after all other validation, also for a subresource. It gets the
+    /// old and the new object, stops when the effort is exhausted, and returns warnings.
+    pub validate_expressions:
+        fn(&Kind, Option<&Value>, &Value, &cel::Effort, &mut FieldErrors) -> Vec<String>,
     /// The warnings for the client that writes this valid object.
     pub warnings: fn(&Value) -> Vec<String>,
     /// Runs after validation, and again after a conflict.
@@ -112,6 +116,7 @@ impl Strategy {
         validate: |_, _, _| {},
         validate_create: |_, _, _| {},
         validate_update: |_, _, _, _| {},
+        validate_expressions: |_, _, _, _, _| Vec::new(),
         warnings: |_| Vec::new(),
         allocate: None,
         allocated_keys: |_| Vec::new(),

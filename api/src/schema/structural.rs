@@ -1,15 +1,18 @@
 //! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1). It is parsed
 //! at its first use, then used to prune, default and validate objects.
 mod all_of;
+mod cel_schema;
 mod check;
 mod default;
 mod embedded;
-mod format;
+pub(crate) mod format;
 mod lint;
 pub mod node;
 mod prune;
+mod rules;
 
 pub use lint::lint;
+pub(crate) use lint::rules::RuleLinter;
 
 use crate::validation::errors::FieldErrors;
 use bytes::Bytes;
@@ -76,6 +79,18 @@ impl Structural {
     /// KEP-4008).
     pub fn check(&self, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
         check::root(self.root(), value, old, errors);
+    }
+
+    /// Evaluates the rules of `x-kubernetes-validations`, unless `errors` show that `value` lacks
+    /// the schema's structure. Returns a warning for each failed rule of an unchanged part.
+    pub fn check_rules(
+        &self,
+        value: &Value,
+        old: Option<&Value>,
+        effort: &cel::Effort,
+        errors: &mut FieldErrors,
+    ) -> Vec<String> {
+        rules::check(self.root(), value, old, effort, errors)
     }
 
     /// Returns the embedded resources in `value`, with their paths.

@@ -96,7 +96,14 @@ impl FieldErrors {
         );
     }
 
-    fn add(&mut self, reason: &'static str, what: &str, field: impl Into<String>, detail: &str) {
+    /// Adds the cause `what: detail`.
+    pub(crate) fn add(
+        &mut self,
+        reason: &'static str,
+        what: &str,
+        field: impl Into<String>,
+        detail: &str,
+    ) {
         let message = if detail.is_empty() { what.to_owned() } else { format!("{what}: {detail}") };
         self.causes.push(Cause { reason, message, field: field.into() });
     }

@@ -19,7 +19,12 @@ pub(crate) fn validate_create(
     let check = |name: &str| (strategy.validate_name)(kind, name);
     let prefix = text(meta, "generateName");
     if !prefix.is_empty() {
-        invalid_each("metadata.generateName", prefix, check(&mask_trailing_dash(prefix)), errors);
+        invalid_each(
+            "metadata.generateName",
+            prefix,
+            check(&names::mask_trailing_dash(prefix)),
+            errors,
+        );
     }
     let name = text(meta, "name");
     if name.is_empty() {
@@ -92,17 +97,6 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
     }
     labels::validate(meta, "labels", &format!("{path}.labels"), errors);
     labels::validate_annotations(meta, &format!("{path}.annotations"), errors);
-}
-
-/// Masks a trailing dash in a `generateName`, which is valid because a suffix follows.
-fn mask_trailing_dash(prefix: &str) -> String {
-    match prefix.strip_suffix('-') {
-        Some(rest) if !rest.is_empty() => {
-            let cut = rest.char_indices().last().map_or(0, |(at, _)| at);
-            format!("{}a", &rest[..cut])
-        }
-        _ => prefix.to_owned(),
-    }
 }
 
 fn validate_owner_references(meta: &Value, errors: &mut FieldErrors) {

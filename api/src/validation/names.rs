@@ -39,6 +39,17 @@ pub fn safe(text: &str) -> String {
     text.bytes().map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()])).collect()
 }
 
+/// Masks a trailing dash in a `generateName`, which is valid because a suffix follows.
+pub(crate) fn mask_trailing_dash(prefix: &str) -> String {
+    match prefix.strip_suffix('-') {
+        Some(rest) if !rest.is_empty() => {
+            let cut = rest.char_indices().last().map_or(0, |(at, _)| at);
+            format!("{}a", &rest[..cut])
+        }
+        _ => prefix.to_owned(),
+    }
+}
+
 /// Validates a DNS subdomain, the name format of most objects.
 #[must_use]
 pub fn subdomain(name: &str) -> Vec<String> {

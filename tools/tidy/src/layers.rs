@@ -21,7 +21,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("node", "model api rt https link"),
     ("node/ingress", "model api rt https"),
     ("node/linux", "model api rt https link node"),
-    ("apiserver", "model api rt https store consensus"),
+    ("apiserver", "model cel api rt https store consensus"),
     ("control", "model api rt https store link consensus apiserver scheduler controllers"),
     (
         "simulation",
@@ -36,8 +36,9 @@ const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thise
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
-const PURE_CRATES: [(&str, &[&str]); 5] = [
+const PURE_CRATES: [(&str, &[&str]); 6] = [
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "jiff"]),
+    ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata"]),
     (
         "api",
         &[

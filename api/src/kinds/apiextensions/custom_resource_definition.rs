@@ -20,10 +20,13 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validation::validate(object, errors),
     validate_create: |_, object, errors| validation::validate_create(object, errors),
     validate_update: |_, old, new, errors| validation::validate_update(old, new, errors),
+    validate_expressions: |_, old, new, effort, errors| {
+        validation::validate_rules(old, new, effort, errors);
+        Vec::new()
+    },
     generation: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     prepare: establish,
-    warnings,
     internal_fields: &[outline::FIELD],
     delete: DeleteStrategy { mark_terminating: names::terminate, ..DeleteStrategy::NONE },
     ..Strategy::NONE
@@ -62,24 +65,5 @@ fn add_finalizer(value: &mut Value) {
         Some(list) if list.iter().any(|finalizer| finalizer == FINALIZER) => {}
         Some(list) => list.push(FINALIZER.into()),
         None => meta["finalizers"] = json!([FINALIZER]),
-    }
-}
-
-fn warnings(definition: &Value) -> Vec<String> {
-    let warning =
-        "x-kubernetes-validations: CEL rules are stored, but not evaluated by this server yet";
-    has_cel_rules(&definition["spec"]).then(|| warning.to_owned()).into_iter().collect()
-}
-
-/// Whether any nested schema has CEL validation rules.
-fn has_cel_rules(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => fields.iter().any(|(name, value)| {
-            name == "x-kubernetes-validations"
-                && value.as_array().is_some_and(|rules| !rules.is_empty())
-                || has_cel_rules(value)
-        }),
-        Value::Array(items) => items.iter().any(has_cel_rules),
-        _ => false,
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Validation stops after this many errors.
-const ERRORS_MAX: usize = 100;
+pub(super) const ERRORS_MAX: usize = 100;
 
 pub(super) fn root(
     node: &SchemaNode,
@@ -85,7 +85,7 @@ fn check_value(
 }
 
 /// Indexes the old items of a keyed list. Items of other lists cannot be matched with old ones.
-fn by_key<'v>(node: &SchemaNode, old: Option<&'v Value>) -> BTreeMap<String, &'v Value> {
+pub(super) fn by_key<'v>(node: &SchemaNode, old: Option<&'v Value>) -> BTreeMap<String, &'v Value> {
     if !matches!(node.unique, Unique::Keys(_)) {
         return BTreeMap::new();
     }
@@ -250,7 +250,7 @@ fn plain(value: &Value) -> String {
 }
 
 /// Returns the key that must be unique among the items of the list.
-fn identity(unique: &Unique, item: &Value) -> Option<Value> {
+pub(super) fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     match unique {
         Unique::No => None,
         Unique::Items => Some(item.clone()),

@@ -4,7 +4,7 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// Whether `text` is of `format`.
-pub(super) fn matches_format(format: &str, text: &str) -> bool {
+pub(crate) fn matches_format(format: &str, text: &str) -> bool {
     match format {
         "date-time" | "datetime" => date_time(text),
         "date" => text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok(),
@@ -33,6 +33,26 @@ pub(super) fn matches_format(format: &str, text: &str) -> bool {
         "k8s-long-name" => crate::validation::names::subdomain(text).is_empty(),
         _ => true,
     }
+}
+
+/// Writes a string of the format `duration` as Go does: `3 days` is `72h`.
+pub(super) fn go_duration(text: &str) -> Option<String> {
+    if crate::format::duration::nanos(text).is_ok() {
+        return Some(text.to_owned());
+    }
+    let (count, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let (factor, unit) = match unit.trim_start() {
+        "ns" | "nano" | "nanosecond" | "nanoseconds" => (1, "ns"),
+        "us" | "µs" | "micro" | "microsecond" | "microseconds" => (1, "us"),
+        "ms" | "milli" | "millisecond" | "milliseconds" => (1, "ms"),
+        "s" | "sec" | "second" | "seconds" => (1, "s"),
+        "m" | "min" | "minute" | "minutes" => (1, "m"),
+        "h" | "hr" | "hour" | "hours" => (1, "h"),
+        "d" | "day" | "days" => (24, "h"),
+        "w" | "wk" | "week" | "weeks" => (7 * 24, "h"),
+        _ => return None,
+    };
+    Some(format!("{}{unit}", count.parse::<u64>().ok()?.checked_mul(factor)?))
 }
 
 /// Declares lazily compiled patterns. An invalid pattern matches nothing, which the test below

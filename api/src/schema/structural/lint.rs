@@ -5,6 +5,7 @@ mod defaults;
 mod nested;
 mod openapi;
 mod root;
+pub(super) mod rules;
 
 use super::node::{self, SchemaNode};
 use crate::validation::errors::FieldErrors;
@@ -13,7 +14,7 @@ use serde_json::Value;
 
 /// Validates the schema at `path`. `status` says whether its version has the status subresource.
 ///
-/// CEL rules (`x-kubernetes-validations`) are stored but not checked; the client gets a warning.
+/// The rules of `x-kubernetes-validations` are checked afterwards, because that is costly.
 pub fn lint(schema: &Value, status: bool, path: &str, errors: &mut FieldErrors) {
     let before = errors.causes.len();
     root::check(schema, status, path, errors);

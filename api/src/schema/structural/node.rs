@@ -1,8 +1,10 @@
 //! Parses a structural schema from JSON into a tree of nodes.
 pub mod pattern;
+pub mod rule;
 
 use crate::validation::errors::FieldErrors;
 use regex::Regex;
+use rule::{Expressions, ValidationRule};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +26,8 @@ pub struct SchemaNode {
     pub embedded: bool,
     /// `x-kubernetes-int-or-string`
     pub int_or_string: bool,
+    /// Whether this schema or one below it has `x-kubernetes-validations`.
+    pub has_rules: bool,
     pub properties: BTreeMap<Box<str>, SchemaNode>,
     pub additional: AdditionalProperties,
     pub items: Option<Box<SchemaNode>>,
@@ -68,18 +72,22 @@ pub struct Constraints {
     pub any_of: Vec<SchemaNode>,
     pub one_of: Vec<SchemaNode>,
     pub not: Option<Box<SchemaNode>>,
+    pub rules: Vec<ValidationRule>,
 }
 
 /// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
 #[must_use]
 pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
-    parse_node(source, path, &mut SchemaParser { errors, patterns: BTreeMap::new() }, 0)
+    let mut parser =
+        SchemaParser { errors, patterns: BTreeMap::new(), expressions: Expressions::default() };
+    parse_node(source, path, &mut parser, 0)
 }
 
 struct SchemaParser<'a> {
     errors: &'a mut FieldErrors,
     /// Generated schemas repeat a few patterns hundreds of times, such as that of a quantity.
     patterns: BTreeMap<Box<str>, Result<Arc<Regex>, String>>,
+    expressions: Expressions,
 }
 
 fn parse_node(
@@ -125,6 +133,9 @@ fn parse_node(
         _ => Unique::No,
     };
     node.limits = Box::new(limits(source, path, parser, depth));
+    node.has_rules = !node.limits.rules.is_empty()
+        || node.properties.values().chain(node.items.as_deref()).any(|inner| inner.has_rules)
+        || matches!(&node.additional, AdditionalProperties::Of(inner) if inner.has_rules);
     node
 }
 
@@ -175,5 +186,6 @@ fn limits(source: &Value, path: &str, parser: &mut SchemaParser<'_>, depth: usiz
         any_of,
         one_of,
         not,
+        rules: parser.expressions.read_rules(source),
     }
 }

@@ -3,6 +3,7 @@
 use crate::kinds::apiextensions::custom_resource_definition::names::established;
 use crate::kinds::apiextensions::custom_resource_definition::{approval, conversion, version};
 use crate::kinds::names::builtin;
+use crate::schema::structural::RuleLinter;
 use crate::status::qualified;
 use crate::validation::checks::{immutable, items, one_of, require_text, text};
 use crate::validation::errors::FieldErrors;
@@ -42,6 +43,29 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     conversion::validate(&spec["conversion"], errors);
     validate_names(&value["status"]["acceptedNames"], "status.acceptedNames", errors);
     validate_stored_versions(value, errors);
+}
+
+/// Compiles the rules of an otherwise valid definition. A stored schema is not checked again, so a
+/// definition with a rule that an earlier version accepted can still be updated.
+pub(crate) fn validate_rules(
+    old: Option<&Value>,
+    new: &Value,
+    effort: &cel::Effort,
+    errors: &mut FieldErrors,
+) {
+    if !errors.causes.is_empty() {
+        return;
+    }
+    let stored = old.map_or(&[][..], |old| items(&old["spec"], "versions"));
+    let mut linter = RuleLinter::new(effort, errors);
+    for (index, version) in items(&new["spec"], "versions").iter().enumerate() {
+        let is_stored =
+            |old: &Value| old["name"] == version["name"] && old["schema"] == version["schema"];
+        if !stored.iter().any(is_stored) {
+            let path = format!("spec.versions[{index}].schema.openAPIV3Schema");
+            linter.check(&version["schema"]["openAPIV3Schema"], &path);
+        }
+    }
 }
 
 /// The CRD's name is the storage resource of its objects, so it must not collide with another

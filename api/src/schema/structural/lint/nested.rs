@@ -22,7 +22,7 @@ impl SchemaPosition {
 }
 
 /// The forbidden keywords, each with its error message.
-const STRUCTURE: [(&str, &str); 11] = [
+const STRUCTURE: [(&str, &str); 12] = [
     ("type", "must be empty to be structural"),
     ("additionalProperties", "must be undefined to be structural"),
     ("default", "must be undefined to be structural"),
@@ -34,6 +34,7 @@ const STRUCTURE: [(&str, &str); 11] = [
     ("x-kubernetes-embedded-resource", "must be false to be structural"),
     ("x-kubernetes-int-or-string", "must be false to be structural"),
     ("x-kubernetes-list-map-keys", "must be empty to be structural"),
+    ("x-kubernetes-validations", "must be empty to be structural"),
 ];
 const UNDEFINED: [&str; 2] = ["x-kubernetes-list-type", "x-kubernetes-map-type"];
 

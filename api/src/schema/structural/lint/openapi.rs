@@ -131,7 +131,6 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     lists(schema, path, errors);
-    // CEL rules (`x-kubernetes-validations`) are not compiled or checked yet.
 }
 
 /// Checks lists of the types `set` and `map`.

@@ -1,0 +1,39 @@
+//! Validates the object of a write: inline, or on another thread if its expressions are costly.
+use crate::request::resource::ResourceRequest;
+use api::status::Status;
+use api::validation::{self, Change};
+use cel::Effort;
+use serde_json::Value;
+
+/// Validates a new object, or with `old` an update. Returns warnings.
+///
+/// # Errors
+/// 422 with all field errors.
+pub(super) async fn validate(
+    request: &ResourceRequest,
+    old: Option<&Value>,
+    new: &Value,
+) -> Result<Vec<String>, Status> {
+    // The first attempt borrows the objects, so that most writes copy nothing.
+    let effort = Effort::inline();
+    let change = Change { old, new, subresource: &request.target.subresource };
+    match validation::check(&request.kind, change, &effort) {
+        _ if effort.is_exhausted() => {}
+        result => return result,
+    }
+    Box::pin(validate_on_thread(request, change, effort)).await
+}
+
+async fn validate_on_thread(
+    request: &ResourceRequest,
+    change: Change<'_>,
+    mut exhausted: Effort,
+) -> Result<Vec<String>, Status> {
+    let (old, new) = (change.old.cloned(), change.new.clone());
+    let (kind, subresource) = (request.kind.clone(), change.subresource.to_owned());
+    let work = move |effort: &Effort| {
+        let change = Change { old: old.as_ref(), new: &new, subresource: &subresource };
+        validation::check(&kind, change, effort)
+    };
+    request.state.expressions.run(&request.holder, &mut exhausted, work).await?
+}
