@@ -35,4 +35,5 @@ mod subresources;
 mod targets;
 mod tokens;
 mod watches;
+mod webhooks;
 mod workloads;
