@@ -279,7 +279,7 @@ impl<'a> AdmissionChain<'a> {
         self.request.target.subresource == "scale"
     }
 
-    /// False for a deletion, and for a body such as an Eviction, a review or the options of an exec.
+    /// False for a deletion, and for a body such as an Eviction or the options of an exec.
     fn stores_object(&self) -> bool {
         let ResourceRequest { kind, target, .. } = self.request;
         match self.operation {

@@ -66,14 +66,14 @@ pub enum HttpError {
 }
 
 /// A listening server.
-pub struct Server {
+pub struct HttpServer {
     address: SocketAddr,
     stop: Arc<Notify>,
     done: rt::JoinHandle<()>,
     api: ApiServer,
 }
 
-impl Server {
+impl HttpServer {
     /// Listens on `address` and serves `api` until `stop`.
     ///
     /// # Errors
@@ -326,7 +326,7 @@ async fn serve(
     api: &ApiServer,
     client: Client,
     mut incoming: hyper::Request<Incoming>,
-) -> hyper::Response<ResponseBody> {
+) -> hyper::Response<BodyContent> {
     let Client { peer, user, slot } = client;
     let upgrade = incoming
         .headers()
@@ -399,7 +399,7 @@ fn to_hyper_response(
     response: Response,
     gzip: bool,
     upgrade: Option<(hyper::upgrade::OnUpgrade, Slot<Holder>)>,
-) -> hyper::Response<ResponseBody> {
+) -> hyper::Response<BodyContent> {
     let Response { code, mut headers, content } = response;
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     let body = match content {
@@ -407,12 +407,12 @@ fn to_hyper_response(
             Some(small) => {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
                 headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-                ResponseBody::Whole(Some(small))
+                BodyContent::Whole(Some(small))
             }
-            None => ResponseBody::Whole(Some(bytes)),
+            None => BodyContent::Whole(Some(bytes)),
         },
-        Content::Whole(bytes) => ResponseBody::Whole(Some(bytes)),
-        Content::Chunks(chunks) => ResponseBody::Chunks(chunks),
+        Content::Whole(bytes) => BodyContent::Whole(Some(bytes)),
+        Content::Chunks(chunks) => BodyContent::Chunks(chunks),
         Content::Upgrade(run) => {
             if let Some((upgrade, slot)) = upgrade {
                 // The stream outlives the connection's task, and keeps its slot.
@@ -427,7 +427,7 @@ fn to_hyper_response(
                     }
                 }));
             }
-            ResponseBody::Whole(None)
+            BodyContent::Whole(None)
         }
     };
     let mut response = hyper::Response::new(body);
@@ -446,14 +446,14 @@ fn compress(bytes: &[u8]) -> Option<Bytes> {
 }
 
 /// A response body, complete or streaming.
-enum ResponseBody {
+enum BodyContent {
     Whole(Option<Bytes>),
     Chunks(Chunks),
 }
 
 /// A response body that counts its request as open until it is dropped.
 struct TrackedBody {
-    content: ResponseBody,
+    content: BodyContent,
     #[expect(dead_code, reason = "held until the body is dropped")]
     open: (Arc<()>, Busy<Holder>),
 }
@@ -467,10 +467,10 @@ impl Body for TrackedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut self.content {
-            ResponseBody::Whole(bytes) => Poll::Ready(
+            BodyContent::Whole(bytes) => Poll::Ready(
                 bytes.take().filter(|bytes| !bytes.is_empty()).map(|bytes| Ok(Frame::data(bytes))),
             ),
-            ResponseBody::Chunks(chunks) => chunks
+            BodyContent::Chunks(chunks) => chunks
                 .as_mut()
                 .poll_next(context)
                 .map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
@@ -479,16 +479,16 @@ impl Body for TrackedBody {
 
     fn is_end_stream(&self) -> bool {
         matches!(
-            &self.content, ResponseBody::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty)
+            &self.content, BodyContent::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty)
         )
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.content {
-            ResponseBody::Whole(bytes) => {
+            BodyContent::Whole(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            ResponseBody::Chunks(_) => SizeHint::default(),
+            BodyContent::Chunks(_) => SizeHint::default(),
         }
     }
 }

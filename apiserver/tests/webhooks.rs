@@ -153,7 +153,8 @@ async fn configure(api: &ApiServer, kind: &str, name: &str, fields: Value) {
 }
 
 fn rules(resource: &str) -> Value {
-    json!([{"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": [resource]}])
+    let all = ["*"];
+    json!([{"operations": all, "apiGroups": all, "apiVersions": all, "resources": [resource]}])
 }
 
 fn answer(review: &Value, fields: Value) -> (u16, String) {

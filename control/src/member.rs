@@ -12,7 +12,7 @@ use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
-use apiserver::http::{Server, ServerIdentity};
+use apiserver::http::{HttpServer, ServerIdentity};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;
@@ -33,7 +33,7 @@ pub struct RunningMember {
     wired: WiredMember,
     cluster: Arc<str>,
     endpoint: Endpoint,
-    server: Server,
+    server: HttpServer,
     link: SocketAddr,
     directory: Directory,
     identity: MemberIdentity,
@@ -365,7 +365,7 @@ async fn serve_api(
     info: &MemberInfo,
     api: ApiServer,
     now: Millis,
-) -> Result<Server, ControlError> {
+) -> Result<HttpServer, ControlError> {
     let host = |address: &str| {
         address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
     };
@@ -383,7 +383,7 @@ async fn serve_api(
         key: own.key_pem.into_bytes(),
         client_authority: own.authority_pem.into_bytes(),
     };
-    Server::start(config.api, &identity, api)
+    HttpServer::start(config.api, &identity, api)
         .await
         .map_err(|error| ControlError::Api(error.to_string()))
 }

@@ -4,7 +4,7 @@ use super::client::{
 };
 use super::endpoints::Endpoint;
 use super::outbound_https::root_cause;
-use super::pool::{Connection, KnownServer, Pool};
+use super::pool::{KnownServer, ServerConnection, ServerPool};
 use crate::limits::{EXTENSION_ENDPOINTS_TRIED_MAX, HEADER_BYTES_MAX};
 use crate::state::nodes::Nodes;
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub struct HttpsExtensionClient {
     member: Member,
     nodes: Option<Arc<dyn Nodes>>,
-    pool: Pool,
+    pool: ServerPool,
 }
 
 impl ExtensionClient for HttpsExtensionClient {
@@ -60,7 +60,7 @@ impl HttpsExtensionClient {
     /// Without `nodes`, endpoints that are pods cannot be reached.
     #[must_use]
     pub fn new(member: Member, nodes: Option<Arc<dyn Nodes>>) -> Self {
-        Self { member, nodes, pool: Pool::default() }
+        Self { member, nodes, pool: ServerPool::default() }
     }
 
     /// Tries the endpoints from the index `first` on, and returns the last error.
@@ -70,7 +70,7 @@ impl HttpsExtensionClient {
         known: &KnownServer,
         endpoints: &[Endpoint],
         first: usize,
-    ) -> Result<Connection, CallError> {
+    ) -> Result<ServerConnection, CallError> {
         let mut result = self.connect(server, known, &endpoints[first]).await;
         for offset in 1..endpoints.len().min(EXTENSION_ENDPOINTS_TRIED_MAX) {
             if result.is_ok() {
@@ -87,7 +87,7 @@ impl HttpsExtensionClient {
         server: &Server,
         known: &KnownServer,
         endpoint: &Endpoint,
-    ) -> Result<Connection, CallError> {
+    ) -> Result<ServerConnection, CallError> {
         let stream = endpoint.connect(&self.member, self.nodes.as_deref()).await?;
         let stream = known.tls.connect(&server.address.server_name(), stream).await;
         let stream = stream.map_err(|error| CallError::Tls(error.to_string()))?;
@@ -100,7 +100,7 @@ impl HttpsExtensionClient {
                 tracing::debug!(%error, "a connection to a webhook or an API server failed");
             }
         }));
-        Ok(Connection { endpoint: endpoint.clone(), sender })
+        Ok(ServerConnection { endpoint: endpoint.clone(), sender })
     }
 }
 
@@ -118,7 +118,7 @@ fn encode(server: &Server, request: &ExtensionRequest) -> Result<Request<Full<By
 /// The connection is kept once the body has been read to its end.
 async fn decode(
     mut response: Response<Incoming>,
-    connection: Connection,
+    connection: ServerConnection,
     known: Arc<KnownServer>,
 ) -> Result<ExtensionResponse, CallError> {
     let (code, headers) = (response.status(), std::mem::take(response.headers_mut()));

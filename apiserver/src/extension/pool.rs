@@ -12,35 +12,35 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use store::view::{ResourceSubset, View};
 
 #[derive(Default)]
-pub(super) struct Pool(Arc<Servers>);
+pub(super) struct ServerPool(Arc<Servers>);
 
 type Servers = Mutex<BTreeMap<Server, Arc<KnownServer>>>;
 
 pub(super) struct KnownServer {
     pub tls: Tls,
-    state: Mutex<ServerState>,
+    state: Mutex<ServerUse>,
 }
 
-struct ServerState {
+struct ServerUse {
     used: rt::Instant,
     /// The objects from which `endpoints` was computed.
     source: ResourceSubset,
     endpoints: Arc<[Endpoint]>,
     /// The most recently used connection is the last.
-    idle: Vec<(rt::Instant, Connection)>,
+    idle: Vec<(rt::Instant, ServerConnection)>,
 }
 
-pub(super) struct Connection {
+pub(super) struct ServerConnection {
     pub endpoint: Endpoint,
     pub sender: SendRequest<Full<Bytes>>,
 }
 
-impl Pool {
+impl ServerPool {
     pub(super) fn server(&self, server: &Server) -> Result<Arc<KnownServer>, CallError> {
         if let Some(known) = lock(&self.0).get(server) {
             return Ok(known.clone());
         }
-        let state = ServerState {
+        let state = ServerUse {
             used: rt::now(),
             source: ResourceSubset::default(),
             endpoints: Arc::default(),
@@ -72,14 +72,14 @@ impl KnownServer {
         Ok(state.endpoints.clone())
     }
 
-    pub(super) fn take(&self, endpoint: &Endpoint) -> Option<Connection> {
+    pub(super) fn take(&self, endpoint: &Endpoint) -> Option<ServerConnection> {
         let idle = &mut lock(&self.state).idle;
         idle.retain(|(_, connection)| !connection.sender.is_closed());
         let index = idle.iter().rposition(|(_, connection)| connection.endpoint == *endpoint)?;
         Some(idle.remove(index).1)
     }
 
-    pub(super) fn keep(&self, connection: Connection) {
+    pub(super) fn keep(&self, connection: ServerConnection) {
         let idle = &mut lock(&self.state).idle;
         if idle.len() >= EXTENSION_IDLE_CONNECTIONS_MAX {
             idle.remove(0);

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Clones share their content, so the filters see it even if the request fails.
 #[derive(Clone, Debug, Default)]
-pub struct AdmissionRecord(Arc<Mutex<Content>>);
+pub struct AdmissionRecord(Arc<Mutex<Recorded>>);
 
 #[derive(Debug, Default)]
-struct Content {
+struct Recorded {
     warnings: Vec<String>,
     annotations: BTreeMap<String, String>,
     changed_by: Vec<String>,
@@ -66,7 +66,7 @@ impl AdmissionRecord {
         self.content().webhook_called
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
+    fn content(&self) -> MutexGuard<'_, Recorded> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,7 +4,7 @@ pub mod clock;
 
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
-use apiserver::http::{Server, ServerIdentity};
+use apiserver::http::{HttpServer, ServerIdentity};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
@@ -222,7 +222,7 @@ pub async fn read_response(
 
 /// A server over HTTPS, and the kubeconfig of its admin.
 pub struct Https {
-    pub server: Server,
+    pub server: HttpServer,
     pub kubeconfig: PathBuf,
     pub directory: tempfile::TempDir,
 }
@@ -253,7 +253,7 @@ pub async fn https(api: ApiServer) -> Https {
         client_authority: authority_pem.clone().into_bytes(),
     };
     let address = "127.0.0.1:0".parse().expect("an address");
-    let server = Server::start(address, &identity, api).await.expect("it listens");
+    let server = HttpServer::start(address, &identity, api).await.expect("it listens");
     let kubeconfig = directory.path().join("kubeconfig");
     for (name, text) in [
         ("ca.pem", &authority_pem),

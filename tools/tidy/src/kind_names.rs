@@ -104,6 +104,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/request/info.rs", "Namespace", "`namespaces` is part of the URL syntax"),
     ("apiserver/src/state/served_kinds.rs", "CustomResourceDefinition",
         "lists the resource that its cache depends on"),
+    ("apiserver/src/extension/endpoints.rs", "EndpointSlice Pod Service",
+        "finds the address to connect to"),
     ("apiserver/src/streams.rs", "Node Pod Service",
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
