@@ -23,6 +23,7 @@ SUITES = {
     "helm": [sys.executable, str(HERE / "helm/run.py")],
     "python": [PYTHON, str(HERE / "python/client.py")],
     "kopf": [PYTHON, str(HERE / "python/operator_suite.py")],
+    "kopf-webhooks": [PYTHON, str(HERE / "python/webhook_suite.py")],
     "schedulers": [PYTHON, str(HERE / "python/schedulers.py")],
     "node": ["node", str(HERE / "node/run.mjs")],
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],

@@ -1,11 +1,12 @@
 //! The stock kube-rs client and runtime against the cluster of the kubeconfig: objects, discovery,
-//! watchers, a controller, streams.
+//! watchers, a controller, streams, an admission webhook.
 mod controller;
 mod discovery;
 mod objects;
 mod step;
 mod streams;
 mod watching;
+mod webhook;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{Api, DeleteParams, ObjectMeta, PostParams};
@@ -67,6 +68,7 @@ async fn main() -> Answer {
     watching::run(&client).await;
     controller::run(&client).await;
     streams::run(&client).await;
+    webhook::run(&client).await;
     step("delete the namespace", namespace_gone(&client)).await;
     std::process::exit(i32::from(!step::all_passed()));
 }
