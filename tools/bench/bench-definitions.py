@@ -2,22 +2,12 @@
 """bench-definitions.py RUTTER: creates 150 large CustomResourceDefinitions on one member and on a
 kube-apiserver, measures their CPU time and memory, and prints a Markdown section."""
 
-import contextlib
-import json
-import os
 import random
-import signal
-import subprocess
 import sys
-import tempfile
-import time
-from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
-import servers  # noqa: E402
+from measured import encode, kubernetes, rutter, servers  # noqa: E402
 
-RUTTER = os.path.abspath(sys.argv[1])
 COUNT, GROUPS, TOTAL_BYTES = 150, 30, 8_000_000
 LABELS, OWNED = 20, 500
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -49,10 +39,6 @@ LEAVES = [
 ]
 # The average size of a field with its description.
 FIELD_BYTES = 205
-
-
-def encode(value):
-    return json.dumps(value, separators=(",", ":"))
 
 
 def schema(rng, fields):
@@ -98,69 +84,6 @@ def definitions():
                 "versions": [version],
             },
         }
-
-
-class Measured:
-    """An API server, and its processes by the name of their column."""
-
-    def __init__(self, server, processes):
-        self.server, self.processes = server, processes
-
-    def send(self, method, path, body=None, content_type="application/json"):
-        answer = self.server.send(method, path, content_type, encode(body) if body else "")
-        if answer["code"] >= 300:
-            sys.exit(f"{method} {path} failed: {answer}")
-        return answer["body"]
-
-    def cpu(self):
-        """CPU seconds, from each process's CPU clock (clock_getcpuclockid)."""
-        return {name: time.clock_gettime(~pid << 3 | 2) for name, pid in self.processes.items()}
-
-    def resident(self):
-        """Resident memory in MiB."""
-        pages = {
-            name: int(Path(f"/proc/{pid}/statm").read_text().split()[1])
-            for name, pid in self.processes.items()
-        }
-        return {name: count * os.sysconf("SC_PAGE_SIZE") / 2**20 for name, count in pages.items()}
-
-    def settle(self):
-        """Waits for a second in which the servers do no more work in the background."""
-        for _ in range(120):
-            before = sum(self.cpu().values())
-            time.sleep(1)
-            if sum(self.cpu().values()) - before < 0.05:
-                return
-
-    def cost(self, work, count=1):
-        """CPU milliseconds for each of `count` operations, with the work that follows them."""
-        before = self.cpu()
-        work()
-        self.settle()
-        return {name: 1000 * (now - before[name]) / count for name, now in self.cpu().items()}
-
-
-@contextlib.contextmanager
-def rutter():
-    with tempfile.TemporaryDirectory(prefix="rutter-bench-") as home:
-        line = [RUTTER, "up", "--members", "1", "--nodes", "0", "--dir", home]
-        line += ["--api-port", str(servers.free_ports(1)[0])]
-        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True) as up:
-            try:
-                if not any("The cluster is up" in line for line in up.stdout):
-                    sys.exit("rutter up failed")
-                tasks = Path(f"/proc/{up.pid}/task").glob("*/children")
-                (member,) = (int(pid) for task in tasks for pid in task.read_text().split())
-                yield Measured(servers.cluster(f"{home}/kubeconfig"), {"Rutter": member})
-            finally:
-                up.send_signal(signal.SIGINT)
-                up.communicate()
-
-
-@contextlib.contextmanager
-def kubernetes():
-    with servers.kube_apiserver(production=True) as server:
-        yield Measured(server, dict(zip(["etcd", "kube-apiserver"], server.pids)))
 
 
 def measure(target, all_definitions):
