@@ -3,12 +3,14 @@
 //! A plug-in is a function of the request, the object and one view. It reads no clock and changes
 //! only the object. Plug-ins that depend on the user are in the API server.
 pub mod attributes;
+pub mod authorizer;
 pub mod cloud_node;
 pub mod configuration;
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
 pub mod deny_service_external_ips;
+pub mod expression;
 #[cfg(test)]
 mod fake_cluster;
 pub mod ingress;

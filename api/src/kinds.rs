@@ -15,7 +15,9 @@ pub mod strategy;
 pub mod version_order;
 
 pub mod admissionregistration {
+    mod compilation;
     pub mod mutating_admission_policy;
+    mod param_access;
     pub mod validating_admission_policy;
     pub mod validating_admission_policy_binding;
     pub mod webhook_configuration;

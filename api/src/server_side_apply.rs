@@ -94,6 +94,19 @@ pub fn check(schema: SchemaPath<'_>, config: &Value) -> Result<(), String> {
     merge::check(schema, config, "")
 }
 
+/// Merges `config` into `live` without field managers, as a mutating admission policy does.
+///
+/// # Errors
+/// The paths of the atomic lists and objects in `config`, which would replace those of `live`.
+pub fn merge_granular(
+    schema: SchemaPath<'_>,
+    live: &Value,
+    config: &Value,
+) -> Result<Value, Vec<String>> {
+    let paths = merge::atomic_paths(schema, config, "");
+    if paths.is_empty() { Ok(merge::merge(schema, live, config)) } else { Err(paths) }
+}
+
 /// Removes the fields of the previous configuration that no manager owns now.
 fn prune(
     schema: SchemaPath<'_>,

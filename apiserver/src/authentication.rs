@@ -2,6 +2,7 @@
 pub mod authenticator;
 pub(crate) mod bearer;
 pub(crate) mod bootstrap;
+mod claim_expressions;
 pub mod claims;
 pub mod config;
 pub(crate) mod issuer_discovery;

@@ -272,3 +272,27 @@ async fn metrics_have_the_names_of_kubernetes() {
     });
     assert_eq!(buckets.next_back().map(|line| line.ends_with("le=\"+Inf\"} 1")), Some(true));
 }
+
+#[tokio::test]
+async fn the_event_has_the_annotations_of_admission_policies() {
+    let (server, recorded) = server(LEVELS).await;
+    let case = json!({"name": "a", "binding": {"validationActions": ["Audit"]}, "policies": [{
+        "validations": [{"expression": "true"}, {"expression": "false", "message": "no"}],
+        "auditAnnotations": [
+            {"key": "name", "valueExpression": "' is ' + object.metadata.name"},
+            {"key": "nothing", "valueExpression": "null"},
+        ],
+    }]});
+    assert!(crate::policies::configure(&server, &case).await.is_ok());
+
+    let map = json!({"metadata": {"name": "b", "labels": {"case": "a"}}});
+    assert_eq!(ask(&server, "POST", MAPS, &[], map.to_string()).await.code, 201);
+    let annotations = &recorded.last()["annotations"];
+    assert_eq!(annotations["a-0/name"], "is b");
+    assert_eq!(annotations.get("a-0/nothing"), None);
+    assert_eq!(
+        annotations["validation.policy.admission.k8s.io/validation_failure"],
+        "[{\"message\":\"no\",\"policy\":\"a-0\",\"binding\":\"a-0\",\"expressionIndex\":1,\
+         \"validationActions\":[\"Audit\"]}]"
+    );
+}

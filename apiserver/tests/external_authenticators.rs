@@ -160,6 +160,65 @@ async fn an_issuer_authenticates_its_tokens() {
 }
 
 #[tokio::test]
+async fn expressions_map_and_validate_claims() {
+    let signer = Signer::from_seed(&[1; 32]);
+    let keys = json!({"keys": [signer.key().to_jwk()]});
+    let (url, authority) = serve(move |url| {
+        let mut both = keys.clone();
+        both["issuer"] = url.into();
+        both["jwks_uri"] = url.into();
+        Arc::new(move |_, _| (200, both.clone()))
+    })
+    .await;
+    let revoked = "user.extra[?'authentication.kubernetes.io/credential-id'].orValue([])";
+    let file = json!({"kind": "AuthenticationConfiguration", "jwt": [{
+        "issuer": {"url": url, "audiences": ["app"], "certificateAuthority": authority},
+        "claimValidationRules": [
+            {"claim": "hd", "requiredValue": "example.org"},
+            {"expression": "claims.?email_verified.orValue(true) == true"},
+            {"expression": "claims.?costly.orValue([]).all(a, claims.costly.all(b, a == b))"},
+        ],
+        "claimMappings": {
+            "username": {"expression": "claims.email"},
+            "groups": {"expression": "claims.roles.split(',') + ['system:monitoring']"},
+            "uid": {"expression": "claims.sub"},
+            "extra": [{"key": "example.org/team", "valueExpression": "claims.?team.orValue('')"}],
+        },
+        "userValidationRules": [
+            {"expression": "!('system:authenticated' in user.groups) && user.uid != '0'"},
+            {"expression": format!("!('JTI=stolen' in {revoked})")},
+        ],
+    }]});
+    let others = config::issuers(&file.to_string(), b"").expect("read");
+    let server = server(AuthenticationConfig { others, ..AuthenticationConfig::default() }).await;
+
+    let good = json!({
+        "iss": url, "aud": "app", "exp": rt::wall().0 / 1_000 + 3_600, "hd": "example.org",
+        "email": "jane@example.org", "sub": "7", "roles": "dev,,ops", "team": "blue",
+        "costly": vec![1; 200],
+    });
+    let want = json!({
+        "username": "jane@example.org", "uid": "7", "extra": {"example.org/team": ["blue"]},
+        "groups": ["dev", "ops", "system:monitoring", "system:authenticated"],
+    });
+    assert_eq!(who(&server, &signer.sign(&good)).await, Ok(want));
+    for (field, bad) in [
+        ("hd", json!("example.com")),
+        ("email_verified", json!(false)),
+        ("email", json!("")),
+        ("email", json!("system:node:n1")),
+        ("roles", json!("system:masters")),
+        ("team", json!(1)),
+        ("sub", json!("0")),
+        ("jti", json!("stolen")),
+    ] {
+        let mut claims = good.clone();
+        claims[field] = bad;
+        assert_eq!(who(&server, &signer.sign(&claims)).await, Err(401), "{}", claims[field]);
+    }
+}
+
+#[tokio::test]
 async fn a_webhook_authenticates_its_tokens() {
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
@@ -219,19 +278,24 @@ async fn a_webhook_authenticates_its_tokens() {
 fn invalid_configuration_is_reported() {
     let file = |jwt: &str| format!("kind: AuthenticationConfiguration\njwt: [{jwt}]\n");
     let issuer = "issuer: {url: 'https://a', audiences: [x]}";
+    let mappings = |fields: &str| file(&format!("{{{issuer}, claimMappings: {{{fields}}}}}"));
     let table = [
         ("kind: Other".to_owned(), "AuthenticationConfiguration"),
         (file("{issuer: {url: 'http://a', audiences: [x]}}"), "https://"),
         (file("{issuer: {url: 'https://a'}}"), "issuer.audiences"),
-        (file(&format!("{{{issuer}}}")), "claimMappings.username.claim is required"),
+        (file(&format!("{{{issuer}}}")), "claim or expression is required"),
         (
             file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub}}}}}}")),
             "prefix is required",
         ),
         (
             file(&format!("{{{issuer}, claimMappings: {{username: {{expression: x}}}}}}")),
-            "not supported",
+            "claimMappings.username.expression: compilation failed",
         ),
+        (mappings("username: {expression: claims.email}"), "claims.email_verified must be used"),
+        (mappings("username: {expression: claims.a, claim: a, prefix: ''}"), "can't both be set"),
+        (mappings("extra: [{key: rutter.dev/agent, valueExpression: claims.a}]"), "is reserved"),
+        (mappings("extra: [{key: team, valueExpression: claims.a}]"), "domain-prefixed"),
         (
             file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub, prefix: ''}}}}}}")),
             "no certificate authority",

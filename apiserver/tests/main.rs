@@ -19,6 +19,7 @@ mod limits;
 mod no_change;
 mod node_access;
 mod parameters;
+mod policies;
 mod properties;
 mod protobuf;
 mod proxy;

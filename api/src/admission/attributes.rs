@@ -1,6 +1,8 @@
 //! A request as webhooks and policies see it (Kubernetes: `admission.VersionedAttributes`).
 use crate::admission::request::Operation;
 use crate::kind::Kind;
+use crate::status::Status;
+use crate::typed::AnyObject;
 use crate::typed::core_v1::Namespace;
 use crate::user::UserInfo;
 use serde_json::{Value, json};
@@ -39,6 +41,22 @@ impl Attributes {
         self.kind.subresource(&self.subresource).is_none_or(|body| body.kind == self.kind.kind)
     }
 
+    /// The namespace as Kubernetes reports it: a Namespace is in itself.
+    #[must_use]
+    pub fn scope(&self) -> &str {
+        if &*self.kind.resource == Namespace::RESOURCE { &self.name } else { &self.namespace }
+    }
+
+    /// Builds the 403 of an admission plug-in. An object without a name is identified by its
+    /// `generateName`.
+    #[must_use]
+    pub fn forbidden(&self, detail: &str) -> Status {
+        let metadata = AnyObject::new(&self.object).metadata();
+        let names = [self.name.as_str(), metadata.name(), metadata.generate_name()];
+        let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown");
+        Status::forbidden(&self.request_kind.group, &self.request_kind.plural, name, detail)
+    }
+
     /// The `AdmissionRequest` of admission.k8s.io without `uid`, `object` and `oldObject`.
     #[must_use]
     pub fn request(&self) -> Value {
@@ -57,15 +75,14 @@ impl Attributes {
             "options": self.options,
         });
 
-        let is_namespace = &*self.kind.resource == Namespace::RESOURCE;
         let optional = [
-            ("subResource", &self.subresource),
+            ("subResource", self.subresource.as_str()),
             ("requestSubResource", &self.subresource),
             ("name", &self.name),
-            ("namespace", if is_namespace { &self.name } else { &self.namespace }),
+            ("namespace", self.scope()),
         ];
         for (field, text) in optional.into_iter().filter(|(_, text)| !text.is_empty()) {
-            request[field] = text.as_str().into();
+            request[field] = text.into();
         }
         request
     }

@@ -1,7 +1,10 @@
 //! All admission webhooks and admission policies of a cluster, in the order in which they run.
+use crate::admission::attributes::Attributes;
 use crate::admission::matching::{Action, Matcher, Target};
-use crate::admission::policy::{AdmissionPolicy, PolicyBinding};
+use crate::admission::policy::{AdmissionPolicy, MatchedPolicy, PolicyBinding};
 use crate::admission::webhook::Webhook;
+use crate::kinds::registry::KindRegistry;
+use crate::status::Status;
 use crate::typed::admissionregistration_v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
     ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration,
@@ -107,6 +110,40 @@ impl Pass {
         self.any(action, &|matcher| matcher.could_match_action(action))
     }
 
+    /// The policies whose rules and selectors match the request, as do those of a binding.
+    ///
+    /// # Errors
+    /// 404 if a policy that does not ignore failures needs the labels of a missing namespace.
+    pub fn matching_policies(
+        &self,
+        request: &Attributes,
+        cluster: &dyn ObjectReader,
+        kinds: &KindRegistry,
+    ) -> Result<Vec<MatchedPolicy>, Status> {
+        let mut all = Vec::new();
+        if Target::of(request).action.is_exempt_from_policies() {
+            return Ok(all);
+        }
+
+        for BoundPolicy { policy, bindings } in &self.policies {
+            let version = |matcher: &Matcher| match matcher.matches(request, cluster, kinds) {
+                Err(_) if policy.ignores_failures() => Ok(None),
+                other => other,
+            };
+            let Some(kind) = version(&policy.matcher)? else { continue };
+            let mut matched = MatchedPolicy { policy: policy.clone(), kind, bindings: Vec::new() };
+            for binding in bindings {
+                if version(&binding.matcher)?.is_some() {
+                    matched.bindings.push(binding.clone());
+                }
+            }
+            if !matched.bindings.is_empty() {
+                all.push(matched);
+            }
+        }
+        Ok(all)
+    }
+
     fn any(&self, action: Action<'_>, matches: &dyn Fn(&Matcher) -> bool) -> bool {
         let applies = |bound: &BoundPolicy| {
             !action.is_exempt_from_policies()
@@ -131,7 +168,7 @@ impl Pass {
 
         let mut by_policy: BTreeMap<&str, Vec<Arc<PolicyBinding>>> = BTreeMap::new();
         for (_, binding) in parsed_bindings.values() {
-            by_policy.entry(&binding.policy_name).or_default().push(binding.clone());
+            by_policy.entry(binding.spec().policy_name()).or_default().push(binding.clone());
         }
         let bound = by_policy.into_iter().filter_map(|(name, bindings)| {
             Some(BoundPolicy { policy: parsed_policies.get(name)?.1.clone(), bindings })

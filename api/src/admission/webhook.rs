@@ -65,7 +65,7 @@ impl Webhook {
             configuration: configuration.to_owned(),
             name: webhook.name().to_owned(),
             matcher: Matcher::of_webhook(webhook),
-            conditions: MatchConditions::new(webhook.match_conditions()),
+            conditions: MatchConditions::of(webhook.json()),
             client: ClientConfig::new(webhook.client_config()),
             timeout: Duration::from_secs(seconds.unsigned_abs()),
             failure_policy: webhook.failure_policy(),

@@ -10,25 +10,33 @@ use serde_json::Value;
 /// 400 for a malformed patch, 413 for too many operations, 422 if an operation fails (RFC 6902,
 /// section 5).
 pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
+    apply_with(old, patch, |_, _| refused())
+}
+
+/// Like `apply`, but `explain` makes the error from the document and the operation that fails.
+pub(crate) fn apply_with<E: From<Status>>(
+    old: &Value,
+    patch: &Value,
+    explain: fn(&Value, &PatchOperation) -> E,
+) -> Result<Value, E> {
     let Some(list) = patch.as_array() else {
-        return Err(Status::bad_request(
-            "error decoding patch: a JSON patch is a list of operations",
-        ));
+        let message = "error decoding patch: a JSON patch is a list of operations";
+        return Err(Status::bad_request(message).into());
     };
     if list.len() > PATCH_OPERATIONS_MAX {
         let message = format!(
             "The allowed maximum operations in a JSON patch is {PATCH_OPERATIONS_MAX}, got {}",
             list.len()
         );
-        return Err(Status::new(413, "RequestEntityTooLarge", message));
+        return Err(Status::new(413, "RequestEntityTooLarge", message).into());
     }
     let mut new = old.clone();
     let (mut copied, mut brought) = (0, 0);
     for operation in list {
         if !operation.is_object() {
-            return Err(Status::bad_request(
-                "json: cannot unmarshal a value into Go value of type jsonpatch.Operation",
-            ));
+            let message =
+                "json: cannot unmarshal a value into Go value of type jsonpatch.Operation";
+            return Err(Status::bad_request(message).into());
         }
         let operation = normalize(&new, operation);
         if tests_missing_field(&new, &operation) {
@@ -38,15 +46,15 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
         if let PatchOperation::Copy(copy) = &operation {
             copied += new.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
             if copied > OBJECT_BYTES_MAX {
-                return Err(refused());
+                return Err(refused().into());
             }
         }
         brought += check_depth(&new, &operation)?;
         if brought > PATCH_VALUES_MAX {
-            return Err(refused());
+            return Err(refused().into());
         }
         json_patch::patch_unsafe(&mut new, std::slice::from_ref(&operation))
-            .map_err(|_| refused())?;
+            .map_err(|_| explain(&new, &operation))?;
     }
     Ok(new)
 }

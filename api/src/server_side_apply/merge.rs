@@ -91,6 +91,24 @@ pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result
     }
 }
 
+/// The paths of the declared fields in `value` that hold an atomic list or object. `path` is the
+/// path of `value`.
+pub(super) fn atomic_paths(schema: SchemaPath<'_>, value: &Value, path: &str) -> Vec<String> {
+    let in_field = |(name, value): (&String, &Value)| match schema.field(name) {
+        (inner, true) => atomic_paths(inner, value, &format!("{path}.{name}")),
+        (_, false) => Vec::new(),
+    };
+    let in_item = |(at, item)| atomic_paths(schema.item(), item, &format!("{path}[{at}]"));
+    match value {
+        Value::Object(_) | Value::Array(_) if matches!(schema, SchemaPath::Atomic) => {
+            vec![path.to_owned()]
+        }
+        Value::Object(fields) => fields.iter().flat_map(in_field).collect(),
+        Value::Array(items) => items.iter().enumerate().flat_map(in_item).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Adds every field path of `value` to `set`.
 pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut FieldSet) {
     match form(schema, value) {

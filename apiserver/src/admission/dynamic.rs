@@ -1,5 +1,7 @@
-//! Dynamic admission: runs the webhooks that match one request (Kubernetes' mutating and
-//! validating `dispatcher.go`).
+//! Dynamic admission: runs the policies and webhooks that match one request (Kubernetes' mutating
+//! and validating `dispatcher.go`).
+mod policies;
+
 use super::cache::Loaded;
 use super::patch;
 use super::review::JSON_PATCH;
@@ -7,6 +9,7 @@ use super::webhook::{CallContext, Verdict, WebhookCaller, internal_error};
 use crate::audit::PATCH_ANNOTATION_PREFIX;
 use crate::request::resource::ResourceRequest;
 use api::admission::attributes::Attributes;
+use api::admission::policy::mutating::Invocations;
 use api::admission::webhook::Webhook;
 use api::kind::{Kind, Schema};
 use api::kinds;
@@ -15,7 +18,7 @@ use api::status::Status;
 use api::typed::ReinvocationPolicy;
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
 
@@ -34,12 +37,14 @@ pub(super) struct DynamicAdmission<'a> {
 pub(super) struct Mutations {
     /// 0, or 1 for the reinvocation.
     pub round: usize,
-    /// The names of the webhooks that changed the object, each once.
+    /// The names of the policies and webhooks that changed the object, each once.
     pub changed_by: Vec<String>,
     /// The indices of the called webhooks that have `reinvocationPolicy: IfNeeded`.
     reinvocable: Vec<usize>,
     /// Those of them whose result was changed afterwards.
     outdated: BTreeSet<usize>,
+    /// By the name of the policy: what runs again in the second round.
+    policy_reinvocations: BTreeMap<String, Invocations>,
 }
 
 impl Mutations {
@@ -61,14 +66,14 @@ impl<'a> DynamicAdmission<'a> {
         Self { request, view, loaded, kinds: request.state.kinds(view) }
     }
 
-    /// Runs one round of the mutating webhooks, one at a time. Returns whether they changed
-    /// `attributes.object`.
+    /// Runs one round of the mutating policies and webhooks, one at a time. Returns whether they
+    /// changed `attributes.object`.
     pub(super) async fn mutate(
         &self,
         attributes: &mut Attributes,
         mutations: &mut Mutations,
     ) -> Result<bool, Status> {
-        let mut changed = false;
+        let mut changed = self.mutate_with_policies(attributes, mutations).await?;
         for (index, caller) in self.loaded.mutating.iter().enumerate() {
             if mutations.round > 0 && !mutations.outdated.contains(&index) {
                 continue;
@@ -89,8 +94,11 @@ impl<'a> DynamicAdmission<'a> {
         Ok(changed)
     }
 
-    /// Calls the validating webhooks in parallel. The first refusal in their order counts.
+    /// Runs the validating policies, and then calls the validating webhooks in parallel. The first
+    /// refusal in their order counts.
     pub(super) async fn validate(&self, attributes: &Attributes) -> Result<(), Status> {
+        self.validate_with_policies(attributes).await?;
+
         let mut matching = Vec::new();
         for caller in &self.loaded.validating {
             if let Some(shown) = self.input_of(&caller.webhook, attributes).await? {
@@ -117,13 +125,14 @@ impl<'a> DynamicAdmission<'a> {
     /// The request as `webhook` must see it; `None` if the webhook is not to be called.
     async fn input_of<'b>(
         &self,
-        webhook: &Webhook,
+        webhook: &Arc<Webhook>,
         attributes: &'b Attributes,
     ) -> Result<Option<Cow<'b, Attributes>>, Status> {
         let Some(kind) = webhook.matcher.matches(attributes, self.view, &self.kinds)? else {
             return Ok(None);
         };
-        Ok(Some(self.in_version(attributes, kind).await?))
+        let shown = self.in_version(attributes, kind).await?;
+        Ok(self.conditions_hold(webhook, &shown).await?.then_some(shown))
     }
 
     /// Returns the object if the webhook changed it. `position` ends the keys of audit annotations.

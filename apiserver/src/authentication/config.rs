@@ -2,6 +2,7 @@
 //! (apiserver.config.k8s.io) for OIDC issuers, and a kubeconfig for a token webhook. The caller
 //! reads the files.
 use super::authenticator::Authenticator;
+use super::claim_expressions::ClaimExpressions;
 use super::oidc::{ClaimMapping, IssuerConfig, Oidc};
 use super::webhook::Webhook;
 use crate::extension::outbound_https::HttpsClient;
@@ -13,15 +14,6 @@ use std::sync::Arc;
 
 /// Maximum number of issuers, as in Kubernetes.
 const ISSUERS_MAX: usize = 64;
-
-/// Fields of `jwt` that need CEL. They are rejected, because ignoring them would be unsafe.
-const EXPRESSIONS: [&str; 5] = [
-    "/claimMappings/username/expression",
-    "/claimMappings/groups/expression",
-    "/claimMappings/uid/expression",
-    "/claimMappings/extra",
-    "/userValidationRules",
-];
 
 /// Builds the authenticators of an AuthenticationConfiguration. `roots` (PEM) is used for issuers
 /// without a CA of their own.
@@ -58,9 +50,6 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
 pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     let text =
         |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
-    if let Some(known) = EXPRESSIONS.iter().find(|pointer| jwt.pointer(pointer).is_some()) {
-        return Err(format!("{known}: expressions are not supported; name a claim"));
-    }
     let url = text("/issuer/url");
     if !url.starts_with("https://") {
         return Err("issuer.url must begin with https://".into());
@@ -83,15 +72,17 @@ pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
         Ok(ClaimMapping { name, prefix: prefix.unwrap_or_default().to_owned() })
     };
     let username = claim("username")?;
-    if username.name.is_empty() {
-        return Err("claimMappings.username.claim is required".into());
+    let expressions = ClaimExpressions::parse(jwt)?;
+    if username.name.is_empty() && expressions.username.is_none() {
+        return Err("claimMappings.username: claim or expression is required".into());
     }
     let rules = jwt["claimValidationRules"].as_array().into_iter().flatten();
     let mut required = Vec::new();
     for rule in rules {
         match (rule["claim"].as_str(), rule["requiredValue"].as_str()) {
             (Some(claim), Some(value)) => required.push((claim.to_owned(), value.to_owned())),
-            _ => return Err("claimValidationRules: each needs claim and requiredValue".into()),
+            (None, None) => {}
+            _ => return Err("claimValidationRules: claim and requiredValue need each other".into()),
         }
     }
     Ok(IssuerConfig {
@@ -102,6 +93,7 @@ pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
         groups: claim("groups")?,
         uid: text("/claimMappings/uid/claim"),
         required,
+        expressions,
     })
 }
 

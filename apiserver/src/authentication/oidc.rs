@@ -1,19 +1,22 @@
 //! The OpenID Connect authenticator (Core 1.0, Discovery 1.0). It fetches the issuer's keys on
 //! first use, and again when no known key verifies a token.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
+use super::claim_expressions::{ClaimExpression, ClaimExpressions, check_rules};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
 use crate::extension::outbound_https::HttpsClient;
 use crate::limits::{ISSUER_KEYS_TTL, ISSUER_REFRESH_MIN};
-use api::user::UserInfo;
+use api::user::{CREDENTIAL, UserInfo};
+use cel::Effort;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// The configuration of one issuer.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct IssuerConfig {
     /// The `iss` claim of its tokens. Also the base of the discovery URL, unless `discovery` is
     /// set.
@@ -27,7 +30,10 @@ pub struct IssuerConfig {
     pub uid: String,
     /// Claim names with their required values.
     pub required: Vec<(String, String)>,
+    pub expressions: ClaimExpressions,
 }
+
+const RESERVED: &str = "system:";
 
 /// A claim name, and a prefix to add to its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,7 +46,6 @@ impl ClaimMapping {
     /// Adds the prefix to a value of the claim. The issuer may not name Kubernetes' own users and
     /// groups, such as `system:masters`, unless the prefix itself begins with `system:`.
     fn apply(&self, value: &str) -> Result<String, String> {
-        const RESERVED: &str = "system:";
         let name = format!("{}{value}", self.prefix);
         if name.starts_with(RESERVED) && !self.prefix.starts_with(RESERVED) {
             return Err(format!(
@@ -54,7 +59,7 @@ impl ClaimMapping {
 }
 
 pub struct Oidc {
-    issuer: IssuerConfig,
+    issuer: Arc<IssuerConfig>,
     client: HttpsClient,
     keys: Mutex<CachedKeys>,
 }
@@ -69,7 +74,7 @@ struct CachedKeys {
 impl Oidc {
     #[must_use]
     pub fn new(issuer: IssuerConfig, client: HttpsClient) -> Self {
-        Self { issuer, client, keys: Mutex::default() }
+        Self { issuer: Arc::new(issuer), client, keys: Mutex::default() }
     }
 
     /// Returns keys that are at most `age` old. Concurrent callers share one fetch.
@@ -101,7 +106,7 @@ impl Oidc {
     }
 
     async fn fetch(&self) -> Result<Vec<PublicKey>, String> {
-        let IssuerConfig { url, discovery, .. } = &self.issuer;
+        let IssuerConfig { url, discovery, .. } = &*self.issuer;
         let at = if discovery.is_empty() {
             format!("{}/.well-known/openid-configuration", url.trim_end_matches('/'))
         } else {
@@ -137,7 +142,16 @@ impl Oidc {
                 )?
             }
         };
-        let user = self.issuer.user(&claims, rt::wall().0 / 1_000)?;
+
+        let (issuer, now) = (self.issuer.clone(), rt::wall().0 / 1_000);
+        let map = move |effort: Effort| (issuer.user(&claims, now, &effort), effort.is_exhausted());
+        let user = match map(Effort::inline()) {
+            (user, false) => user?,
+            (_, true) => {
+                let done = rt::blocking("claims", move || map(Effort::unlimited())).await;
+                done.map_err(|_| "oidc: evaluating expressions was interrupted")?.0?
+            }
+        };
         Ok(Some(TokenInfo { user, audiences: Vec::new() }))
     }
 }
@@ -157,8 +171,34 @@ impl IssuerConfig {
     ///
     /// # Errors
     /// If the audience is wrong, the token is expired or not yet valid, a required claim is
-    /// missing, or a name is reserved.
-    pub fn user(&self, claims: &Value, now: u64) -> Result<UserInfo, String> {
+    /// missing, a rule does not hold, or a name is reserved.
+    pub fn user(&self, claims: &Value, now: u64, effort: &Effort) -> Result<UserInfo, String> {
+        self.check_claims(claims, now)?;
+        let expressions = &self.expressions;
+        check_rules(&expressions.claim_rules, claims, effort).map_err(|error| {
+            format!("oidc: error evaluating claim validation expression: {error}")
+        })?;
+
+        let name = self.name(claims, effort)?;
+        let groups = self.mapped_groups(claims, effort)?;
+        let uid = match &expressions.uid {
+            Some(uid) => uid.string(claims, effort).map_err(failed("uid"))?,
+            None if self.uid.is_empty() => String::new(),
+            None => claims[&self.uid].as_str().unwrap_or_default().to_owned(),
+        };
+        let extra = self.extra(claims, effort)?;
+
+        // The rules see the groups without `system:authenticated`.
+        let user = json!({"username": name, "uid": uid, "groups": groups, "extra": extra});
+        check_rules(&expressions.user_rules, &user, effort).map_err(|error| {
+            format!("oidc: error evaluating user info validation rule: {error}")
+        })?;
+
+        let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+        Ok(UserInfo { uid: uid.into(), extra, ..UserInfo::new(&name, &groups) })
+    }
+
+    fn check_claims(&self, claims: &Value, now: u64) -> Result<(), String> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
             Some(expires) if expires > now => {}
@@ -180,6 +220,18 @@ impl IssuerConfig {
                 return Err(format!("oidc: required claim {name} value does not match"));
             }
         }
+        Ok(())
+    }
+
+    fn name(&self, claims: &Value, effort: &Effort) -> Result<String, String> {
+        if let Some(expression) = &self.expressions.username {
+            let name = expression.string(claims, effort).map_err(failed("username"))?;
+            if name.is_empty() {
+                return Err("oidc: empty username via CEL expression is not allowed".into());
+            }
+            return unreserved(expression, name);
+        }
+
         let name = claims[&self.username.name].as_str().filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| {
             format!("oidc: parse username claims {:?}: claim not present", self.username.name)
@@ -189,14 +241,38 @@ impl IssuerConfig {
         {
             return Err("oidc: email not verified".into());
         }
-        let groups = self.groups(&claims[&self.groups.name])?;
-        let groups: Vec<String> =
-            groups.iter().map(|group| self.groups.apply(group)).collect::<Result<_, _>>()?;
-        let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-        let mut user = UserInfo::new(&self.username.apply(name)?, &groups);
-        user.uid =
-            claims[&self.uid].as_str().filter(|_| !self.uid.is_empty()).unwrap_or_default().into();
-        Ok(user)
+        self.username.apply(name)
+    }
+
+    fn mapped_groups(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, String> {
+        match &self.expressions.groups {
+            Some(expression) => {
+                let groups = expression.strings(claims, effort).map_err(failed("group"))?;
+                groups.into_iter().map(|group| unreserved(expression, group)).collect()
+            }
+            None => {
+                let groups = self.groups(&claims[&self.groups.name])?;
+                groups.iter().map(|group| self.groups.apply(group)).collect()
+            }
+        }
+    }
+
+    fn extra(
+        &self,
+        claims: &Value,
+        effort: &Effort,
+    ) -> Result<BTreeMap<Box<str>, Vec<Box<str>>>, String> {
+        let mut extra = BTreeMap::new();
+        if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
+            extra.insert(CREDENTIAL.into(), vec![format!("JTI={id}").into()]);
+        }
+        for (key, expression) in &self.expressions.extra {
+            let values = expression.strings(claims, effort).map_err(failed("extra"))?;
+            if !values.is_empty() {
+                extra.insert(key.as_str().into(), values.into_iter().map(Box::from).collect());
+            }
+        }
+        Ok(extra)
     }
 
     /// One group or a list of them.
@@ -219,10 +295,24 @@ impl IssuerConfig {
     }
 }
 
+fn failed(mapping: &str) -> impl Fn(String) -> String {
+    move |error| format!("oidc: error evaluating {mapping} claim expression: {error}")
+}
+
+/// The counterpart of `ClaimMapping::apply` for an expression.
+fn unreserved(expression: &ClaimExpression, name: String) -> Result<String, String> {
+    if name.starts_with(RESERVED) && !expression.allows_reserved(&name) {
+        return Err(format!(
+            "oidc: an expression gives the reserved name {name:?}; to allow it, write it out in \
+             the expression, or let the expression begin with '{RESERVED}"
+        ));
+    }
+    Ok(name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn an_issuer_names_system_users_and_groups_only_through_the_prefix() {
@@ -242,7 +332,8 @@ mod tests {
                 ..IssuerConfig::default()
             };
             let claims = json!({"aud": "app", "exp": 9, "sub": name, "groups": [group]});
-            assert_eq!(issuer.user(&claims, 1).is_ok(), accepted, "{prefix} {name} {group}");
+            let user = issuer.user(&claims, 1, &Effort::inline());
+            assert_eq!(user.is_ok(), accepted, "{prefix} {name} {group}");
         }
     }
 }

@@ -4,6 +4,9 @@ use crate::limits::{ADMISSION_ANNOTATION_BYTES_MAX, ADMISSION_REMARKS_MAX, WARNI
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// Marks the name of a policy among those of webhooks, which have no slash.
+pub(crate) const POLICY_PREFIX: &str = "policy/";
+
 /// Clones share their content, so the filters see it even if the request fails.
 #[derive(Clone, Debug, Default)]
 pub struct AdmissionRecord(Arc<Mutex<Recorded>>);
@@ -55,10 +58,20 @@ impl AdmissionRecord {
         self.content().annotations.clone()
     }
 
-    /// Such as `changed by webhook a, b`; `None` if nothing changed the object.
+    /// Such as `changed by policy/a and webhook b, c`; `None` if nothing changed the object.
     pub(crate) fn changes(&self) -> Option<String> {
-        let names = &self.content().changed_by;
-        (!names.is_empty()).then(|| format!("changed by webhook {}", names.join(", ")))
+        let content = self.content();
+        if content.changed_by.is_empty() {
+            return None;
+        }
+        let names = content.changed_by.iter().map(String::as_str);
+        let (policies, webhooks): (Vec<_>, Vec<_>) =
+            names.partition(|name| name.starts_with(POLICY_PREFIX));
+        match (policies.join(", ").as_str(), webhooks.join(", ").as_str()) {
+            (policies, "") => Some(format!("changed by {policies}")),
+            ("", webhooks) => Some(format!("changed by webhook {webhooks}")),
+            (policies, webhooks) => Some(format!("changed by {policies} and webhook {webhooks}")),
+        }
     }
 
     /// Whether the request has waited for a webhook, so that its view may be old.

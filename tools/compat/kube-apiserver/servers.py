@@ -133,9 +133,10 @@ def command_lines(home, port, etcd_port):
 
 
 @contextlib.contextmanager
-def kube_apiserver(production=False):
+def kube_apiserver(production=False, flags=()):
     """Runs a kube-apiserver without controllers. Raises Unavailable if it cannot be installed.
     With `production`, it has its watch cache and default features, and etcd writes to the disk.
+    `flags` are added to kube-apiserver's own.
     The result's `pids` are those of etcd and kube-apiserver."""
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kube-apiserver-")))
@@ -143,7 +144,8 @@ def kube_apiserver(production=False):
         port, etcd_port = free_ports(2)
         processes = []
         omitted = ("--unsafe-no-fsync", "--watch-cache", "--feature-gates") if production else ()
-        for line in command_lines(home, port, etcd_port):
+        etcd, kubernetes = command_lines(home, port, etcd_port)
+        for line in (etcd, [*kubernetes, *flags]):
             line = [word for word in line if not str(word).startswith(omitted)]
             processes.append(stack.enter_context(subprocess.Popen(line, stdout=log, stderr=log)))
             stack.callback(processes[-1].kill)

@@ -1,12 +1,16 @@
 //! MutatingAdmissionPolicy and its binding: changes to requests that are written in CEL.
 use crate::kinds::admissionregistration::validating_admission_policy::{
-    default as default_policy, validate_match_resources, validate_shared,
+    PARAM_KIND, default as default_policy, validate_match_resources, validate_shared,
 };
 use crate::kinds::admissionregistration::validating_admission_policy_binding::{
-    default as default_binding, validate_param_ref,
+    COLUMNS, default as default_binding, validate_param_ref,
 };
+use crate::kinds::admissionregistration::{compilation, param_access};
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::typed::admissionregistration_v1::MutatingAdmissionPolicy;
 use crate::validation::checks::{
     child_path, items, one_of, optional_one_of, require_name, require_text, text, texts,
 };
@@ -18,6 +22,18 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "mutatingadmissionpolicies.admissionregistration.k8s.io",
     default: |_, object| default_policy(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    validate_expressions: |_, old, new, effort, errors| {
+        compilation::check_policy(old, new, effort, errors)
+    },
+    prepare: |request, object| param_access::authorize_policy(request, object),
+    columns: &[
+        Column::NAME,
+        Column::integer("Mutations", "The number of mutations.", |object| {
+            cells::count(&object["spec"]["mutations"])
+        }),
+        PARAM_KIND,
+        Column::AGE,
+    ],
     generation: true,
     ..Strategy::NONE
 };
@@ -26,6 +42,10 @@ pub const BINDING_STRATEGY: Strategy = Strategy {
     resource: "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
     default: |_, object| default_binding(object_mut(object, "spec")),
     validate: |_, object, errors| validate_binding(&object["spec"], errors),
+    prepare: |request, object| {
+        param_access::authorize_binding(request, object, MutatingAdmissionPolicy::RESOURCE)
+    },
+    columns: COLUMNS,
     generation: true,
     ..Strategy::NONE
 };

@@ -2,8 +2,12 @@
 use crate::kinds::admissionregistration::webhook_configuration::{
     FAILURE_POLICIES, MATCH_POLICIES, validate_match_conditions, validate_rule, validate_selectors,
 };
+use crate::kinds::admissionregistration::{compilation, param_access};
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::typed::admissionregistration_v1::ValidatingAdmissionPolicy;
 use crate::validation::checks::{
     child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts,
 };
@@ -16,12 +20,33 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "validatingadmissionpolicies.admissionregistration.k8s.io",
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(object, errors),
+    validate_expressions: |_, old, new, effort, errors| {
+        compilation::check_policy(old, new, effort, errors)
+    },
+    prepare: |request, object| param_access::authorize_policy(request, object),
+    columns: &[
+        Column::NAME,
+        Column::integer("Validations", "The number of validations.", |object| {
+            cells::count(&object["spec"]["validations"])
+        }),
+        PARAM_KIND,
+        Column::AGE,
+    ],
     generation: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     ..Strategy::NONE
 };
 
+pub(crate) const PARAM_KIND: Column =
+    Column::text("ParamKind", "The kind of the policy's parameters.", |object, _| {
+        let kind = ValidatingAdmissionPolicy::new(object).spec().param_kind().present();
+        kind.map_or("<unset>".into(), |kind| format!("{}/{}", kind.api_version(), kind.kind()))
+    });
+
 const AUDIT_ANNOTATIONS_MAX: usize = 20;
+const VALUE_EXPRESSION_BYTES_MAX: usize = 5 << 10;
+const RESERVED_WORDS: &str = "true false null in as break const continue else for function if \
+    import let loop package namespace return var void while";
 
 /// Sets the defaults of a validating or mutating policy.
 pub(crate) fn default(spec: &mut Value) {
@@ -69,11 +94,7 @@ pub(crate) fn validate_shared(spec: &Value, errors: &mut FieldErrors) {
         if name.trim().is_empty() {
             errors.required(child_path(&path, "name"), "name is not specified");
         } else if !is_cel_identifier(name) {
-            errors.invalid_text(
-                child_path(&path, "name"),
-                name,
-                "name is not a valid CEL identifier",
-            );
+            errors.invalid_text(child_path(&path, "name"), name, "must be a valid CEL identifier");
         }
         if text(variable, "expression").trim().is_empty() {
             errors.required(child_path(&path, "expression"), "expression is not specified");
@@ -104,6 +125,7 @@ fn is_cel_identifier(name: &str) -> bool {
     let mut characters = name.chars();
     characters.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_')
         && characters.all(|c| c.is_ascii_alphanumeric() || c == '_')
+        && RESERVED_WORDS.split(' ').all(|word| word != name)
 }
 
 fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
@@ -119,19 +141,11 @@ fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
         );
     }
     if !message.is_empty() && message.trim().is_empty() {
-        errors.invalid_text(
-            child_path(path, "message"),
-            message,
-            "message must be non-empty if specified",
-        );
+        errors.invalid_text(child_path(path, "message"), message, "must be non-empty if specified");
     } else if message.trim().contains(['\n', '\r']) {
-        errors.invalid_text(
-            child_path(path, "message"),
-            message,
-            "message must not contain line breaks",
-        );
+        errors.invalid_text(child_path(path, "message"), message, "must not contain line breaks");
     }
-    let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
+    let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
     optional_one_of(check, "reason", path, &reasons, errors);
 }
 
@@ -146,9 +160,13 @@ fn validate_audit_annotations(value: &Value, errors: &mut FieldErrors) {
         let (path, key) = (format!("{field}[{index}]"), text(note, "key"));
         let whole = format!("{}/{key}", text(&value["metadata"], "name"));
         invalid_each(&child_path(&path, "key"), &whole, names::qualified(&whole), errors);
-        if text(note, "valueExpression").trim().is_empty() {
+        let source = text(note, "valueExpression").trim();
+        if source.is_empty() {
             errors
                 .required(child_path(&path, "valueExpression"), "valueExpression is not specified");
+        } else if source.len() > VALUE_EXPRESSION_BYTES_MAX {
+            let detail = format!("must not exceed {VALUE_EXPRESSION_BYTES_MAX} bytes in length");
+            errors.required(child_path(&path, "valueExpression"), &detail);
         }
         if !seen.insert(key) {
             errors.duplicate(child_path(&path, "key"), &note["key"]);

@@ -1,9 +1,15 @@
 //! ValidatingAdmissionPolicyBinding: applies a policy, with parameters, to a set of resources.
+use crate::kinds::admissionregistration::param_access;
 use crate::kinds::admissionregistration::validating_admission_policy::{
     default_match_resources, validate_match_resources,
 };
 use crate::kinds::field_setters::{is_missing, object_mut};
 use crate::kinds::strategy::Strategy;
+use crate::table::cells;
+use crate::table::column::Column;
+use crate::typed::admissionregistration_v1::{
+    ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
+};
 use crate::validation::checks::{
     child_path, invalid_each, one_of, require_name, require_text, text, texts,
 };
@@ -16,9 +22,30 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "validatingadmissionpolicybindings.admissionregistration.k8s.io",
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    prepare: |request, object| {
+        param_access::authorize_binding(request, object, ValidatingAdmissionPolicy::RESOURCE)
+    },
+    columns: COLUMNS,
     generation: true,
     ..Strategy::NONE
 };
+
+pub(crate) const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::text("PolicyName", "The policy that is bound.", |object, _| {
+        ValidatingAdmissionPolicyBinding::new(object).spec().policy_name().to_owned()
+    }),
+    Column::text("ParamRef", "The objects that are the policy's parameters.", |object, _| {
+        let reference = ValidatingAdmissionPolicyBinding::new(object).spec().param_ref();
+        match (reference.namespace(), reference.name()) {
+            _ if reference.present().is_none() => "<unset>".into(),
+            (_, "") => cells::selector(reference.selector().json()),
+            ("", name) => format!("*/{name}"),
+            (namespace, name) => format!("{namespace}/{name}"),
+        }
+    }),
+    Column::AGE,
+];
 
 /// Sets the defaults of a validating or mutating binding.
 pub(crate) fn default(spec: &mut Value) {

@@ -1,5 +1,6 @@
 //! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: the admission webhooks of a
 //! cluster.
+use crate::kinds::admissionregistration::compilation;
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
@@ -16,6 +17,9 @@ pub const MUTATING_STRATEGY: Strategy = Strategy {
     resource: "mutatingwebhookconfigurations.admissionregistration.k8s.io",
     default: |_, object| default(object),
     validate: |_, object, errors| validate(object, true, errors),
+    validate_expressions: |_, old, new, effort, errors| {
+        compilation::check_webhooks(old, new, effort, errors)
+    },
     columns: COLUMNS,
     generation: true,
     ..Strategy::NONE

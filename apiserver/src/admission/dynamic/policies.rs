@@ -1,0 +1,143 @@
+//! Runs the admission policies that match a request, and the match conditions of webhooks.
+use super::{DynamicAdmission, Mutations};
+use crate::admission::patch;
+use crate::admission::webhook::internal_error;
+use crate::authorization;
+use crate::request::admission_record::POLICY_PREFIX;
+use api::admission::attributes::Attributes;
+use api::admission::expression::EvaluationContext;
+use api::admission::policy::{mutating, validating};
+use api::admission::webhook::Webhook;
+use api::authorization::AuthorizationAttributes;
+use api::status::Status;
+use api::typed::FailurePolicy;
+use api::user::UserInfo;
+use cel::Effort;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::view::View;
+
+impl DynamicAdmission<'_> {
+    /// Runs one round of the mutating policies. Returns whether they changed `attributes.object`.
+    pub(super) async fn mutate_with_policies(
+        &self,
+        attributes: &mut Attributes,
+        mutations: &mut Mutations,
+    ) -> Result<bool, Status> {
+        let pass = &self.loaded.configuration.mutating;
+        let (mut effort, mut changed) = (Effort::inline(), false);
+        for matched in pass.matching_policies(attributes, self.view, &self.kinds)? {
+            let name = matched.policy.name.clone();
+            let only = mutations.policy_reinvocations.remove(&name);
+            if mutations.round > 0 && only.is_none() {
+                continue;
+            }
+
+            let shown = self.in_version(attributes, matched.kind.clone()).await?;
+            let change = self.evaluate(&shown, &mut effort, move |request, context| {
+                mutating::mutate(&matched, request, only.as_ref(), context)
+            });
+            let change = change.await??;
+            if !change.reinvocations.is_empty() {
+                mutations.policy_reinvocations.insert(name.clone(), change.reinvocations);
+            }
+            let Some(object) = change.object else { continue };
+
+            let object = patch::accept(self.request, &shown, object).map_err(|reason| {
+                internal_error(&format!("MutatingAdmissionPolicy {name:?} {reason}"))
+            })?;
+            if object != shown.object {
+                let version = shown.kind.clone();
+                attributes.object =
+                    self.convert(attributes, object, &version, &attributes.kind).await?;
+                mutations.record_change(&format!("{POLICY_PREFIX}{name}"));
+                changed = true;
+            }
+        }
+        Ok(changed)
+    }
+
+    /// All policies run, so that the audit event is complete. The first denial counts.
+    pub(super) async fn validate_with_policies(
+        &self,
+        attributes: &Attributes,
+    ) -> Result<(), Status> {
+        let pass = &self.loaded.configuration.validating;
+        let (mut effort, mut denial) = (Effort::inline(), None);
+        let mut annotations = BTreeMap::new();
+        let record = &self.request.origin.admission;
+        for matched in pass.matching_policies(attributes, self.view, &self.kinds)? {
+            let shown = self.in_version(attributes, matched.kind.clone()).await?;
+            let verdict = self.evaluate(&shown, &mut effort, move |request, context| {
+                validating::validate(&matched, request, context)
+            });
+            let verdict = verdict.await?;
+
+            denial = denial.or(verdict.denial);
+            for warning in &verdict.response.warnings {
+                record.warn(warning);
+            }
+            for (key, value) in verdict.response.audit {
+                annotations.entry(key).or_insert(value);
+            }
+        }
+
+        for (key, value) in annotations {
+            record.annotate(key, &value);
+        }
+        denial.map_or(Ok(()), Err)
+    }
+
+    /// Whether the match conditions of `webhook` let it be called.
+    ///
+    /// # Errors
+    /// 403 if a condition fails, unless the webhook's failures are ignored.
+    pub(super) async fn conditions_hold(
+        &self,
+        webhook: &Arc<Webhook>,
+        attributes: &Attributes,
+    ) -> Result<bool, Status> {
+        if webhook.conditions.is_empty() {
+            return Ok(true);
+        }
+
+        let (own, mut effort) = (webhook.clone(), Effort::inline());
+        let result = self.evaluate(attributes, &mut effort, move |request, context| {
+            own.conditions.hold(request, context)
+        });
+        match result.await? {
+            Ok(hold) => Ok(hold),
+            Err(_) if webhook.failure_policy == FailurePolicy::Ignore => Ok(false),
+            Err(error) => Err(attributes
+                .forbidden(&format!("{error} (matchConditions of webhook {:?})", webhook.name))),
+        }
+    }
+
+    /// Copies the request only if `work` is too costly for this thread.
+    async fn evaluate<T: Send + 'static>(
+        &self,
+        attributes: &Attributes,
+        inline: &mut Effort,
+        work: impl Fn(&Attributes, EvaluationContext<'_>) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let (state, kinds) = (self.request.state.clone(), self.kinds.clone());
+        let run = move |view: &View, attributes: &Attributes, effort: &Effort| {
+            let authorize = &|user: &UserInfo, action: &AuthorizationAttributes<'_>| {
+                authorization::authorize_at(&state, view, user, action).map(|why| why.to_string())
+            };
+            work(attributes, EvaluationContext { cluster: view, kinds: &kinds, authorize, effort })
+        };
+        if !inline.is_exhausted() {
+            let result = run(self.view, attributes, inline);
+            if !inline.is_exhausted() {
+                return Ok(result);
+            }
+        }
+
+        let (view, attributes) = (self.view.clone(), attributes.clone());
+        let threads = &self.request.state.expressions;
+        threads
+            .run(&self.request.holder, inline, move |effort| run(&view, &attributes, effort))
+            .await
+    }
+}

@@ -1,0 +1,191 @@
+//! The CEL expressions of an OIDC issuer in an AuthenticationConfiguration (KEP-3331): claim
+//! mappings, and the validation rules for claims and for the user.
+use api::unstructured::{list, text};
+use api::validation::names;
+use cel::limits::OBJECT_COST_MAX;
+use cel::{Bindings, Budget, Effort, Program};
+use serde_json::Value;
+
+/// The expressions of one entry of `jwt`.
+#[derive(Debug, Default)]
+pub struct ClaimExpressions {
+    pub username: Option<ClaimExpression>,
+    pub groups: Option<ClaimExpression>,
+    pub uid: Option<ClaimExpression>,
+    pub extra: Vec<(String, ClaimExpression)>,
+    /// Each rule with its message.
+    pub claim_rules: Vec<(ClaimExpression, String)>,
+    pub user_rules: Vec<(ClaimExpression, String)>,
+}
+
+/// An expression with one variable, `claims` or `user`.
+#[derive(Debug)]
+pub struct ClaimExpression {
+    variable: &'static str,
+    source: String,
+    program: Program,
+}
+
+/// The domains of the keys in `extra` that authenticators set, and that authorizers trust.
+const RESERVED_DOMAINS: [&str; 3] = ["k8s.io", "kubernetes.io", "rutter.dev"];
+
+impl ClaimExpressions {
+    /// # Errors
+    /// A description of the invalid field.
+    pub fn parse(jwt: &Value) -> Result<Self, String> {
+        let mut all = Self {
+            username: mapping(jwt, "username")?,
+            groups: mapping(jwt, "groups")?,
+            uid: mapping(jwt, "uid")?,
+            extra: Vec::new(),
+            claim_rules: rules(jwt, "claimValidationRules", "claims")?,
+            user_rules: rules(jwt, "userValidationRules", "user")?,
+        };
+        for (index, extra) in list(jwt, "/claimMappings/extra").iter().enumerate() {
+            let (path, key) = (format!("claimMappings.extra[{index}]"), text(extra, "/key"));
+            check_extra_key(key).map_err(|error| format!("{path}.key: {key:?} {error}"))?;
+            if all.extra.iter().any(|(known, _)| known == key) {
+                return Err(format!("{path}.key: duplicate value {key:?}"));
+            }
+            let source = text(extra, "/valueExpression");
+            let path = format!("{path}.valueExpression");
+            all.extra.push((key.to_owned(), ClaimExpression::new("claims", source, &path)?));
+        }
+
+        let rules = all.claim_rules.iter().map(|(rule, _)| rule);
+        let mut checks = rules.chain(all.extra.iter().map(|(_, value)| value)).chain(&all.username);
+        if all.username.as_ref().is_some_and(|username| username.reads("email"))
+            && !checks.any(|expression| expression.reads("email_verified"))
+        {
+            return Err("claims.email_verified must be used in claimMappings.username.expression \
+                or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression \
+                when claims.email is used in claimMappings.username.expression"
+                .into());
+        }
+        Ok(all)
+    }
+}
+
+impl ClaimExpression {
+    fn new(variable: &'static str, source: &str, path: &str) -> Result<Self, String> {
+        let program = api::expressions::environment(&[variable]).compile(source);
+        let program = program.map_err(|error| format!("{path}: compilation failed: {error}"))?;
+        Ok(Self { variable, source: source.to_owned(), program })
+    }
+
+    /// # Errors
+    /// If the expression fails, or its result is not a string.
+    pub fn string(&self, claims: &Value, effort: &Effort) -> Result<String, String> {
+        match self.evaluate(claims, effort)? {
+            Value::String(text) => Ok(text),
+            _ => Err("expression must return a string".into()),
+        }
+    }
+
+    /// Returns the strings that are not empty.
+    ///
+    /// # Errors
+    /// If the expression fails, or its result is not null, a string or a list of strings.
+    pub fn strings(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, String> {
+        let items = match self.evaluate(claims, effort)? {
+            Value::Null => Vec::new(),
+            Value::Array(items) => items,
+            one => vec![one],
+        };
+        let string = |item: Value| match item {
+            Value::String(text) => Ok(text),
+            _ => Err("expression must return a string or a list of strings".to_owned()),
+        };
+        items.into_iter().filter(|item| item != "").map(string).collect()
+    }
+
+    /// Whether the expression may give a name that begins with `system:`. It must spell the name
+    /// out, or begin with that prefix, so that the issuer does not choose such names by accident.
+    #[must_use]
+    pub fn allows_reserved(&self, name: &str) -> bool {
+        ['\'', '"'].iter().any(|quote| {
+            self.source.trim_start().starts_with(&format!("{quote}system:"))
+                || self.source.contains(&format!("{quote}{name}{quote}")) && name != "system:"
+        })
+    }
+
+    /// Whether the text has `claims.NAME` or `claims.?NAME`.
+    fn reads(&self, name: &str) -> bool {
+        let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+        self.source
+            .split("claims.")
+            .skip(1)
+            .any(|rest| rest.trim_start_matches('?').split(is_separator).next() == Some(name))
+    }
+
+    fn evaluate(&self, value: &Value, effort: &Effort) -> Result<Value, String> {
+        let bindings = Bindings::default().with(self.variable, cel::Value::from_json(value));
+        let result =
+            self.program.evaluate_json(&bindings, &mut Budget::new(OBJECT_COST_MAX, effort));
+        result.map_err(|error| format!("expression '{}' resulted in error: {error}", self.source))
+    }
+}
+
+/// # Errors
+/// The first rule that fails or is not true for `value`.
+pub fn check_rules(
+    rules: &[(ClaimExpression, String)],
+    value: &Value,
+    effort: &Effort,
+) -> Result<(), String> {
+    for (rule, message) in rules {
+        if rule.evaluate(value, effort)? != true {
+            return Err(format!("validation expression '{}' failed: {message}", rule.source));
+        }
+    }
+    Ok(())
+}
+
+fn mapping(jwt: &Value, field: &str) -> Result<Option<ClaimExpression>, String> {
+    let (mapping, path) = (&jwt["claimMappings"][field], format!("claimMappings.{field}"));
+    match text(mapping, "/expression") {
+        "" => Ok(None),
+        _ if !text(mapping, "/claim").is_empty() => {
+            Err(format!("{path}: claim and expression can't both be set"))
+        }
+        _ if mapping["prefix"].is_string() => {
+            Err(format!("{path}.prefix: may not be specified when expression is set"))
+        }
+        source => ClaimExpression::new("claims", source, &format!("{path}.expression")).map(Some),
+    }
+}
+
+/// Skips the rules for claims that name a claim instead of an expression.
+fn rules(
+    jwt: &Value,
+    field: &str,
+    variable: &'static str,
+) -> Result<Vec<(ClaimExpression, String)>, String> {
+    let mut all = Vec::new();
+    for (index, rule) in list(jwt, &format!("/{field}")).iter().enumerate() {
+        let (path, source) = (format!("{field}[{index}]"), text(rule, "/expression"));
+        match (text(rule, "/claim"), source) {
+            ("", _) => {
+                let expression =
+                    ClaimExpression::new(variable, source, &format!("{path}.expression"))?;
+                all.push((expression, text(rule, "/message").to_owned()));
+            }
+            (_, "") if variable == "claims" => {}
+            _ => return Err(format!("{path}: claim and expression can't both be set")),
+        }
+    }
+    Ok(all)
+}
+
+fn check_extra_key(key: &str) -> Result<(), &'static str> {
+    let (domain, path) = key.split_once('/').unwrap_or_default();
+    if !names::subdomain(domain).is_empty() || path.is_empty() || key != key.to_lowercase() {
+        return Err("must be a lowercase domain-prefixed path, such as example.com/team");
+    }
+    let is_below =
+        |reserved: &&str| domain == *reserved || domain.ends_with(&format!(".{reserved}"));
+    if RESERVED_DOMAINS.iter().any(is_below) {
+        return Err("is reserved, as are all keys below k8s.io, kubernetes.io and rutter.dev");
+    }
+    Ok(())
+}
