@@ -1,5 +1,6 @@
 //! Builds OpenAPI documents from the kinds and their schemas: one v3 document per group version,
 //! and one v2 document for all groups. The API server serves and caches them.
+pub mod aggregated;
 mod gnostic;
 mod paths;
 mod schemas;

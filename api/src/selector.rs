@@ -5,6 +5,7 @@ use crate::validation::names;
 use model::object::facet::{self, Facet};
 use model::object::key::Key;
 use serde_json::Value;
+use std::fmt;
 
 /// Requirements that must all match. An empty selector selects everything.
 ///
@@ -19,6 +20,23 @@ pub struct LabelSelector {
     excluded: Vec<Requirement>,
     /// A selector object that was null selects nothing.
     nothing: bool,
+}
+
+/// The text that `parse` reads. The selector that selects nothing has none, and is shown as empty.
+impl fmt::Display for LabelSelector {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text =
+            |Requirement { key, operator, values }: &Requirement| match (operator, &values[..]) {
+                (Operator::In, [value]) => format!("{key}={value}"),
+                (Operator::In, _) => format!("{key} in ({})", values.join(",")),
+                (Operator::NotIn, _) => format!("{key} notin ({})", values.join(",")),
+                (Operator::Exists, _) => key.to_string(),
+                (Operator::DoesNotExist, _) => format!("!{key}"),
+                (Operator::GreaterThan, _) => format!("{key}>{}", values.concat()),
+                (Operator::LessThan, _) => format!("{key}<{}", values.concat()),
+            };
+        out.write_str(&self.requirements().map(text).collect::<Vec<_>>().join(","))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

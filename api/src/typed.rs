@@ -25,6 +25,7 @@ mod prelude;
 mod values;
 
 pub mod admissionregistration_v1;
+pub mod apiregistration_v1;
 pub mod apps_v1;
 pub mod autoscaling_v2;
 pub mod batch_v1;

@@ -162,11 +162,6 @@ mod tests {
             (told_of(true), told_of(false).as_deref()),
             (None, Some("spec.hostUsers: not yet"))
         );
-        let services = warnings(
-            kind("apiservices.apiregistration.k8s.io"),
-            &json!({"spec": {"service": {"name": "s"}}}),
-        );
-        assert!(services[0].starts_with("spec.service: "), "{services:?}");
         let volumes = json!({
             "spec": {"volumes": [{"name": "rbd", "emptyDir": {}}, {"name": "b", "rbd": {}}]}
         });

@@ -5,6 +5,10 @@ use serde_json::{Value, json};
 
 /// The API group of NodeMetrics and PodMetrics.
 pub const GROUP: &str = "metrics.k8s.io";
+/// The API group of metrics that describe an object. Only an aggregated API server has it.
+pub const CUSTOM_GROUP: &str = "custom.metrics.k8s.io";
+/// The same for metrics from outside the cluster.
+pub const EXTERNAL_GROUP: &str = "external.metrics.k8s.io";
 
 /// Returns NodeMetrics and PodMetrics. They are defined like custom kinds, because a cluster serves
 /// them only while the part `metrics` is on.

@@ -1,6 +1,7 @@
 //! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas,
 //! priority levels, namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All
 //! functions are idempotent.
+use crate::extension::aggregation::identity::{self, FrontProxy};
 use crate::http::request::{Content, Request};
 use crate::limits::WRITE_ATTEMPTS;
 use crate::request::resource::MODIFIED;
@@ -10,6 +11,7 @@ use crate::write::submit;
 use api::kinds::core::service::cluster_ips::{DEFAULT_NAME, DEFAULT_RANGE};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
+use api::typed::core_v1::ConfigMap;
 use api::user::{ADMINISTRATORS, UserInfo};
 use hyper::{HeaderMap, Method};
 use model::command::{Change, Condition, Write};
@@ -35,13 +37,53 @@ pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
 /// # Errors
 /// As `bootstrap`.
 pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Status> {
-    for (name, field) in
-        [("cluster-ca", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")]
-    {
-        let map = json!({"metadata": {"name": name}, "data": {field: pem}});
-        post(server, "/api/v1/namespaces/kube-system/configmaps", &map).await?;
+    let map = json!({"metadata": {"name": "cluster-ca"}, "data": {"ca.crt": pem}});
+    post(server, "/api/v1/namespaces/kube-system/configmaps", &map).await?;
+    ensure_extension_authentication(server, pem).await
+}
+
+/// The ConfigMap from which aggregated API servers learn whom to trust.
+#[must_use]
+pub fn extension_authentication() -> Key {
+    Key::new(ConfigMap::RESOURCE, "kube-system", "extension-apiserver-authentication")
+}
+
+/// Creates that ConfigMap, or restores its keys. A value that includes the cluster's own stays, so
+/// an operator can add authorities and names.
+///
+/// # Errors
+/// If the write fails.
+pub async fn ensure_extension_authentication(server: &ApiServer, pem: &str) -> Result<(), Status> {
+    let (state, key) = (server.state(), extension_authentication());
+    let view = consistency::for_write(state).await?;
+    let old = view.get_key(&key);
+    let metadata = json!({"namespace": &*key.namespace, "name": &*key.name});
+    let new = || json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+    let mut value = old.map_or_else(new, |old| old.value());
+
+    let mut ensure = |name: &str, part: &str, whole: &str| {
+        if !ConfigMap::new(&value).data().get(name).is_some_and(|text| text.contains(part)) {
+            ConfigMap::FIELD.data().insert(&mut value, name, whole);
+        }
+    };
+    ensure("client-ca-file", pem, pem);
+    if let Some(FrontProxy { authority_pem, .. }) = &state.config.front_proxy {
+        ensure("requestheader-client-ca-file", authority_pem, authority_pem);
+        for (name, item) in identity::PUBLISHED {
+            ensure(name, &format!("{item:?}"), &format!("[{item:?}]"));
+        }
     }
-    Ok(())
+    if old.is_some_and(|old| old.value() == value) {
+        return Ok(());
+    }
+
+    let body = api::kinds::body(&key.resource, &value)
+        .map_err(|error| Status::internal(error.to_string()))?;
+    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+    let conflict = Status::conflict("", ConfigMap::RESOURCE, &key.name, MODIFIED);
+    let writes = vec![Write { key, condition, change: Change::Put(body) }];
+    let note = "the authorities for aggregated API servers";
+    submit::as_cluster(state, view.revision(), note, writes).await?.map(drop).map_err(|_| conflict)
 }
 
 /// Creates or reconciles the default roles, bindings and flow control objects in one command. Each

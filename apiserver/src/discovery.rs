@@ -1,47 +1,14 @@
-//! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the kind
-//! registry.
+//! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the
+//! catalog.
+pub(crate) mod catalog;
 pub(crate) mod openapi;
 
 use api::kind::{Kind, Subresource};
 use api::kinds::registry::KindRegistry;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use catalog::Catalog;
 use serde_json::{Value, json};
-
-/// Kubernetes' group priority order. Clients use it to resolve a resource name that several groups
-/// have.
-const GROUPS: [&str; 21] = [
-    "",
-    "apiregistration.k8s.io",
-    "apps",
-    "events.k8s.io",
-    "authentication.k8s.io",
-    "authorization.k8s.io",
-    "autoscaling",
-    "batch",
-    "certificates.k8s.io",
-    "networking.k8s.io",
-    "policy",
-    "rbac.authorization.k8s.io",
-    "storage.k8s.io",
-    "admissionregistration.k8s.io",
-    "apiextensions.k8s.io",
-    "scheduling.k8s.io",
-    "coordination.k8s.io",
-    "node.k8s.io",
-    "discovery.k8s.io",
-    "flowcontrol.apiserver.k8s.io",
-    "resource.k8s.io",
-];
-
-/// The built-in groups by priority, then the others by name.
-fn ordered(kinds: &KindRegistry) -> Vec<&str> {
-    let mut groups = kinds.groups();
-    groups.sort_by_key(|name| {
-        (GROUPS.iter().position(|known| known == name).unwrap_or(GROUPS.len()), *name)
-    });
-    groups
-}
 
 /// `GET /api`. `address` is this member's client address; empty if unknown.
 #[must_use]
@@ -53,11 +20,9 @@ pub fn core_versions(address: &str) -> Value {
 
 /// `GET /apis`.
 #[must_use]
-pub(crate) fn groups(kinds: &KindRegistry) -> Value {
-    let groups = ordered(kinds)
-        .into_iter()
-        .filter(|group| !group.is_empty())
-        .filter_map(|name| group(kinds, name));
+pub(crate) fn groups(catalog: &Catalog) -> Value {
+    let names = catalog.groups().into_iter().filter(|group| !group.is_empty());
+    let groups = names.filter_map(|name| group(catalog, name));
     let groups: Vec<Value> = groups
         .map(|mut group| {
             if let Some(group) = group.as_object_mut() {
@@ -72,8 +37,8 @@ pub(crate) fn groups(kinds: &KindRegistry) -> Value {
 
 /// `GET /apis/GROUP`; `None` if there is no such group.
 #[must_use]
-pub(crate) fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
-    let versions: Vec<Value> = kinds
+pub(crate) fn group(catalog: &Catalog, name: &str) -> Option<Value> {
+    let versions: Vec<Value> = catalog
         .versions(name)
         .into_iter()
         .map(|version| json!({"groupVersion": format!("{name}/{version}"), "version": version}))
@@ -141,18 +106,11 @@ const STORAGE_HASH_BYTES: usize = 8;
 
 /// Aggregated discovery of `/api` (`core`) or `/apis`, in `version` of apidiscovery.k8s.io.
 #[must_use]
-pub(crate) fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
+pub(crate) fn aggregated(catalog: &Catalog, core: bool, version: &str) -> Value {
     let mut items = Vec::new();
-    for group in ordered(kinds).into_iter().filter(|group| group.is_empty() == core) {
-        let versions: Vec<Value> = kinds
-            .versions(group)
-            .into_iter()
-            .map(|version| {
-                let resources: Vec<Value> =
-                    kinds.by_group_version(group, version).map(|kind| entry(kind)).collect();
-                json!({"version": version, "freshness": "Current", "resources": resources})
-            })
-            .collect();
+    for group in catalog.groups().into_iter().filter(|group| group.is_empty() == core) {
+        let versions = catalog.versions(group).into_iter();
+        let versions: Vec<Value> = versions.map(|one| version_entry(catalog, group, one)).collect();
         let meta = if group.is_empty() {
             json!({"creationTimestamp": null})
         } else {
@@ -164,6 +122,20 @@ pub(crate) fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Val
     json!({
         "kind": "APIGroupDiscoveryList", "apiVersion": api_version, "metadata": {}, "items": items,
     })
+}
+
+fn version_entry(catalog: &Catalog, group: &str, version: &str) -> Value {
+    let (is_current, resources) = match catalog.remote(group, version) {
+        Some((api, documents)) => {
+            (documents.is_current && api.unavailable.is_none(), documents.aggregated_resources())
+        }
+        None => {
+            let kinds = catalog.served.kinds.by_group_version(group, version);
+            (true, kinds.map(|kind| entry(kind)).collect())
+        }
+    };
+    let freshness = if is_current { "Current" } else { "Stale" };
+    json!({"version": version, "freshness": freshness, "resources": resources})
 }
 
 fn entry(kind: &Kind) -> Value {

@@ -1,4 +1,5 @@
 //! Calls to other people's servers: webhooks, aggregated API servers and token issuers.
+pub mod aggregation;
 pub mod client;
 mod endpoints;
 pub mod https_client;

@@ -9,8 +9,12 @@
 //! 4. `filter`: audit, the member's health, authorization, max-in-flight; then the past view, the
 //!    body and the kind.
 //! 5. `handlers::dispatch`: the handler of the verb.
+//!
+//! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server.
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
+use crate::extension::aggregation::forward::{self, Forwarded};
+use crate::extension::aggregation::routes::RemoteApi;
 use crate::filters::holder::Holder;
 use crate::filters::max_in_flight::InFlightGuard;
 use crate::filters::{impersonation, timeout};
@@ -28,6 +32,7 @@ use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
+use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
 use api::user::UserInfo;
 use futures::FutureExt;
@@ -173,14 +178,18 @@ async fn serve(
         return Ok(response);
     }
 
-    let route = info::parse(path)
-        .ok_or_else(|| Status::new(404, "NotFound", format!("no such path: {path}")))?;
+    let no_path = || Status::new(404, "NotFound", format!("no such path: {path}"));
+    let route = info::parse(path).ok_or_else(no_path)?;
     let query = Parameters::parse(http.uri.query())?;
     if as_of.is_some() {
         history::check_read_only(&http.method, &route)?;
     }
     let request = ParsedRequest { http, user, path, query, as_of };
+    if let Some(api) = remote_api(state, &route) {
+        return Box::pin(serve_aggregated(state, context, request, route, api, body)).await;
+    }
     match route {
+        Route::Resource(target) if !target.is_local_path() => Err(no_path()),
         Route::Resource(target) => {
             serve_resource(state, context, request, Arc::new(target), body).await
         }
@@ -347,6 +356,61 @@ async fn serve_non_resource(
     in_flight.handle(pin!(non_resource::serve(state, route, request))).await
 }
 
+/// The aggregated API server that has the path.
+fn remote_api(state: &ServerState, route: &Route) -> Option<Arc<RemoteApi>> {
+    match route {
+        Route::Resource(RequestInfo { group, version, .. }) | Route::Version { group, version }
+            if !is_builtin_group(group) =>
+        {
+            state.routes().get(group, version).cloned()
+        }
+        _ => None,
+    }
+}
+
+/// The chain of a request for an aggregated API server, which does its own admission.
+async fn serve_aggregated(
+    state: &Arc<ServerState>,
+    context: &mut RequestContext,
+    request: ParsedRequest<'_>,
+    route: Route,
+    api: Arc<RemoteApi>,
+    body: PendingBody<'_>,
+) -> Result<Response, Status> {
+    let ParsedRequest { mut http, user, path, query, as_of } = request;
+    context.delegated = true;
+    if let Route::Resource(target) = route {
+        context.verb = info::verb(&http.method, &target, query.flag("watch"));
+        context.span.record("verb", context.verb);
+        context.target = Some(Arc::new(target));
+    }
+    let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&query)? };
+    audit::request_received(state, context);
+    if let Some(reason) = state.member().unhealthy_reason() {
+        return Err(Status::unavailable(reason));
+    }
+
+    forward::check_path(path, context.target.as_deref())?;
+    context.rule = Some(match &context.target {
+        Some(target) => {
+            let fields = attributes::required_fields(query.get("fieldSelector"));
+            let attributes = attributes::of(target, context.verb, &fields);
+            authorization::authorize(state, &user, &attributes).await?
+        }
+        None => non_resource::authorize(state, &user, &http.method, path).await?,
+    });
+    if as_of.is_some() {
+        let message = format!("the past of {} is not recorded; read it without /asof/", api.group);
+        return Err(Status::bad_request(message));
+    }
+
+    let mut in_flight = limit_in_flight(state, context, path, &user, false).await?;
+    http.body = in_flight.receive(body).await?;
+    context.body = http.body.clone();
+    drop(in_flight);
+    forward::forward(state, &api, Forwarded { http, user: &user, context, limit }).await
+}
+
 /// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a
 /// registered kind.
 async fn serve_moment(
@@ -374,9 +438,10 @@ async fn serve_moment(
     in_flight.read(pin!(history::resolve_moment(state, target))).await
 }
 
-/// Watches, streams and fixed documents are never reformatted.
+/// Watches, streams, fixed documents and the responses of other servers are never reformatted.
 fn can_indent(context: &RequestContext) -> bool {
     let path = context.uri.path();
     !context.long_running()
+        && !context.delegated
         && pretty::applies_to(info::split_as_of(path).map_or(path, |(_, path)| path))
 }

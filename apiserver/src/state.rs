@@ -10,6 +10,9 @@ use crate::admission::cache::AdmissionCache;
 use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
+use crate::discovery::catalog::{Catalog, CatalogCache};
+use crate::extension::aggregation::identity::FrontProxy;
+use crate::extension::aggregation::routes::{RouteCache, Routes};
 use crate::extension::client::ExtensionClient;
 use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
@@ -47,6 +50,8 @@ pub struct ServerConfig {
     pub nodes: Option<Arc<dyn Nodes>>,
     /// Reaches webhooks and aggregated API servers.
     pub extensions: Arc<dyn ExtensionClient>,
+    /// `None`: aggregated API servers get no client certificate, and believe no user.
+    pub front_proxy: Option<FrontProxy>,
     /// `None`: `/rutter/v1/` is not served.
     pub operator: Option<Arc<dyn Operator>>,
     /// `None`: `metrics.k8s.io` is not served.
@@ -68,6 +73,7 @@ impl ServerConfig {
             extensions: Arc::new(HttpsExtensionClient::new(member.clone(), None)),
             member,
             nodes: None,
+            front_proxy: None,
             operator: None,
             metrics: None,
             authentication: AuthenticationConfig::default(),
@@ -82,6 +88,8 @@ pub(crate) struct ServerState {
     pub config: ServerConfig,
     pub authenticators: TokenAuthenticators,
     served: KindCache,
+    routes: RouteCache,
+    catalog: CatalogCache,
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
     pub expressions: ExpressionThreads,
@@ -107,6 +115,8 @@ impl ServerState {
             watch_slots: Slots::new(config.watches_max),
             config,
             served: KindCache::default(),
+            routes: RouteCache::default(),
+            catalog: CatalogCache::default(),
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
             expressions: ExpressionThreads::default(),
@@ -138,6 +148,16 @@ impl ServerState {
     #[must_use]
     pub(crate) fn served(&self, view: &View) -> Arc<ServedKinds> {
         self.served.of_view(view, self.config.metrics.is_some())
+    }
+
+    /// The APIServices of the newest view that name a Service.
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        self.routes.current(self.member(), self.config.front_proxy.as_ref().map(|one| &one.client))
+    }
+
+    /// The served kinds and the aggregated API servers of the newest view.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.current(self.served(&self.member().view()), &self.routes())
     }
 
     /// Caches a view for the next pages of a list. Evicts the least recently used view.

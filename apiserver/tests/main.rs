@@ -1,5 +1,6 @@
 //! All integration tests of this crate, in one executable to save link time.
 mod admission;
+mod aggregation;
 mod apply;
 mod audit;
 mod components;

@@ -97,8 +97,9 @@ async fn answer(
 ) -> Result<hyper::Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.expect("a body").to_bytes();
-    let secret =
-        head.headers.contains_key("authorization") || head.headers.contains_key("impersonate-user");
+    let secret = ["authorization", "impersonate-user", "x-remote-user"]
+        .iter()
+        .any(|name| head.headers.contains_key(*name));
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     let forwarded =
         ["uri", "host", "proto", "for"].map(|name| header(&format!("x-forwarded-{name}")));
@@ -202,7 +203,7 @@ async fn requests_reach_the_selected_port() {
         assert!(!reply.headers.contains_key("connection"), "a hop-by-hop header is not forwarded");
     }
     for method in ["POST", "PUT", "DELETE", "PATCH", "OPTIONS"] {
-        let headers = ["X-Own: mine", "Authorization: Bearer secret"];
+        let headers = ["X-Own: mine", "Authorization: Bearer secret", "X-Remote-User: admin"];
         let echo = ask(&api, method, &format!("{NAMESPACE}/pods/p/proxy/do"), &headers, "words")
             .await
             .json();

@@ -6,6 +6,8 @@ use apiserver::authentication::authenticator::Authenticator;
 use apiserver::authentication::config;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::union::AuthenticationConfig;
+use apiserver::extension::aggregation::identity::{CLIENT_NAME, FrontProxy};
+use apiserver::extension::client::ClientCertificate;
 use link::authority::Authority;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,6 +19,14 @@ const ROOTS: [&str; 3] =
 /// The signer of service account tokens, identical on all members.
 pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
     Arc::new(Signer::from_seed(&authority.token_seed()))
+}
+
+/// The client certificate for aggregated API servers, identical on all members.
+pub(crate) fn front_proxy(authority: &Authority) -> Result<FrontProxy, ControlError> {
+    let identity = link::front_proxy::identity(authority, CLIENT_NAME)?;
+    let (certificate, key) = (identity.certificate_pem.into(), identity.key_pem.into());
+    let client = ClientCertificate { certificate, key };
+    Ok(FrontProxy { client, authority_pem: identity.authority_pem })
 }
 
 pub(crate) fn of(

@@ -41,6 +41,8 @@ impl ClusterBootstrap {
     pub(crate) async fn run(self, stop: Stop) {
         // The term in which the default roles and bindings were last reconciled.
         let mut completed = None;
+        // The revision of `extension-apiserver-authentication` that was last checked.
+        let mut checked = None;
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 // The next round repeats a failed write.
@@ -57,6 +59,7 @@ impl ClusterBootstrap {
                     }
                 }
                 self.create_initial_objects().await;
+                self.restore_extension_authentication(&mut checked).await;
                 self.update_endpoints(term).await;
             }
             stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
@@ -80,6 +83,21 @@ impl ClusterBootstrap {
         };
         if let Err(error) = made {
             tracing::warn!(%error, "cannot create the cluster's initial objects, will retry");
+        }
+    }
+
+    /// Also adds the keys that a cluster of an older version lacks.
+    async fn restore_extension_authentication(&self, checked: &mut Option<Revision>) {
+        let (view, key) = (self.member.view(), apiserver::bootstrap::extension_authentication());
+        let revision = view.get_key(&key).map(|object| object.revision);
+        let has_namespace = view.get(Namespace::RESOURCE, "", &key.namespace).is_some();
+        if !has_namespace || revision.is_some() && revision == *checked {
+            return;
+        }
+        let pem = &self.authority_pem;
+        match apiserver::bootstrap::ensure_extension_authentication(&self.api, pem).await {
+            Ok(()) => *checked = revision,
+            Err(error) => tracing::warn!(%key, %error, "cannot restore a ConfigMap, will retry"),
         }
     }
 

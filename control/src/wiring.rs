@@ -22,6 +22,7 @@ use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
+use apiserver::extension::aggregation;
 use apiserver::extension::client::ExtensionClient;
 use apiserver::extension::https_client::HttpsExtensionClient;
 use apiserver::node_access::NodeAccess;
@@ -143,6 +144,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
                 Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
             }),
             nodes: node_streams,
+            front_proxy: Some(authentication::front_proxy(&authority)?),
             operator: operations,
             metrics: Some(metrics.clone()),
             audit,
@@ -183,7 +185,15 @@ impl WiredMember {
                 controller_manager::run(member, Reconciler::builtin(), timings, stop).await;
             }
         }));
-        let measuring = AutoscalerMetrics { member: member.clone(), source: self.metrics.clone() };
+        self.tasks.push(rt::spawn("aggregation", {
+            let (checks, stop) = (aggregation::run(self.api.clone()), stop.clone());
+            async move { stop.unless(checks).await.unwrap_or_default() }
+        }));
+        let measuring = AutoscalerMetrics {
+            member: member.clone(),
+            api: self.api.clone(),
+            source: self.metrics.clone(),
+        };
         self.tasks.push(rt::spawn("autoscaler metrics", measuring.run(stop.clone())));
         let certificates = CsrSigner {
             member: member.clone(),

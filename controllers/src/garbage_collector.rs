@@ -1,8 +1,8 @@
 //! The garbage collector: deletes objects whose owners are all deleted, and implements foreground
 //! and orphan deletion.
 //!
-//! It never deletes an object with an owner of an unknown kind, or a cluster-scoped object with a
-//! namespaced owner.
+//! It never deletes an object with an owner of an unknown or aggregated kind, or a cluster-scoped
+//! object with a namespaced owner.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};

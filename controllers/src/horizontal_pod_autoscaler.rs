@@ -1,5 +1,5 @@
 //! The HorizontalPodAutoscaler controller: scales a workload by the CPU and memory usage of its
-//! pods.
+//! pods, and by custom and external metrics.
 //!
 //! A controller reads only the log, so scaling takes two commands. The leader records a measurement
 //! in the autoscaler ([`Query`]), and this controller decides on it. A measurement is recorded only
@@ -7,6 +7,7 @@
 mod behavior;
 mod measurement;
 mod metric;
+mod metrics_api;
 mod query;
 mod reconcile;
 mod target;
@@ -16,10 +17,11 @@ use crate::framework::objects::EncodeError;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
+pub use metrics_api::MetricsRequest;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
-pub use query::Query;
+pub use query::{Query, Readings};
 use store::context::Context;
 use store::view::View;
 

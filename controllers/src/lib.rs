@@ -2,6 +2,7 @@
 //!
 //! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
 //! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
+mod api_service;
 mod attach_detach;
 mod bootstrap;
 mod certificate_cleaner;
@@ -53,6 +54,7 @@ pub fn all() -> &'static [Controller] {
         service_account_token_secret::CONTROLLER,
         namespace::CONTROLLER,
         custom_resource_definition::CONTROLLER,
+        api_service::CONTROLLER,
         flow_schema::CONTROLLER,
         garbage_collector::CONTROLLER,
         node_ipam::CONTROLLER,

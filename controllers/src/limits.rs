@@ -107,3 +107,5 @@ pub const DRAIN_MILLIS_MIN: u64 = 3_000;
 pub const DRAIN_MILLIS_MAX: u64 = 600_000;
 /// Milliseconds after its grace period at which a drain stops waiting for a pod on an unready node.
 pub const LOST_POD_MILLIS: u64 = 30_000;
+/// Pods, Object and External metrics of one autoscaler that are read. Each needs a request.
+pub(crate) const METRICS_REQUESTS_MAX: usize = 32;

@@ -1,10 +1,15 @@
 //! The namespace controller: deletes the content of a terminating namespace, pods first (KEP-5080),
 //! and then the namespace. It also deletes objects whose namespace no longer exists.
+//!
+//! The leader's API server deletes the objects of aggregated API servers, and reports that in the
+//! condition `AGGREGATED_CONTENT`.
 use crate::framework::controller::Controller;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{MISSING_NAMESPACE_MILLIS, NAMED_FINALIZERS_MAX, SWEEP_COMMANDS};
-use api::kinds::conditions::{StatusCondition, put};
+use api::kinds::apiregistration::api_service::{self, AGGREGATED_CONTENT};
+use api::kinds::conditions::{self, StatusCondition, put};
+use api::typed::apiregistration_v1::APIService;
 use api::typed::core_v1::{Namespace, Pod};
 use api::typed::{AnyObject, FromJson, List};
 use model::decision::Decision;
@@ -20,9 +25,8 @@ use store::context::Context;
 use store::view::View;
 
 const FINALIZER: &str = "kubernetes";
-/// These conditions report failed API calls in Kubernetes. Reading a view cannot fail, but clients
-/// wait for them.
-const NEVER_FAIL: [(&str, &str, &str); 3] = [
+/// These conditions report failed API calls. Only calls to aggregated API servers can fail.
+const NO_FAILURES: [(&str, &str, &str); 3] = [
     (
         "NamespaceDeletionDiscoveryFailure",
         "ResourcesDiscovered",
@@ -44,6 +48,11 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "namespace", keys, 
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
+    if &*key.resource == APIService::RESOURCE {
+        let mut versions = event.before.iter().chain([&event.object]);
+        let matters = versions.any(|service| api_service::may_have_content(service));
+        return if matters { terminating(view).collect() } else { Vec::new() };
+    }
     let name = if &*key.resource == Namespace::RESOURCE { &key.name } else { &key.namespace };
     if name.is_empty() {
         return Vec::new();
@@ -59,15 +68,17 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if concerned { vec![Key::new(Namespace::RESOURCE, "", name)] } else { Vec::new() }
 }
 
+fn terminating(view: &View) -> impl Iterator<Item = Key> {
+    let namespaces = view.list(Namespace::RESOURCE, None);
+    namespaces.filter(|object| object.facet.deleting.is_some()).map(|object| object.key.clone())
+}
+
 fn all(view: &View) -> Vec<Key> {
-    let terminating =
-        view.list(Namespace::RESOURCE, None).filter(|object| object.facet.deleting.is_some());
-    let terminating = terminating.map(|object| object.key.clone());
     let named: BTreeSet<&str> =
         view.resources().flat_map(|resource| view.namespaces(resource)).collect();
     let deleted =
         named.into_iter().filter(|name| view.get(Namespace::RESOURCE, "", name).is_none());
-    terminating.chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
+    terminating(view).chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
@@ -81,10 +92,16 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     left.retain(|(resource, count)| {
         *count > 0 && (!injected(Bug::NamespaceRemovedEarly) || *resource == Pod::RESOURCE)
     });
-    if left.is_empty() {
+    let mut value = object.value();
+    let aggregated = awaits_aggregated_servers(view, &value);
+    if left.is_empty() && !aggregated {
         return finish(object);
     }
-    let mut value = object.value();
+    for (kind, reason, message) in NO_FAILURES {
+        if !aggregated || conditions::find(&value, kind).is_none() {
+            put(&mut value, StatusCondition { kind, status: "False", reason, message }, now, false);
+        }
+    }
     set_conditions(view, &mut value, name, &left, now);
     let mut decision = Decision::default();
     decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), "");
@@ -101,6 +118,12 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         decision.push(batch(&mut writes), format!("content of {name}"));
     }
     Ok(decision)
+}
+
+fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {
+    view.list(APIService::RESOURCE, None).any(|service| api_service::may_have_content(service))
+        && (conditions::find(namespace, AGGREGATED_CONTENT).is_none()
+            || conditions::is_true(namespace, AGGREGATED_CONTENT))
 }
 
 /// Deletes objects in a missing namespace. A create that raced with the namespace's deletion can
@@ -146,18 +169,14 @@ fn set_conditions(
     now: Millis,
 ) {
     Namespace::FIELD.status().phase().set(namespace, "Terminating");
-    for (kind, reason, message) in NEVER_FAIL {
-        put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);
-    }
     let kinds: Vec<String> =
         left.iter().map(|(resource, _)| format!("{resource} has resource instances")).collect();
     let message = format!("Some resources are remaining: {}", kinds.join(", "));
-    let remaining = StatusCondition {
-        kind: "NamespaceContentRemaining",
-        status: "True",
-        reason: "SomeResourcesRemain",
-        message: &message,
+    let (status, reason, message) = match left {
+        [] => ("False", "ContentRemoved", "All content successfully removed"),
+        _ => ("True", "SomeResourcesRemain", &*message),
     };
+    let remaining = StatusCondition { kind: "NamespaceContentRemaining", status, reason, message };
     put(namespace, remaining, now, false);
     let content = left.iter().flat_map(|(resource, _)| view.list(resource, Some(name)));
     let mut names = BTreeSet::new();

@@ -2,7 +2,7 @@
 //! usual target is 50 %.
 use crate::cluster::{Cluster, all, condition, deployment, replica_set, stateful_set};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use controllers::horizontal_pod_autoscaler::Query;
+use controllers::horizontal_pod_autoscaler::{Query, Readings};
 use model::object::key::Key;
 use model::usage::{Sample, TimedSample, Usage};
 use serde_json::{Value, json};
@@ -68,8 +68,9 @@ impl Scaled {
         };
         let samples = (0..query.subjects().len())
             .map(|pod| Some(TimedSample { time, sample: sample(amounts.get(pod)?) }));
+        let responses = query.requests().iter().map(|_| Err("it is not served".into())).collect();
         query
-            .record(Ok(samples.collect()), time)
+            .record(Readings { samples: Ok(samples.collect()), responses }, time)
             .map(|command| self.0.submit(command.writes, ""))
             .is_some()
     }
@@ -77,6 +78,22 @@ impl Scaled {
     fn after(&mut self, amounts: &[u64]) -> u64 {
         self.measure(amounts);
         self.replicas()
+    }
+
+    /// Measures after 15 seconds. The one metric's server returns `values`, which describe the
+    /// first pods. Returns the path of the request.
+    fn read(&mut self, values: &[&str]) -> String {
+        self.0.advance(15);
+        let query = Query::new(&self.0.view(), &key()).expect("a target");
+        let item =
+            |(pod, value): (Value, _)| json!({"describedObject": pod["metadata"], "value": value});
+        let items: Value = self.0.active("default").into_iter().zip(values).map(item).collect();
+        let responses = vec![Ok(json!({"items": items}).to_string().into())];
+        let command = query.record(Readings { samples: Ok(Vec::new()), responses }, self.0.now);
+        self.0.submit(command.expect("the first measurement is recorded").writes, "");
+
+        let request = query.requests().remove(0).expect("a request");
+        format!("{} {}", request.group, request.path)
     }
 
     fn replicas(&mut self) -> u64 {
@@ -197,6 +214,67 @@ fn the_highest_metric_decides_and_the_log_says_what_was_measured() {
         api::table::cells(kind, &web.value(), web.0.now)[2],
         "cpu: 70%/50%, memory: 35Mi/20Mi"
     );
+}
+
+#[test]
+fn pods_object_and_external_metrics_scale_as_in_kubernetes() {
+    let metric = json!({"name": "a?b", "selector": {"matchLabels": {"verb": "GET"}}});
+    let average = json!({"type": "AverageValue", "averageValue": "10"});
+    let total = json!({"type": "Value", "value": "10"});
+    let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "in"});
+    let foreign = json!({"apiVersion": "v1", "kind": "Namespace", "name": "kube-system"});
+    let custom = |path| {
+        format!("custom.metrics.k8s.io namespaces/default/{path}metricLabelSelector=verb%3DGET")
+    };
+    let of_pods = custom("pods/*/a%3Fb?labelSelector=app%3Dweb&");
+    let of_ingress = custom("ingresses.networking.k8s.io/in/a%3Fb?");
+    let of_namespace = custom("metrics/a%3Fb?");
+    let external =
+        "external.metrics.k8s.io namespaces/default/a%3Fb?labelSelector=verb%3DGET".into();
+    let none = &Value::Null;
+    for (kind, described, target, values, path, replicas, current) in [
+        ("Pods", none, &average, &["10", "19500m"][..], &of_pods, 3, "14750m"),
+        // The pod without a value counts as idle when scaling up.
+        ("Pods", none, &average, &["19"], &of_pods, 2, "19"),
+        ("Object", &ingress, &total, &["20"], &of_ingress, 4, "20"),
+        ("Object", &foreign, &average, &["25"], &of_namespace, 3, "12500m"),
+        ("External", none, &total, &["2", "3"], &external, 1, "5"),
+        ("External", none, &total, &["10500m"], &external, 2, "10500m"),
+        ("External", none, &average, &["40", "-7"], &external, 4, "20"),
+    ] {
+        let (field, mut source) =
+            (kind.to_lowercase(), json!({"metric": metric, "target": target}));
+        if described.is_object() {
+            source["describedObject"] = described.clone();
+        }
+        let metrics = json!([{"type": kind, &field: source}]);
+        let mut web = Scaled::new(2, json!({"metrics": metrics, "behavior": without_window()}));
+        assert_eq!((&web.read(values), web.replicas()), (path, replicas), "{kind} {values:?}");
+
+        let shown = &web.value()["status"]["currentMetrics"][0][&field];
+        let name = if target == &total { "value" } else { "averageValue" };
+        assert_eq!(shown["current"], json!({name: current}), "{kind} {values:?}");
+        assert_eq!((&shown["metric"], &shown["describedObject"]), (&metric, described));
+    }
+}
+
+#[test]
+fn the_usage_of_pods_can_come_from_an_aggregated_server() {
+    let web = Scaled::new(2, json!({}));
+    let query = Query::new(&web.0.view(), &key()).expect("a target");
+    let request = query.usage_request().expect("the autoscaler needs usage");
+    assert_eq!(request.path, "namespaces/default/pods?labelSelector=app%3Dweb");
+
+    let container = |name| json!({"name": name, "usage": {"cpu": "1999999n", "memory": "1Ki"}});
+    let list = json!({"items": [{
+        "metadata": web.0.active("default")[1]["metadata"], "timestamp": web.0.now.rfc3339(),
+        "window": "15.02s", "containers": [container("a"), container("b")],
+    }]});
+    let samples = query.samples_in(list.to_string().as_bytes()).expect("a list");
+    let [None, Some(TimedSample { time, sample })] = &samples[..] else { panic!("{samples:?}") };
+    let total = Usage { cpu: 4_000_000, memory: 2_048 };
+    assert_eq!((*time, sample.window, sample.total), (web.0.now, 15_020, total));
+    assert!(query.samples_in(br#"{"items": [7]}"#).is_err());
 }
 
 #[test]

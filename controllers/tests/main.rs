@@ -1,6 +1,7 @@
 //! All integration tests of this crate, in one executable to save link time.
 mod accounts;
 mod admission;
+mod api_services;
 mod attachments;
 mod autoscalers;
 mod binds;

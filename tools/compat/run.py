@@ -29,6 +29,7 @@ SUITES = {
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
     "coredns": [sys.executable, str(HERE / "coredns/run.py")],
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
+    "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
 }
 # Timeouts in seconds.

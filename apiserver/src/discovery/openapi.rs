@@ -1,15 +1,15 @@
 //! Serves the documents of `api::openapi`: v2 as JSON or protobuf, and v3 per group version, with
 //! ETags and hashes for caching.
+use super::catalog::Catalog;
 use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
-use crate::state::served_kinds::ServedKinds;
 use api::openapi;
 use bytes::Bytes;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY,
 };
 use model::revision::Millis;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The media type of gnostic's protobuf encoding. Clients still request the older spelling.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
@@ -54,22 +54,28 @@ fn fingerprint(bytes: &[u8]) -> u64 {
 
 /// `GET /openapi/v2`.
 #[must_use]
-pub fn v2(served: &ServedKinds, request: &Request) -> Response {
+pub fn v2(catalog: &Catalog, request: &Request) -> Response {
     let accept = request.header(hyper::header::ACCEPT);
     let Some(format) =
         preferred_of(accept, &["application/json", V2_PROTOBUF_DEPRECATED, V2_PROTOBUF])
     else {
         return not_acceptable();
     };
-    let Some(json) = served.document("/openapi/v2", |kinds| Some(openapi::document_v2(kinds)))
-    else {
+    let merge = || {
+        let mut document = openapi::document_v2(&catalog.served.kinds);
+        for part in catalog.remote.iter().filter_map(|(_, one)| one.openapi_v2.as_ref()) {
+            part.content.add_to(&mut document);
+        }
+        document
+    };
+    let Some(json) = catalog.document("/openapi/v2", merge) else {
         return Response::page_not_found();
     };
     let tag = format!("{:016X}", fingerprint(&json));
     let (document, media) = if format == "application/json" {
         (json, JSON)
     } else {
-        let encoded = served.cached_bytes("/openapi/v2 in protobuf", |_| {
+        let encoded = catalog.cached_bytes("/openapi/v2 in protobuf", || {
             let document: Value = serde_json::from_slice(&json).ok()?;
             Some(openapi::protobuf_v2(&document).into())
         });
@@ -86,14 +92,36 @@ fn not_acceptable() -> Response {
 
 /// `GET /openapi/v3`. Kubernetes sets no content type here, so Go sends `text/plain`.
 #[must_use]
-pub fn index(served: &ServedKinds, request: &Request) -> Response {
-    with_etag(request, served.document("/openapi/v3", |kinds| Some(openapi::index(kinds))), TEXT)
+pub fn index(catalog: &Catalog, request: &Request) -> Response {
+    let merge = || {
+        let mut index = openapi::index(&catalog.served.kinds);
+        for (api, _) in &catalog.remote {
+            let name = format!("apis/{}/{}", api.group, api.version);
+            api::unstructured::unset(&mut index, &["paths", &name]);
+            if let Some((_, hash)) = document_v3(catalog, &api.group, &api.version) {
+                let url = format!("/openapi/v3/{name}?hash={hash}");
+                index["paths"][&name] = json!({"serverRelativeURL": url});
+            }
+        }
+        index
+    };
+    with_etag(request, catalog.document("/openapi/v3", merge), TEXT)
+}
+
+/// The document of a group version, and its hash.
+fn document_v3(catalog: &Catalog, group: &str, version: &str) -> Option<(Bytes, String)> {
+    if let Some((_, documents)) = catalog.remote(group, version) {
+        let document = &documents.openapi_v3.as_ref()?.content;
+        return Some((document.clone(), format!("{:016X}", fingerprint(document))));
+    }
+    let document = catalog.served.openapi_v3(group, version)?;
+    Some((document, openapi::hash(&catalog.served.kinds, group, version)))
 }
 
 /// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is
 /// redirected.
 #[must_use]
-pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str>) -> Response {
+pub fn v3(catalog: &Catalog, request: &Request, name: &str, hash: Option<&str>) -> Response {
     let (group, version) = match name.split('/').collect::<Vec<_>>()[..] {
         ["api", version] => ("", version),
         ["apis", group, version] => (group, version),
@@ -102,10 +130,9 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
     if preferred_of(request.header(hyper::header::ACCEPT), &["application/json"]).is_none() {
         return not_acceptable();
     }
-    let Some(document) = served.openapi_v3(group, version) else {
+    let Some((document, tag)) = document_v3(catalog, group, version) else {
         return Response::page_not_found();
     };
-    let tag = openapi::hash(&served.kinds, group, version);
     match hash.filter(|hash| !hash.is_empty()) {
         None => conditional_response(request, &tag, document, JSON).with(VARY, "Accept"),
         Some(hash) if hash == tag => {

@@ -1,5 +1,6 @@
 //! Non-resource URLs: discovery, OpenAPI, version, health, metrics and `/rutter/v1/`.
 use crate::authentication::issuer_discovery;
+use crate::discovery::catalog::Catalog;
 use crate::discovery::openapi::{self, with_etag};
 use crate::encoding::negotiation::aggregated;
 use crate::encoding::{decode, pretty};
@@ -9,10 +10,8 @@ use crate::request::info::Route;
 use crate::request::options::Parameters;
 use crate::state::ServerState;
 use crate::state::operator::{Operation, OperationOutput, explained_pod};
-use crate::state::served_kinds::ServedKinds;
 use crate::{authorization, discovery};
 use api::authorization::AuthorizationAttributes;
-use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use api::user::UserInfo;
 use hyper::Method;
@@ -104,17 +103,20 @@ pub async fn serve(
     if !read {
         return Err(crate::request::resource::not_allowed());
     }
-    let served = state.served(request.past.as_ref().unwrap_or(&state.member().view()));
+    let catalog = match &request.past {
+        Some(past) => Arc::new(Catalog::local(state.served(past))),
+        None => state.catalog(),
+    };
     match route {
         Route::Groups { .. } | Route::Group { .. } | Route::Version { .. } => {
-            Ok(serve_discovery(state, &served, &route, request.http))
+            Ok(serve_discovery(state, &catalog, &route, request.http))
         }
         Route::Other(path) => match path.as_str() {
-            "/" => Ok(Response::json(200, pretty::text(&root(&served.kinds)))),
+            "/" => Ok(Response::json(200, pretty::text(&root(&catalog)))),
             // Kubernetes always indents this response.
             "/version" => Ok(Response::json(200, pretty::text(&version()))),
-            "/openapi/v2" => Ok(openapi::v2(&served, request.http)),
-            "/openapi/v3" => Ok(openapi::index(&served, request.http)),
+            "/openapi/v2" => Ok(openapi::v2(&catalog, request.http)),
+            "/openapi/v3" => Ok(openapi::index(&catalog, request.http)),
             issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
             issuer_discovery::KEYS => issuer_discovery::key_set(
                 request.http.header(ACCEPT),
@@ -126,7 +128,7 @@ pub async fn serve(
             "/healthz" | "/livez" | "/readyz" => Ok(health(state, &path, request.query).await),
             other if other.starts_with("/openapi/v3/") => {
                 let hash = request.query.get("hash").filter(|_| request.past.is_none());
-                Ok(openapi::v3(&served, request.http, &other["/openapi/v3/".len()..], hash))
+                Ok(openapi::v3(&catalog, request.http, &other["/openapi/v3/".len()..], hash))
             }
             other if authorization::is_health_check(other) => {
                 Ok(health(state, other, request.query).await)
@@ -139,15 +141,15 @@ pub async fn serve(
 
 fn serve_discovery(
     state: &ServerState,
-    served: &ServedKinds,
+    catalog: &Catalog,
     route: &Route,
     request: &Request,
 ) -> Response {
     let form = aggregated(request.header(ACCEPT));
     let found = match (route, form) {
         (Route::Groups { core }, Some(version)) => {
-            let list = served.document(&format!("{version} {core}"), |kinds| {
-                Some(discovery::aggregated(kinds, *core, version))
+            let list = catalog.document(&format!("{version} {core}"), || {
+                discovery::aggregated(catalog, *core, version)
             });
             let media = format!(
                 "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
@@ -158,10 +160,10 @@ fn serve_discovery(
                 .with(CACHE_CONTROL, "public");
         }
         (Route::Groups { core: true }, None) => Some(discovery::core_versions(&address(state))),
-        (Route::Groups { core: false }, None) => Some(discovery::groups(&served.kinds)),
-        (Route::Group { group }, _) => discovery::group(&served.kinds, group),
+        (Route::Groups { core: false }, None) => Some(discovery::groups(catalog)),
+        (Route::Group { group }, _) => discovery::group(catalog, group),
         (Route::Version { group, version }, _) => {
-            discovery::resources(&served.kinds, group, version)
+            discovery::resources(&catalog.served.kinds, group, version)
         }
         (Route::Resource(_) | Route::Other(_), _) => None,
     };
@@ -176,10 +178,10 @@ fn address(state: &ServerState) -> String {
     own.filter(|address| !address.ends_with(":0")).unwrap_or_default()
 }
 
-fn root(kinds: &KindRegistry) -> Value {
+fn root(catalog: &Catalog) -> Value {
     let mut paths = vec!["/api".to_owned(), "/apis".to_owned()];
-    for group in kinds.groups() {
-        for version in kinds.versions(group) {
+    for group in catalog.groups() {
+        for version in catalog.versions(group) {
             paths.push(if group.is_empty() {
                 format!("/api/{version}")
             } else {

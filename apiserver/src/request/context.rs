@@ -70,6 +70,8 @@ pub struct RequestContext {
     pub target: Option<Arc<RequestInfo>>,
     /// The target's kind is served, so its names may be used as metric labels.
     pub kind_served: bool,
+    /// The request is passed to an aggregated API server.
+    pub delegated: bool,
     pub rule: Option<Arc<str>>,
     pub dry_run: bool,
     pub admission: AdmissionRecord,
@@ -97,6 +99,7 @@ impl RequestContext {
             verb: if request.method == hyper::Method::GET { "get" } else { "post" },
             target: None,
             kind_served: false,
+            delegated: false,
             rule: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
             admission: AdmissionRecord::default(),

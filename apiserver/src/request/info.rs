@@ -1,6 +1,7 @@
 //! Parses request paths (Kubernetes' `endpoints/request/requestinfo.go`) and the `/asof/` prefix.
 //! It does not check that a resource exists.
 use api::as_of::AsOf;
+use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
 use hyper::Method;
 
@@ -37,7 +38,7 @@ pub struct RequestInfo {
     pub name: String,
     /// `status`, `log`; empty: the object itself.
     pub subresource: String,
-    /// The path after the `proxy` subresource, with its leading slash.
+    /// The path after the subresource, with its leading slash.
     pub rest: String,
     /// The old `/watch/` prefix.
     pub watch_prefix: bool,
@@ -112,7 +113,14 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
     }
     let empty =
         target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
-    (!empty && (target.rest.is_empty() || target.subresource == "proxy")).then_some(target)
+    (!empty && (target.is_local_path() || !is_builtin_group(&target.group))).then_some(target)
+}
+
+impl RequestInfo {
+    /// Whether Rutter itself can have this path. Those of aggregated API servers may be longer.
+    pub(crate) fn is_local_path(&self) -> bool {
+        self.rest.is_empty() || self.subresource == "proxy"
+    }
 }
 
 /// Splits the raw `path` of `target` after the subresource, without decoding it.

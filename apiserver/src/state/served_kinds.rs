@@ -13,7 +13,6 @@ use bytes::Bytes;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, RwLock};
 use store::view::{ResourceSubset, View};
@@ -124,22 +123,13 @@ impl ServedKinds {
         self.documents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the JSON document `name`, building it on first use.
-    pub(crate) fn document(
-        &self,
-        name: &str,
-        make: impl FnOnce(&KindRegistry) -> Option<Value>,
-    ) -> Option<Bytes> {
-        self.cached_bytes(name, |kinds| make(kinds).map(|value| json_line(&value)))
-    }
-
-    /// As `document`, for any format.
+    /// Returns the document `name`, which depends on all kinds, building it on first use.
     pub(crate) fn cached_bytes(
         &self,
         name: &str,
-        make: impl FnOnce(&KindRegistry) -> Option<Bytes>,
+        make: impl FnOnce() -> Option<Bytes>,
     ) -> Option<Bytes> {
-        self.cached(name, || Some(Document { group_version: None, bytes: make(&self.kinds)? }))
+        self.cached(name, || Some(Document { group_version: None, bytes: make()? }))
     }
 
     /// Returns the OpenAPI v3 document of a group version, or `None` if that is not served.
@@ -176,7 +166,7 @@ mod tests {
     use model::command::{Change, Condition, Write};
     use model::object::Body;
     use model::object::facet::Facet;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn definition(group: &str, field: &str) -> Value {
         let schema = json!({"type": "object", "properties": {field: {"type": "string"}}});

@@ -6,7 +6,7 @@
 use super::pod_target::open;
 use super::proxy_html::{self, ProxyBase};
 use super::{node_proxy, tls};
-use crate::authentication::bearer;
+use crate::http::forwarding::{self, client_host};
 use crate::http::request::{Chunks, Content, Duplex, Response, TEXT};
 use crate::limits::PROXY_RESPONSE_TIMEOUT;
 use crate::request::info;
@@ -25,26 +25,6 @@ use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
-
-const HOP_BY_HOP_HEADERS: [HeaderName; 7] = [
-    header::CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    header::PROXY_AUTHENTICATE,
-    header::TE,
-    header::TRAILER,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-];
-/// The client's credentials must not reach the pod.
-const CREDENTIAL_HEADERS: [HeaderName; 2] = [header::AUTHORIZATION, header::SEC_WEBSOCKET_PROTOCOL];
-/// A pod must not set the API server's CORS policy.
-const CORS_HEADERS: [HeaderName; 4] = [
-    header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
-    header::ACCESS_CONTROL_ALLOW_HEADERS,
-    header::ACCESS_CONTROL_ALLOW_METHODS,
-    header::ACCESS_CONTROL_ALLOW_ORIGIN,
-];
-const FORWARDED_FOR: &str = "x-forwarded-for";
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
@@ -195,7 +175,7 @@ async fn send(
     }
     let (head, body) = response.into_parts();
     let (code, mut headers) = (head.status, head.headers);
-    HOP_BY_HOP_HEADERS.iter().chain(&CORS_HEADERS).for_each(|name| drop(headers.remove(name)));
+    forwarding::clean_response(&mut headers);
     let (base, _) = split_path(request, port);
     let location =
         headers.get(header::LOCATION).and_then(|location| base.rewrite(location.to_str().ok()?));
@@ -232,7 +212,7 @@ fn compressed_page(headers: &HeaderMap) -> Option<bool> {
 /// The base for rewriting links, and the path to request from the pod.
 fn split_path(request: &ResourceRequest, port: u16) -> (ProxyBase, &str) {
     let (proxy, rest) = info::split_after_subresource(request.http.uri.path(), &request.target);
-    let hosts = [Some(pod_host(request, port)), client_host(request).map(str::to_owned)];
+    let hosts = [Some(pod_host(request, port)), client_host(&request.http).map(str::to_owned)];
     (
         ProxyBase { path: proxy.to_owned(), hosts: hosts.into_iter().flatten().collect() },
         if rest.is_empty() { "/" } else { rest },
@@ -241,12 +221,6 @@ fn split_path(request: &ResourceRequest, port: u16) -> (ProxyBase, &str) {
 
 fn pod_host(request: &ResourceRequest, port: u16) -> String {
     format!("{}:{port}", request.target.name.replace(':', "-"))
-}
-
-/// The host name that the client used for this server.
-fn client_host(request: &ResourceRequest) -> Option<&str> {
-    let named = request.http.uri.authority().map(hyper::http::uri::Authority::as_str);
-    named.or_else(|| request.http.header(header::HOST))
 }
 
 /// Builds the request to the pod.
@@ -258,38 +232,9 @@ fn backend_request(
     let query = http.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     // Forward the raw path after `/proxy`, so that it is not decoded twice.
     let (base, path) = split_path(request, port);
-    let mut headers: HeaderMap = http.headers.clone();
-    HOP_BY_HOP_HEADERS
-        .iter()
-        .chain(&CREDENTIAL_HEADERS)
-        .for_each(|name| drop(headers.remove(name)));
-    let own: Vec<HeaderName> =
-        headers.keys().filter(|name| name.as_str().starts_with("impersonate-")).cloned().collect();
-    own.iter().for_each(|name| drop(headers.remove(name)));
-    let mut set = |name: HeaderName, value: &str| {
-        if let Ok(value) = HeaderValue::from_str(value) {
-            headers.insert(name, value);
-        }
-    };
-    if let Some(upgrade) = http.header(header::UPGRADE) {
-        set(header::UPGRADE, upgrade);
-        set(header::CONNECTION, "Upgrade");
-    }
-    let protocols = bearer::protocols(&http.headers).collect::<Vec<_>>().join(", ");
-    if !protocols.is_empty() {
-        set(header::SEC_WEBSOCKET_PROTOCOL, &protocols);
-    }
-    set(header::HOST, &pod_host(request, port));
-    set(HeaderName::from_static("x-forwarded-uri"), &format!("{}{path}", base.path));
-    set(HeaderName::from_static("x-forwarded-host"), client_host(request).unwrap_or_default());
-    set(HeaderName::from_static("x-forwarded-proto"), "https");
-    if let Some(from) = http.from {
-        let before =
-            http.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
-        set(
-            HeaderName::from_static(FORWARDED_FOR),
-            &format!("{}{from}", before.unwrap_or_default()),
-        );
+    let mut headers = forwarding::request_headers(http, &format!("{}{path}", base.path));
+    if let Ok(host) = HeaderValue::from_str(&pod_host(request, port)) {
+        headers.insert(header::HOST, host);
     }
     let bad = |_| Status::bad_request("the path to proxy is not a valid URI");
     let mut forwarded = hyper::Request::builder()

@@ -1,19 +1,28 @@
 //! Measures the pods of each HorizontalPodAutoscaler on the leader, and writes the measurements
 //! that matter into the log. The autoscaler's controller decides on them.
+//!
+//! Custom and external metrics come from aggregated API servers, and so does the usage of pods
+//! while the built-in source is off.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::stop::Stop;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
+use apiserver::extension::aggregation;
+use apiserver::server::ApiServer;
 use apiserver::state::metrics_source::MetricsSource;
 use consensus::Member;
-use controllers::horizontal_pod_autoscaler::Query;
+use controllers::horizontal_pod_autoscaler::{MetricsRequest, Query, Readings};
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use model::command::{Command, CommandId, Outcome};
 use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use store::view::View;
 
 /// How often the task looks for autoscalers that are due.
 const POLL: Duration = Duration::from_secs(1);
@@ -27,9 +36,30 @@ const NEW_LEADER_GRACE: Duration = Duration::from_secs(15);
 /// of which is summed over all pods.
 const USUAL_BYTES_MAX: usize = 16 * 1024;
 
+#[derive(Clone)]
 pub(crate) struct AutoscalerMetrics {
     pub(crate) member: Member,
+    pub(crate) api: ApiServer,
     pub(crate) source: Arc<dyn MetricsSource>,
+}
+
+/// One measurement, before its metrics are read.
+struct Measuring {
+    key: Key,
+    term: u64,
+    view: Arc<View>,
+    query: Query,
+    usage: UsageSource,
+    requests: Vec<Result<MetricsRequest, String>>,
+    /// It calls an aggregated API server.
+    is_remote: bool,
+}
+
+/// Where the CPU and memory usage of the pods comes from.
+enum UsageSource {
+    NotNeeded,
+    Builtin { needs_all_samples: bool },
+    Server(MetricsRequest),
 }
 
 impl AutoscalerMetrics {
@@ -44,41 +74,95 @@ impl AutoscalerMetrics {
         }
     }
 
-    /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other.
+    /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other. Those that
+    /// wait for an aggregated API server do so at the same time, and delay no other.
     async fn run_term(&self, term: u64, sizes: Range<usize>) {
         let elected = rt::now();
         // The key includes the generation, so a changed autoscaler is due at once.
         let mut measured: BTreeMap<(Uid, u64), rt::Instant> = BTreeMap::new();
+        let (mut waiting, mut calls) = (BTreeSet::new(), FuturesUnordered::new());
         while self.member.leading() == Some(term) {
             let now = rt::now();
             measured.retain(|_, at| now.since(*at) < MEASURE_EVERY);
             let autoscalers: Vec<_> = self.member.view().list(RESOURCE, None).cloned().collect();
             for autoscaler in autoscalers {
                 let version = (autoscaler.uid, autoscaler.facet.generation);
-                if !sizes.contains(&autoscaler.bytes.len()) || measured.contains_key(&version) {
+                let is_due = !measured.contains_key(&version) && !waiting.contains(&autoscaler.uid);
+                if !sizes.contains(&autoscaler.bytes.len()) || !is_due {
                     continue;
                 }
-                if self.measure(term, &autoscaler.key, now.since(elected) < NEW_LEADER_GRACE).await
-                {
-                    measured.insert(version, rt::now());
+                let measuring = self.prepare(&autoscaler.key, term, now.since(elected));
+                match measuring {
+                    Some(measuring) if measuring.is_remote => {
+                        waiting.insert(autoscaler.uid);
+                        let task = rt::spawn("autoscaler", self.clone().measure(measuring));
+                        calls.push(async move { (version, task.await.unwrap_or(true)) });
+                    }
+                    Some(measuring) => {
+                        if self.clone().measure(measuring).await {
+                            measured.insert(version, rt::now());
+                        }
+                    }
+                    None => drop(measured.insert(version, rt::now())),
                 }
                 tokio::task::yield_now().await;
             }
+
             rt::sleep(POLL).await;
+            while let Some(Some((version, is_done))) = calls.next().now_or_never() {
+                waiting.remove(&version.0);
+                measured.extend(is_done.then(|| (version, rt::now())));
+            }
         }
     }
 
-    /// Measures one autoscaler. Returns false if the next round should try again.
-    async fn measure(&self, term: u64, key: &Key, needs_all_samples: bool) -> bool {
+    /// Returns `None` if there is nothing to measure. `leading` is the time since the election.
+    fn prepare(&self, key: &Key, term: u64, leading: Duration) -> Option<Measuring> {
         let view = self.member.view();
-        let Some(query) = Query::new(&view, key) else { return true };
-        let samples =
-            self.source.samples(&query.subjects()).await.map_err(|status| status.message.clone());
-        if needs_all_samples && samples.as_ref().is_ok_and(|samples| samples.contains(&None)) {
-            return false;
-        }
+        let query = Query::new(&view, key)?;
+        let is_delegated = |request: &MetricsRequest| {
+            aggregation::is_delegated(&self.api, request.group, request.versions)
+        };
+        let usage = match query.usage_request() {
+            None => UsageSource::NotNeeded,
+            Some(request) if is_delegated(&request) => UsageSource::Server(request),
+            Some(_) => UsageSource::Builtin { needs_all_samples: leading < NEW_LEADER_GRACE },
+        };
+        let requests = query.requests();
+        let is_remote =
+            matches!(usage, UsageSource::Server(_)) || requests.iter().flatten().any(is_delegated);
+        Some(Measuring { key: key.clone(), term, view, query, usage, requests, is_remote })
+    }
+
+    async fn read(&self, request: &MetricsRequest) -> Result<Vec<u8>, String> {
+        let MetricsRequest { group, versions, path } = request;
+        let body = aggregation::read_metrics(&self.api, group, versions, path).await;
+        body.map(Vec::from).map_err(|status| status.message.clone())
+    }
+
+    /// Measures one autoscaler. Returns false if the next round should try again.
+    async fn measure(self, measuring: Measuring) -> bool {
+        let Measuring { key, term, view, query, usage, requests, .. } = measuring;
+        let responses = requests.iter().map(|request| async { self.read(request.as_ref()?).await });
+        let responses = join_all(responses).await;
+        let samples = match usage {
+            UsageSource::NotNeeded => Ok(Vec::new()),
+            UsageSource::Server(request) => {
+                self.read(&request).await.and_then(|body| query.samples_in(&body))
+            }
+            UsageSource::Builtin { needs_all_samples } => {
+                let samples = self.source.samples(&query.subjects()).await;
+                if needs_all_samples && samples.as_ref().is_ok_and(|all| all.contains(&None)) {
+                    return false;
+                }
+                samples.map_err(|status| status.message.clone())
+            }
+        };
+
+        let readings = Readings { samples, responses };
         let now = view.time().max(rt::wall());
-        let recorded = rt::blocking("measure autoscaler", move || query.record(samples, now)).await;
+        let recorded =
+            rt::blocking("measure autoscaler", move || query.record(readings, now)).await;
         let Ok(Some(proposed)) = recorded else { return true };
         let command = Command {
             id: CommandId(rt::unique()),

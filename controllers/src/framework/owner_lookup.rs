@@ -2,6 +2,8 @@
 use crate::limits::OWNER_NAMESPACES;
 use api::kinds::apiextensions::custom_resource_definition::names;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
+use api::kinds::apiregistration::api_service;
+use api::typed::apiregistration_v1::APIService;
 use api::typed::meta_v1::OwnerReference;
 use model::object::Object;
 use model::object::key::Key;
@@ -12,7 +14,7 @@ use store::view::View;
 pub(crate) enum OwnerLookup<'a> {
     Found(&'a Arc<Object>),
     NotFound,
-    /// The kind is unknown, so the owner may exist.
+    /// The kind is unknown or aggregated, so the owner may exist.
     Unknown,
     /// A cluster-scoped object refers to a namespaced owner. It must not be garbage collected.
     Invalid,
@@ -31,9 +33,21 @@ pub(crate) fn find<'a>(
         return OwnerLookup::Invalid;
     }
     let found = view.get(&resource, if namespaced { namespace } else { "" }, reference.name());
-    found
-        .filter(|object| has_uid(object, reference))
-        .map_or(OwnerLookup::NotFound, OwnerLookup::Found)
+    match found.filter(|object| has_uid(object, reference)) {
+        Some(owner) => OwnerLookup::Found(owner),
+        None if is_aggregated(view, reference) => OwnerLookup::Unknown,
+        None => OwnerLookup::NotFound,
+    }
+}
+
+/// Whether an aggregated API server has the owner's group version, in place of a definition.
+fn is_aggregated(view: &View, reference: OwnerReference<'_>) -> bool {
+    reference.api_version().split_once('/').is_some_and(|(group, version)| {
+        !api_service::is_builtin_group(group)
+            && view
+                .get(APIService::RESOURCE, "", &format!("{version}.{group}"))
+                .is_some_and(|service| api_service::has_service(service))
+    })
 }
 
 /// Returns the owner's key, whether or not the owner exists.

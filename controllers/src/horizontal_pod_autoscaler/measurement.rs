@@ -19,10 +19,11 @@ pub(super) struct Measurement {
     pub(super) metrics: Vec<Result<Totals, String>>,
 }
 
-/// The sums of one metric. Amounts are millicores or bytes.
+/// The sums of one metric. Amounts are bytes of memory, and thousandths otherwise.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Totals {
-    /// The usage of the `measured` pods.
+    /// The usage of the `measured` pods, or the value of an Object or External metric, which they
+    /// share.
     pub(super) usage: u64,
     pub(super) measured: Group,
     /// Running pods without a usable sample.

@@ -2,18 +2,20 @@
 //! The rules are those of "Algorithm details" in Kubernetes' documentation of horizontal pod
 //! autoscaling, in integer arithmetic.
 use super::measurement::{Group, Measurement, Totals};
+use super::metrics_api::{self, NamedValue};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::source_field;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::POD_READY;
 use api::quantity::canonical;
 use api::typed::autoscaling_v2::{
-    ContainerResourceMetricStatus, HorizontalPodAutoscaler, MetricSpec,
+    ContainerResourceMetricStatus, HorizontalPodAutoscaler, MetricSpec, ObjectMetricStatus,
 };
 use api::typed::core_v1::{Container, Pod, PodCondition, ResourceRequirements};
 use api::typed::{Amount, PodPhase, RestartPolicy};
 use model::revision::Millis;
-use model::usage::Sample;
+use model::usage::{Sample, TimedSample};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// For this long after a pod's start, its CPU usage counts only while it is ready.
 const CPU_INITIALIZATION_MILLIS: u64 = 300_000;
@@ -29,6 +31,8 @@ pub(super) struct Metric<'a> {
     /// The metric's type, and the field that holds its source.
     pub(super) kind: &'a str,
     field: &'static str,
+    pub(super) spec: MetricSpec<'a>,
+    /// Empty for Pods, Object and External metrics.
     resource: &'a str,
     container: Option<&'a str>,
     goal: Goal,
@@ -38,8 +42,10 @@ pub(super) struct Metric<'a> {
 enum Goal {
     /// Percent of the requests.
     Utilization(u32),
-    /// Millicores or bytes for each pod.
+    /// An amount for each pod.
     Average(u64),
+    /// An amount that does not depend on the number of pods.
+    Total(u64),
 }
 
 /// The deviations from the target that cause no scaling, in thousandths.
@@ -65,42 +71,87 @@ impl<'a> Metric<'a> {
             "Pods" => ("", None, metric.pods().target()),
             _ => ("", None, metric.external().target()),
         };
+        let is_total = matches!(metric.r#type(), "Object" | "External")
+            && target.value().is_set()
+            && (target.r#type() == "Value" || !target.average_value().is_set());
         let goal = match target.average_utilization() {
-            Some(percent) => Goal::Utilization(u32::try_from(percent).unwrap_or(u32::MAX)),
-            None => Goal::Average(amount(resource, target.average_value())),
+            Some(percent) if !resource.is_empty() => {
+                Goal::Utilization(u32::try_from(percent).unwrap_or(u32::MAX))
+            }
+            _ if is_total => Goal::Total(amount(resource, target.value())),
+            _ => Goal::Average(amount(resource, target.average_value())),
         };
         Self {
             kind: metric.r#type(),
             field: source_field(metric.json()),
+            spec: metric,
             resource,
             container,
             goal,
         }
     }
 
-    /// Sums the metric over `pods`. `since` is the start of the earliest window among their
-    /// samples.
+    /// Whether this is a Resource or ContainerResource metric.
+    pub(super) fn is_usage(&self) -> bool {
+        !self.resource.is_empty()
+    }
+
+    /// Sums a Pods, Object or External metric over the `values` that its server returned.
+    ///
+    /// # Errors
+    /// No pod has a value or is ready, or an object has several values.
+    pub(super) fn sum_values(
+        &self,
+        values: Vec<NamedValue>,
+        pods: &[Value],
+        replicas: u32,
+    ) -> Result<Totals, String> {
+        if self.kind == "Pods" {
+            let values = BTreeMap::from_iter(values);
+            let value = |pod| values.get(Pod::new(pod).metadata().name()).copied();
+            return self.sum_pods(pods.iter().map(|pod| (pod, value(pod))), Millis(0));
+        }
+        if self.kind == "Object" && values.len() != 1 {
+            return Err(format!("the metrics API returned {} values for one object", values.len()));
+        }
+        let ready = pods.iter().filter(|pod| conditions::is_true(pod, POD_READY)).count();
+        let pods = match self.goal {
+            Goal::Total(_) if ready == 0 => return Err("no pod of the target is ready".into()),
+            Goal::Total(_) => u32::try_from(ready).unwrap_or(u32::MAX),
+            _ => replicas,
+        };
+        let usage = values.iter().fold(0, |sum, (_, value)| value.saturating_add(sum));
+        Ok(Totals { usage, measured: Group { pods, requests: 0 }, ..Totals::default() })
+    }
+
+    /// Sums the usage of CPU or memory over `pods`. `since` is the start of the earliest window
+    /// among their samples.
     ///
     /// # Errors
     /// The metric is not served, a pod lacks the request or the container, or no pod has a usable
     /// sample.
     pub(super) fn sum(
         &self,
-        pods: &[(Value, Option<Sample>)],
+        pods: &[Value],
+        samples: &[Option<TimedSample>],
         since: Millis,
     ) -> Result<Totals, String> {
         if !matches!(self.resource, "cpu" | "memory") {
-            return Err("this metric is not served; use cpu or memory with the type Resource or \
-                 ContainerResource"
-                .into());
+            return Err("this resource is not measured; use cpu or memory".into());
         }
-        let mut totals = Totals::default();
-        for (pod, sample) in pods {
+        let usage = samples.iter().map(|timed| self.usage(&timed.as_ref()?.sample));
+        self.sum_pods(pods.iter().zip(usage), since)
+    }
+
+    fn sum_pods<'p>(
+        &self,
+        pods: impl ExactSizeIterator<Item = (&'p Value, Option<u64>)>,
+        since: Millis,
+    ) -> Result<Totals, String> {
+        let (mut totals, count) = (Totals::default(), pods.len());
+        for (pod, usage) in pods {
             let pod = Pod::new(pod);
-            let group = match (
-                self.readiness(pod, since),
-                sample.as_ref().and_then(|sample| self.usage(sample)),
-            ) {
+            let group = match (self.readiness(pod, since), usage) {
                 (Readiness::Unready, _) => &mut totals.unready,
                 (Readiness::JustReady, _) | (_, None) => &mut totals.missing,
                 (Readiness::Established, Some(usage)) => {
@@ -111,7 +162,7 @@ impl<'a> Metric<'a> {
             *group = group.plus(Group { pods: 1, requests: self.request(pod)? });
         }
         match totals.measured.pods {
-            0 if pods.is_empty() => {
+            0 if count == 0 => {
                 Err("no pods returned by selector while calculating replica count".into())
             }
             0 => Err("did not receive metrics for targeted pods (pods might be unready)".into()),
@@ -155,7 +206,7 @@ impl<'a> Metric<'a> {
     /// Returns the request of the named container, or of the pod, or the sum over its containers
     /// and sidecars.
     fn request(&self, pod: Pod<'_>) -> Result<u64, String> {
-        if matches!(self.goal, Goal::Average(_)) {
+        if !matches!(self.goal, Goal::Utilization(_)) {
             return Ok(0);
         }
         let (resource, name) = (self.resource, pod.metadata().name());
@@ -188,12 +239,12 @@ impl<'a> Metric<'a> {
         }
     }
 
-    /// Returns the usage at which `group` is exactly on target, in hundredths of a millicore or
-    /// byte.
+    /// Returns the usage at which `group` is exactly on target, in hundredths of its unit.
     fn allowance(&self, group: Group) -> u128 {
         match self.goal {
             Goal::Utilization(percent) => u128::from(group.requests) * u128::from(percent),
             Goal::Average(each) => u128::from(group.pods) * u128::from(each) * 100,
+            Goal::Total(all) => u128::from(group.pods.min(1)) * u128::from(all) * 100,
         }
     }
 
@@ -234,8 +285,17 @@ impl<'a> Metric<'a> {
     /// with an empty item.
     pub(super) fn status(&self, totals: Option<&Totals>) -> Value {
         let Some(totals) = totals else { return json!({"type": ""}) };
+        if !self.is_usage() {
+            let name = if matches!(self.goal, Goal::Total(_)) { "value" } else { "averageValue" };
+            let metric = metrics_api::identifier(self.spec).json();
+            let mut source = json!({"metric": metric, "current": {name: self.current(totals)}});
+            let described = self.spec.object().described_object().present();
+            let field = ObjectMetricStatus::FIELD.described_object();
+            field.set_or_remove(&mut source, described.map(|object| object.json().clone()));
+            return json!({"type": self.kind, self.field: source});
+        }
         let mut source =
-            json!({"name": self.resource, "current": {"averageValue": self.average(totals)}});
+            json!({"name": self.resource, "current": {"averageValue": self.current(totals)}});
         // The status of a `Resource` metric has the same fields, without the container.
         let fields = ContainerResourceMetricStatus::FIELD;
         if matches!(self.goal, Goal::Utilization(_)) {
@@ -249,11 +309,15 @@ impl<'a> Metric<'a> {
     pub(super) fn name(&self) -> String {
         let scope = if self.container.is_some() { "container resource" } else { "resource" };
         match self.goal {
-            _ if self.resource.is_empty() => format!("{} metric", self.field),
+            _ if !self.is_usage() => {
+                let kind = self.spec.object().described_object().kind();
+                let owner = if kind.is_empty() { self.field } else { kind };
+                format!("{owner} metric {}", metrics_api::identifier(self.spec).name())
+            }
             Goal::Utilization(_) => {
                 format!("{} {scope} utilization (percentage of request)", self.resource)
             }
-            Goal::Average(_) => format!("{} {scope}", self.resource),
+            Goal::Average(_) | Goal::Total(_) => format!("{} {scope}", self.resource),
         }
     }
 
@@ -264,7 +328,7 @@ impl<'a> Metric<'a> {
             Goal::Utilization(percent) => {
                 format!("{}% of the request, target {percent}%", utilization(totals))
             }
-            Goal::Average(each) => format!("target {}", self.quantity(each)),
+            Goal::Average(goal) | Goal::Total(goal) => format!("target {}", self.quantity(goal)),
         };
         let groups = [
             (totals.measured, "measured"),
@@ -274,20 +338,23 @@ impl<'a> Metric<'a> {
         let groups = groups.iter().filter(|(group, _)| group.pods > 0);
         let pods: Vec<String> =
             groups.map(|(group, state)| format!("{} {state}", group.pods)).collect();
+        let name = if self.is_usage() { self.resource.to_owned() } else { self.name() };
+        let verb = if matches!(self.goal, Goal::Total(_)) { "is" } else { "averages" };
         format!(
-            "{}{container} averages {}, {goal} (pods: {})",
-            self.resource,
-            self.average(totals),
+            "{name}{container} {verb} {}, {goal} (pods: {})",
+            self.current(totals),
             pods.join(", ")
         )
     }
 
-    fn average(&self, totals: &Totals) -> String {
-        self.quantity(totals.usage / u64::from(totals.measured.pods.max(1)))
+    /// Returns the value that is compared with the target.
+    fn current(&self, totals: &Totals) -> String {
+        let pods = if matches!(self.goal, Goal::Total(_)) { 1 } else { totals.measured.pods };
+        self.quantity(totals.usage / u64::from(pods.max(1)))
     }
 
     fn quantity(&self, amount: u64) -> String {
-        let text = if self.resource == "cpu" {
+        let text = if self.resource != "memory" {
             format!("{amount}m")
         } else {
             format!("{}Ki", amount.div_ceil(1_024))
@@ -305,10 +372,10 @@ enum Readiness {
     Established,
 }
 
-/// Converts a quantity to millicores or bytes.
+/// Converts a quantity to bytes of memory, or to thousandths.
 fn amount(resource: &str, amount: Amount<'_>) -> u64 {
     let thousandths = amount.quantity().map_or(0, |quantity| quantity.thousandths());
-    let unit = if resource == "cpu" { 1 } else { 1_000 };
+    let unit = if resource == "memory" { 1_000 } else { 1 };
     u64::try_from(thousandths).unwrap_or(0).div_ceil(unit)
 }
 

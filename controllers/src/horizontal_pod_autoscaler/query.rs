@@ -1,10 +1,13 @@
-//! Turns the usage samples of an autoscaler's pods into a measurement, and decides whether the log
-//! needs it.
+//! Says which metrics an autoscaler needs, turns the readings into a measurement, and decides
+//! whether the log needs it.
 use super::measurement::Measurement;
 use super::metric::{Metric, describe};
+use super::metrics_api::{self, MetricsRequest};
 use super::reconcile;
 use super::target::Target;
 use crate::framework::writes::replace;
+use crate::limits::METRICS_REQUESTS_MAX;
+use api::selector::LabelSelector;
 use api::typed::PodPhase;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use api::typed::core_v1::Pod;
@@ -17,12 +20,21 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// The pods whose usage one autoscaler needs.
+/// What was read for one measurement. An error is the reason why there is no value.
+pub struct Readings {
+    /// A sample for each of `Query::subjects`.
+    pub samples: Result<Vec<Option<TimedSample>>, String>,
+    /// The body of the response to each of `Query::requests`.
+    pub responses: Vec<Result<Vec<u8>, String>>,
+}
+
+/// The pods and the metrics that one autoscaler needs.
 pub struct Query {
     view: View,
     object: Arc<Object>,
     value: Value,
     replicas: u32,
+    selector: LabelSelector,
     pods: Vec<Arc<Object>>,
 }
 
@@ -43,7 +55,7 @@ impl Query {
         };
         let pods = view.list(Pod::RESOURCE, Some(&key.namespace)).filter(counts).cloned().collect();
         let replicas = target.replicas;
-        Some(Self { view: view.clone(), object: object.clone(), value, replicas, pods })
+        Some(Self { view: view.clone(), object: object.clone(), value, replicas, selector, pods })
     }
 
     #[must_use]
@@ -51,16 +63,41 @@ impl Query {
         self.pods.iter().map(|pod| UsageSubject::of(pod)).collect()
     }
 
-    /// Takes a sample for each subject, or the reason why there are none. Returns the command that
-    /// records the measurement, unless the controller would not act on it and the status already
-    /// shows similar values.
+    /// Returns the request for the samples from an aggregated API server, or `None` if no metric
+    /// needs samples.
     #[must_use]
-    pub fn record(
-        &self,
-        samples: Result<Vec<Option<TimedSample>>, String>,
-        now: Millis,
-    ) -> Option<ProposedCommand> {
-        let measurement = self.measure(samples, now);
+    pub fn usage_request(&self) -> Option<MetricsRequest> {
+        let needed = Metric::all(self.autoscaler()).any(|metric| metric.is_usage());
+        needed.then(|| MetricsRequest::usage(&self.object.key.namespace, &self.selector))
+    }
+
+    /// Returns the sample of each subject from the response to `usage_request`.
+    ///
+    /// # Errors
+    /// If the response is malformed.
+    pub fn samples_in(&self, response: &[u8]) -> Result<Vec<Option<TimedSample>>, String> {
+        let mut samples = metrics_api::samples(response)?;
+        Ok(self.pods.iter().map(|pod| samples.remove(&*pod.key.name)).collect())
+    }
+
+    /// Returns the request for each Pods, Object and External metric, or why it has none.
+    #[must_use]
+    pub fn requests(&self) -> Vec<Result<MetricsRequest, String>> {
+        let request = |(index, metric): (usize, Metric<'_>)| {
+            if index >= METRICS_REQUESTS_MAX {
+                return Err(format!("only {METRICS_REQUESTS_MAX} such metrics are read"));
+            }
+            MetricsRequest::of(&self.view, &self.object.key.namespace, &self.selector, metric.spec)
+        };
+        let metrics = Metric::all(self.autoscaler()).filter(|metric| !metric.is_usage());
+        metrics.enumerate().map(request).collect()
+    }
+
+    /// Returns the command that records the measurement, unless the controller would not act on it
+    /// and the status already shows similar values.
+    #[must_use]
+    pub fn record(&self, readings: Readings, now: Millis) -> Option<ProposedCommand> {
+        let measurement = self.measure(readings, now);
         let mut new = self.value.clone();
         measurement.write(&mut new);
         let metrics = Metric::all(self.autoscaler()).zip(&measurement.metrics);
@@ -87,27 +124,23 @@ impl Query {
         HorizontalPodAutoscaler::new(&self.value)
     }
 
-    fn measure(
-        &self,
-        samples: Result<Vec<Option<TimedSample>>, String>,
-        time: Millis,
-    ) -> Measurement {
+    fn measure(&self, Readings { samples, responses }: Readings, time: Millis) -> Measurement {
         let starts = samples
             .iter()
             .flatten()
             .flatten()
             .map(|timed| timed.time.0.saturating_sub(timed.sample.window));
         let since = starts.min().map_or(time, Millis);
-        let pods: Result<Vec<_>, String> = samples.map(|samples| {
-            self.pods
-                .iter()
-                .zip(samples)
-                .map(|(pod, timed)| (pod.value(), timed.map(|timed| timed.sample)))
-                .collect()
-        });
-        let metrics = Metric::all(self.autoscaler())
-            .map(|metric| metric.sum(pods.as_ref()?, since))
-            .collect();
+        let pods: Vec<Value> = self.pods.iter().map(|pod| pod.value()).collect();
+        let mut responses = responses.into_iter();
+        let sum = |metric: Metric<'_>| {
+            if metric.is_usage() {
+                return metric.sum(&pods, samples.as_ref()?, since);
+            }
+            let response = responses.next().ok_or("the metric was not read")??;
+            metric.sum_values(metrics_api::values(&response)?, &pods, self.replicas)
+        };
+        let metrics = Metric::all(self.autoscaler()).map(sum).collect();
         Measurement {
             time,
             since,

@@ -6,6 +6,7 @@ pub mod csr_signers;
 pub mod datagrams;
 pub mod error;
 pub mod frame;
+pub mod front_proxy;
 pub mod join;
 pub mod limits;
 pub mod memory;

@@ -11,6 +11,7 @@ const KINDS: &[(&str, &str)] = &[
     ("admissionregistration_v1", "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding"),
     ("admissionregistration_v1", "MutatingWebhookConfiguration ValidatingWebhookConfiguration"),
     ("admissionregistration_v1", "ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding"),
+    ("apiregistration_v1", "APIService"),
     ("apps_v1", "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet"),
     ("autoscaling_v2", "HorizontalPodAutoscaler"),
     ("batch_v1", "CronJob Job"),

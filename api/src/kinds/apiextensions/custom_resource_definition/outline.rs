@@ -39,6 +39,14 @@ pub fn is_namespaced(definition: &Object) -> bool {
     field(definition, &["spec", "scope"]) == "Namespaced"
 }
 
+/// Returns the names of the versions that are served.
+#[must_use]
+pub fn served_versions(definition: &Object) -> Vec<String> {
+    let versions = field(definition, &["spec", "versions"]);
+    let served = versions.as_array().into_iter().flatten().filter(|one| one["served"] == true);
+    served.filter_map(|version| version["name"].as_str().map(str::to_owned)).collect()
+}
+
 /// Returns `status.acceptedNames`.
 #[must_use]
 pub fn accepted_names(definition: &Object) -> Value {
