@@ -5,7 +5,7 @@
 # label `case: NAME`. Its binding has the same name, and the fields of `binding`. Bob creates
 # `object` (a ConfigMap, unless `path` says otherwise), and then sends `then` to its path. The first
 # refusal or the last answer must have `code`, `reason`, `warnings` and `fields`, and contain
-# `message`.
+# `message`. `differs` says why kube-apiserver does not run a case.
 fixtures:
 - path: /api/v1/namespaces
   object: {metadata: {name: shop, labels: {tier: gold}}}
@@ -270,6 +270,15 @@ cases:
   code: 500
   message: 'Internal error occurred: strict decoding error: unknown field "nothing"'
 - name: reinvoked
+  policies:
+  - reinvocationPolicy: IfNeeded
+    mutations: [{apply: "Object{data: {'a': object.data.a + 'a'}}"}]
+  - mutations: [{apply: "Object{data: {'b': object.data.b + 'b'}}"}]
+  object: {data: {a: "", b: ""}}
+  code: 201
+  fields: {/data: {a: aa, b: b}}
+- name: ordered
+  differs: kube-apiserver runs policies in a random order
   policies:
   - reinvocationPolicy: IfNeeded
     mutations: [{apply: "Object{data: {'order': object.data.order + 'a'}}"}]
