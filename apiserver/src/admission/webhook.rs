@@ -26,6 +26,8 @@ pub(super) struct WebhookCaller {
     /// The requests that call the webhook or wait for that.
     requests: Slots<Holder>,
     calls: Semaphore,
+    /// The calls that do not count towards the limit of all webhooks.
+    reserved: Semaphore,
 }
 
 /// What a call needs of the server and of the request.
@@ -54,6 +56,7 @@ impl WebhookCaller {
             phase,
             requests: Slots::new(WEBHOOK_REQUESTS_MAX),
             calls: Semaphore::new(WEBHOOK_CALLS_MAX),
+            reserved: Semaphore::new(WEBHOOK_CALLS_RESERVED),
         }
     }
 
@@ -116,9 +119,7 @@ impl WebhookCaller {
         let waiting = async {
             let own = self.calls.acquire().await;
             // Webhooks that hang must not keep the others from being called.
-            let is_reserved =
-                WEBHOOK_CALLS_MAX - self.calls.available_permits() <= WEBHOOK_CALLS_RESERVED;
-            (own, if is_reserved { None } else { Some(context.all_calls.acquire().await) })
+            (own, rt::race(self.reserved.acquire(), context.all_calls.acquire()).await)
         };
         let _permits =
             rt::timeout(*timeout, slot.run(waiting)).await.flatten().ok_or_else(overloaded)?;

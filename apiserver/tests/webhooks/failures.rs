@@ -134,7 +134,10 @@ async fn validating_webhooks_run_in_parallel_and_the_first_in_order_counts() {
 #[tokio::test]
 async fn webhooks_that_hang_get_a_limited_number_of_calls_and_delay_no_other() {
     let cluster = Cluster::new().await;
-    cluster.register(VALIDATING, "fine", json!({"rules": rules("pods")}), allow).await;
+    cluster.handle("fine", |review| {
+        tokio::task::yield_now().map(move |()| answer(&review, json!({}))).boxed()
+    });
+    configure(&cluster.api, VALIDATING, "fine", json!({"rules": rules("pods")})).await;
     for name in ["a", "b", "c", "d", "e"] {
         cluster.handle(name, |_| pending().boxed());
     }
@@ -147,8 +150,9 @@ async fn webhooks_that_hang_get_a_limited_number_of_calls_and_delay_no_other() {
             tokio::task::yield_now().await;
             calls += cluster.calls().len();
         }
-        cluster.must("POST", &format!("{PODS}?dryRun=All"), pod("p")).await;
-        assert_eq!(cluster.called(), ["fine"]);
+        let dry_run = format!("{PODS}?dryRun=All");
+        join_all((0..20).map(|_| cluster.must("POST", &dry_run, pod("p")))).await;
+        assert_eq!(cluster.called(), ["fine"; 20]);
         calls
     };
 
