@@ -36,6 +36,7 @@ mod subresources;
 #[path = "../../tools/fuzz/src/targets/mod.rs"]
 mod targets;
 mod tokens;
+mod validation_rules;
 mod watches;
 mod webhooks;
 mod workloads;

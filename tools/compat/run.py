@@ -30,6 +30,7 @@ SUITES = {
     "coredns": [sys.executable, str(HERE / "coredns/run.py")],
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
+    "cel": [PYTHON, str(HERE / "cel/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
 }
 # Timeouts in seconds.

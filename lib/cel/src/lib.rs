@@ -42,3 +42,6 @@ pub use meter::{Budget, Effort, Meter};
 pub use program::Program;
 pub use schema::{Form, Schema};
 pub use value::{Opaque, Value};
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,7 @@ mod call;
 
 use crate::environment::Environment;
 use crate::error::CompileError;
-use crate::limits::SOURCE_BYTES_MAX;
+use crate::limits::{EXPRESSION_COST_MAX, SOURCE_BYTES_MAX};
 use crate::program::Program;
 use crate::tree::{Element, Literal, Node, Selection};
 use cel_interpreter::common::ast::{
@@ -14,6 +14,9 @@ use cel_interpreter::{Env, IdedExpr, ParseErrors};
 
 /// The cost of parsing one byte.
 const BYTE_COST: u64 = 20;
+/// The further cost of parsing a minus sign. In `-1` it is ambiguous, and the parser then looks at
+/// all enclosing brackets.
+const MINUS_COST: u64 = 500;
 
 const TYPES: [&str; 15] = [
     "bool",
@@ -45,8 +48,8 @@ struct Rewriter<'r> {
 }
 
 impl Environment {
-    /// Parses `source`, and checks its names. Types are not checked. This takes about a
-    /// millisecond for a usual expression, so keep the program.
+    /// Parses `source`, and checks its names. Types are not checked. This takes far longer than
+    /// an evaluation, so keep the program.
     ///
     /// # Errors
     /// If `source` is too long, has a syntax error or an invalid literal, or names something that
@@ -64,12 +67,17 @@ fn compile(environment: &Environment, source: &str) -> Result<Program, CompileEr
         return Err(CompileError::at(source, 0, &message));
     }
 
+    let signs = source.split('-').skip(1).filter(|rest| !rest.starts_with(char::is_alphabetic));
+    let cost = BYTE_COST * (source.len() as u64 + 10) + MINUS_COST * signs.count() as u64;
+    if cost > EXPRESSION_COST_MAX {
+        return Err(CompileError::at(source, 0, "the expression has too many negative numbers"));
+    }
+
     // This environment has no macros, so they stay calls.
     let parser = Env::default().parser().enable_ident_escape_syntax(true).error_recovery_limit(1);
     let (parsed, positions) =
         parser.parse_with_source_info(source).map_err(|errors| syntax_error(source, &errors))?;
 
-    let cost = BYTE_COST * (source.len() as u64 + 10);
     let mut rewriter =
         Rewriter { environment, source: &positions, locals: Vec::new(), used: Vec::new(), cost };
     let root = rewriter.rewrite(&parsed)?;

@@ -41,6 +41,13 @@ pub(crate) fn member<'a>(name: &str, arguments: &[Value<'_>], meter: &mut Meter)
 pub(crate) fn convert<'a>(name: &str, only: &[Value<'_>], meter: &mut Meter) -> Evaluated<'a> {
     global(name, only, meter).map_err(|error| match (error, &only[0]) {
         (Error::Failed(_), Value::String(_)) => not_convertible(name),
+        (Error::Failed(_), Value::Int(_) | Value::Uint(_) | Value::Double(_)) => {
+            Error::failed(if name == "uint" {
+                "unsigned integer overflow"
+            } else {
+                "integer overflow"
+            })
+        }
         (error, _) => error,
     })
 }

@@ -136,7 +136,7 @@ fn hexadecimal(bytes: &[u8]) -> String {
     digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// Writes a double for the locale `en_US`: `1,234.500000` or `1.234500 × 10⁰³`.
+/// Writes a double for the locale `en_US`: `1,234.500000` or `1.234500×10⁰³`.
 fn double(verb: char, precision: usize, number: f64) -> String {
     const RAISED: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     if !number.is_finite() {
@@ -149,7 +149,7 @@ fn double(verb: char, precision: usize, number: f64) -> String {
         let sign = if power.starts_with('-') { "⁻" } else { "" };
         let power = format!("{:0>2}", power.trim_start_matches('-'));
         let power: String = power.bytes().map(|digit| RAISED[usize::from(digit - b'0')]).collect();
-        return format!("{digits}\u{202f}×\u{202f}10{sign}{power}");
+        return format!("{digits}×10{sign}{power}");
     }
 
     let mut text = format!("{number:.precision$}");

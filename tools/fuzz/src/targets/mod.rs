@@ -1,13 +1,14 @@
 //! The fuzz targets. Each takes untrusted bytes and panics if an invariant is violated. The API
 //! server's tests also use them to replay `tools/fuzz/corpus`.
 mod body;
+mod expression;
 mod patch;
 mod request;
 mod selector;
 mod short_strings;
 
 /// Each target's name, as used by `tools/scripts/fuzz` and the corpus folders, and its function.
-pub const TARGETS: [(&str, fn(&[u8])); 7] = [
+pub const TARGETS: [(&str, fn(&[u8])); 8] = [
     ("json", body::json),
     ("yaml", body::yaml),
     ("protobuf", body::protobuf),
@@ -15,4 +16,5 @@ pub const TARGETS: [(&str, fn(&[u8])); 7] = [
     ("selector", selector::run),
     ("request", request::run),
     ("short_strings", short_strings::run),
+    ("expression", expression::run),
 ];
