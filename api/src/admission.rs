@@ -22,6 +22,7 @@ pub mod pod_security;
 pub mod pod_topology_labels;
 pub mod policy;
 pub mod priority;
+pub mod question;
 pub mod request;
 pub mod runtime_class;
 pub mod service_account;
@@ -98,6 +99,41 @@ pub fn admit_controller_object(
     called: &str,
     object: &mut Value,
 ) -> Result<(), Status> {
+    with_controller_request(kind, cluster, now, called, object, |request, object| {
+        mutate_new(request, object)?;
+        (kinds::strategy(kind).prepare)(request, object)?;
+        validate(&SHARED, request, object).map(|_| ())
+    })
+}
+
+/// The part of `admit_controller_object` that comes before mutating webhooks.
+///
+/// # Errors
+/// The first rejection, as a client would receive it.
+pub fn mutate_controller_object(
+    kind: &Kind,
+    cluster: &dyn ObjectReader,
+    now: Millis,
+    called: &str,
+    object: &mut Value,
+) -> Result<(), Status> {
+    with_controller_request(kind, cluster, now, called, object, mutate_new)
+}
+
+fn mutate_new(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
+    (kinds::strategy(request.kind).reset_fields)(request, object);
+    kinds::default(request.kind, object);
+    admit(&SHARED, request, object)
+}
+
+fn with_controller_request(
+    kind: &Kind,
+    cluster: &dyn ObjectReader,
+    now: Millis,
+    called: &str,
+    object: &mut Value,
+    run: impl FnOnce(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>,
+) -> Result<(), Status> {
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let request = AdmissionRequest {
         operation: Operation::Create,
@@ -113,10 +149,5 @@ pub fn admit_controller_object(
         cluster,
         may: &|_| true,
     };
-    let strategy = kinds::strategy(kind);
-    (strategy.reset_fields)(&request, object);
-    kinds::default(kind, object);
-    admit(&SHARED, &request, object)?;
-    (strategy.prepare)(&request, object)?;
-    validate(&SHARED, &request, object).map(|_| ())
+    run(&request, object)
 }

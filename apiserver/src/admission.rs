@@ -9,6 +9,7 @@ pub(crate) mod namespace_lifecycle;
 pub mod node_restriction;
 mod options;
 mod patch;
+pub(crate) mod question;
 mod review;
 mod webhook;
 
@@ -72,6 +73,7 @@ pub(crate) struct AdmissionChain<'a> {
     pub dry_run: bool,
     /// The stored object; `None` for a new one.
     pub old: Option<&'a Value>,
+    plugins: &'static [&'static Plugin],
     /// The webhooks and policies, if a rule of theirs covers the request.
     loaded: OnceLock<Option<Arc<Loaded>>>,
 }
@@ -97,7 +99,7 @@ impl<'a> AdmissionChain<'a> {
         dry_run: bool,
         old: Option<&'a Value>,
     ) -> Self {
-        Self { request, view, operation, dry_run, old, loaded: OnceLock::new() }
+        Self { request, view, operation, dry_run, old, plugins: ORDER, loaded: OnceLock::new() }
     }
 
     /// Undoes the changes to `object` that the request may not make, and sets the defaults.
@@ -157,7 +159,7 @@ impl<'a> AdmissionChain<'a> {
     /// The first plug-in's rejection.
     pub(crate) fn validate_with_plugins(&self, object: &Value) -> Result<Vec<String>, Status> {
         let response = self.with_request(self.name(object), |admission| {
-            api::admission::validate(ORDER, admission, object)
+            api::admission::validate(self.plugins, admission, object)
         });
         Ok(response?.warnings)
     }
@@ -181,7 +183,7 @@ impl<'a> AdmissionChain<'a> {
         if !self.stores_object() {
             return Ok(());
         }
-        self.run(|admission, object| api::admission::admit(ORDER, admission, object), object)
+        self.run(|admission, object| api::admission::admit(self.plugins, admission, object), object)
     }
 
     /// After a change, the plug-ins run again, and so do the webhooks that ask for it.

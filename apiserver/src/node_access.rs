@@ -1,12 +1,16 @@
 //! Authenticates and authorizes the clients of a node's kubelet port, which asks over its session
-//! (Kubernetes: the kubelet's delegated authentication and authorization).
+//! (Kubernetes: the kubelet's delegated authentication and authorization). It also admits the
+//! objects that a node creates.
+use crate::admission::question;
 use crate::authorization;
 use crate::server::ApiServer;
 use crate::state::ServerState;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::user::UserInfo;
+use model::command::Write;
 use std::sync::{Arc, Weak};
+use store::view::View;
 
 /// It does not keep the server alive, because the server holds the node sessions.
 #[derive(Clone, Default)]
@@ -45,6 +49,16 @@ impl NodeAccess {
             let attributes = AuthorizationAttributes { subresource, ..node };
             authorization::authorize_at(&state, &view, user, &attributes).is_ok()
         }))
+    }
+
+    /// Passes an object that the node `name` creates through admission webhooks and policies.
+    /// Returns the write to submit.
+    ///
+    /// # Errors
+    /// Their refusal; otherwise as `authenticate`.
+    pub async fn admit(&self, view: &View, name: &str, write: Write) -> Result<Write, Status> {
+        let user = UserInfo::new(&format!("system:node:{name}"), &["system:nodes"]);
+        question::admit_create(&self.state()?, view, user, write).await
     }
 
     fn state(&self) -> Result<Arc<ServerState>, Status> {

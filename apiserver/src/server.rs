@@ -11,6 +11,7 @@
 //! 5. `handlers::dispatch`: the handler of the verb.
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server.
+use crate::admission::question;
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
 use crate::extension::aggregation::forward::{self, Forwarded};
@@ -30,6 +31,7 @@ use crate::request::resource::{ResourceRequest, not_allowed};
 use crate::state::consistency;
 use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
+use api::admission::question::{Question, Review};
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::kinds::apiregistration::api_service::is_builtin_group;
@@ -39,6 +41,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use hyper::Method;
 use hyper::header::ACCEPT;
+use model::command::Write;
 use rt::fair::Slot;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -127,6 +130,28 @@ impl ApiServer {
         attributes: &AuthorizationAttributes<'_>,
     ) -> bool {
         authorization::authorize_at(&self.state, view, user, attributes).is_ok()
+    }
+
+    /// Passes the write of a controller through the admission webhooks and policies of `view`.
+    ///
+    /// # Errors
+    /// The refusal that a client would receive. It names the webhook or policy.
+    pub async fn review(&self, view: &View, question: &Question) -> Result<Review, Status> {
+        question::review(&self.state, view, question).await
+    }
+
+    /// Like `review`, for a write that is part of no decision. Returns the write to submit. Only a
+    /// create is reviewed.
+    ///
+    /// # Errors
+    /// As `review`.
+    pub async fn admit_create(
+        &self,
+        view: &View,
+        user: UserInfo,
+        write: Write,
+    ) -> Result<Write, Status> {
+        question::admit_create(&self.state, view, user, write).await
     }
 
     /// Ends all watches and other long-running requests.

@@ -1,6 +1,7 @@
 //! Formats a log entry as text for `rutter log` and `rutter replay`.
 use crate::escape::escape;
 use crate::output::field;
+use model::answers::AdmissionNote;
 use serde_json::Value;
 
 /// One line for the entry, one for each command, and one for each changed object.
@@ -51,8 +52,9 @@ pub(crate) fn format_entry(entry: &Value) -> String {
             _ => {}
         }
         if let Some(note) = command["note"].as_str().filter(|note| !note.is_empty()) {
-            lines +=
-                &format_origin(note).unwrap_or_else(|| format!("    note: {}\n", escape(note)));
+            lines += &format_origin(note)
+                .or_else(|| format_admission(note))
+                .unwrap_or_else(|| format!("    note: {}\n", escape(note)));
         }
     }
     lines
@@ -75,6 +77,23 @@ fn format_origin(note: &str) -> Option<String> {
         }
     }
     Some(escape(&line) + "\n")
+}
+
+/// Formats the note of a controller whose writes have passed webhooks or policies.
+fn format_admission(note: &str) -> Option<String> {
+    let note = AdmissionNote::parse(note)?;
+    let mut lines = Vec::new();
+    if !note.note.is_empty() {
+        lines.push(format!("note: {}", note.note));
+    }
+    for admitted in note.admitted.iter().filter(|write| !write.changed_by.is_empty()) {
+        lines.push(format!("{} changed by {}", admitted.key, admitted.changed_by.join(", ")));
+    }
+    for refused in &note.refused {
+        let (verb, key) = (refused.action.verb(), refused.key());
+        lines.push(format!("not allowed to {verb} {key}: {}", refused.message));
+    }
+    Some(lines.iter().map(|line| format!("    {}\n", escape(line))).collect())
 }
 
 #[cfg(test)]

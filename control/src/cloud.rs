@@ -21,11 +21,14 @@ use crate::limits::{
 use crate::operator::join_tokens;
 use crate::stop::Stop;
 use crate::submit::{self, Actor};
+use api::event_recorder::KubernetesEvent;
+use api::typed::core_v1::Node;
 use api::user::{MASTERS, UserInfo};
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
 use calls::{Answer, Call, CallError, Calls};
 use consensus::Member;
+use controllers::framework::events::write_once;
 use futures::FutureExt as _;
 use link::authority::Authority;
 use link::token::Role;
@@ -131,11 +134,38 @@ impl CloudManager {
                 let decide = move || (taken.decide(context(&read), now), taken);
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
                     scaler = taken;
+                    let decision = self.admit(&view, decision).await;
                     self.submit(term, SCALER_AGENT, &view, decision).await;
                 }
             }
             rt::sleep(CLOUD_POLL).await;
         }
+    }
+
+    /// Passes new Nodes through admission webhooks and policies, as if they registered. A refusal
+    /// replaces the decision by an Event, and the scaler tries again after its pause.
+    async fn admit(&self, view: &View, mut decision: Decision) -> Decision {
+        let writes = decision.commands.iter_mut().flat_map(|command| &mut command.writes);
+        for write in writes.filter(|write| &*write.key.resource == Node::RESOURCE) {
+            let user = UserInfo::new(MEMBER_ACTOR, &[]);
+            match self.api.admit_create(view, user, write.clone()).await {
+                Ok(admitted) => *write = admitted,
+                Err(status) => {
+                    let reason = status.message.replace(&*write.key.name, "NAME");
+                    let message = format!("cannot add a node: {reason}");
+                    let event = KubernetesEvent {
+                        component: SCALER_AGENT,
+                        warning: true,
+                        reason: "FailedCreate",
+                        message: &message,
+                    };
+                    let about = api::cloud::settings(view).map(|settings| settings.value());
+                    let event = about.and_then(|one| write_once(view, &one, event, rt::wall()));
+                    return Decision::one(event.into_iter().collect(), "");
+                }
+            }
+        }
+        decision
     }
 
     /// Returns whether all commands took effect.
@@ -249,7 +279,7 @@ impl CloudManager {
 }
 
 fn context(view: &View) -> Context<'_> {
-    Context { view, now: view.time().max(rt::wall()) }
+    Context::at(view, view.time().max(rt::wall()))
 }
 
 #[cfg(test)]

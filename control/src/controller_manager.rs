@@ -4,6 +4,7 @@
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
 pub mod reconciler;
+mod reviews;
 mod slow_lanes;
 pub mod timings;
 mod work_queue;
@@ -12,8 +13,11 @@ use crate::limits::{
     CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE, SLOW_WORK,
 };
 use crate::stop::Stop;
+use apiserver::server::ApiServer;
 use consensus::{Member, Watch};
+use controllers::framework::admission::OpenQuestion;
 use futures::FutureExt;
+use model::answers::Answers;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
 use model::injected_bugs::{Bug, injected};
@@ -21,12 +25,13 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use reconciler::Reconciler;
+use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use store::context::Context;
 use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
@@ -38,12 +43,13 @@ use work_queue::{ControllerKey, SubmitResult, WorkQueue};
 pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
 /// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions
-/// are timed.
+/// are timed. `api` passes the controllers' writes through admission webhooks and policies.
 ///
 /// The scheduler has its own task and queue, so pending pods and the controllers' keys do not wait
 /// for each other.
 pub async fn run(
     member: Member,
+    api: ApiServer,
     reconcilers: Vec<Reconciler>,
     timings: SchedulerTimings,
     stop: Stop,
@@ -52,7 +58,10 @@ pub async fn run(
         reconcilers.into_iter().partition(Reconciler::is_scheduler);
     let groups = [("controllers", controllers), ("scheduler", scheduler)];
     let tasks = groups.into_iter().filter(|(_, group)| !group.is_empty()).map(|(name, group)| {
-        rt::spawn(name, run_group(name, member.clone(), group, timings.clone(), stop.clone()))
+        rt::spawn(
+            name,
+            run_group(name, member.clone(), api.clone(), group, timings.clone(), stop.clone()),
+        )
     });
     futures::future::join_all(tasks).await;
 }
@@ -61,6 +70,7 @@ pub async fn run(
 async fn run_group(
     name: &str,
     member: Member,
+    api: ApiServer,
     reconcilers: Vec<Reconciler>,
     timings: SchedulerTimings,
     stop: Stop,
@@ -73,7 +83,7 @@ async fn run_group(
             // cache.
             match stop
                 .unless(
-                    AssertUnwindSafe(run_term(&member, reconcilers.clone(), &timings, term))
+                    AssertUnwindSafe(run_term(&member, &api, reconcilers.clone(), &timings, term))
                         .catch_unwind(),
                 )
                 .await
@@ -105,6 +115,8 @@ enum Completion {
         wake_at: Option<Millis>,
         result: SubmitResult,
     },
+    /// The questions of a decision were answered.
+    Answered(ControllerKey, Answers),
     Turn(Turn),
 }
 
@@ -125,10 +137,9 @@ struct Decided {
     item: ControllerKey,
     /// The revision that queued the key.
     cause: Revision,
-    /// The revision of the view.
-    read: Revision,
+    inputs: Inputs,
     /// `None` if the controller panicked.
-    decision: Option<Decision>,
+    decision: Option<(Decision, Vec<OpenQuestion>)>,
     span: tracing::Span,
 }
 
@@ -141,10 +152,12 @@ enum LoopEvent {
 /// The state of the loop during one term.
 struct Manager<'a> {
     member: &'a Member,
+    api: &'a ApiServer,
     term: u64,
     reconcilers: Vec<Reconciler>,
     timings: &'a SchedulerTimings,
     queue: WorkQueue,
+    reviews: Reviews,
     completions: mpsc::UnboundedSender<Completion>,
 }
 
@@ -152,6 +165,7 @@ struct Manager<'a> {
 /// stopping.
 async fn run_term(
     member: &Member,
+    api: &ApiServer,
     reconcilers: Vec<Reconciler>,
     timings: &SchedulerTimings,
     term: u64,
@@ -167,8 +181,9 @@ async fn run_term(
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
-    let Ok((reconcilers, queue)) = prepared else { return "the member is stopping" };
-    let mut manager = Manager { member, term, reconcilers, timings, queue, completions };
+    let Ok((reconcilers, queue, reviews)) = prepared else { return "the member is stopping" };
+    let mut manager =
+        Manager { member, api, term, reconcilers, timings, queue, reviews, completions };
     let mut leadership = member.leadership();
     loop {
         if member.leading() != Some(term) {
@@ -198,7 +213,7 @@ async fn run_term(
 }
 
 /// Queues all keys and fills the scheduler's cache.
-fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, WorkQueue) {
+fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, WorkQueue, Reviews) {
     let mut queue = WorkQueue::new(reconcilers.iter().map(Reconciler::name).collect());
     for (number, reconciler) in reconcilers.iter_mut().enumerate() {
         if let Reconciler::Scheduler(cache) = reconciler {
@@ -213,7 +228,7 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
             }
         }
     }
-    (reconcilers, queue)
+    (reconcilers, queue, Reviews::new(view))
 }
 
 /// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
@@ -229,9 +244,18 @@ fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
 }
 
 impl Manager<'_> {
+    /// Returns the newest view, and queues the refused keys if its webhooks or policies are new.
+    fn view(&mut self) -> Arc<View> {
+        let view = self.member.view();
+        for item in self.reviews.update(&view) {
+            self.queue.enqueue(item, Revision(0));
+        }
+        view
+    }
+
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
-        let (view, now) = (self.member.view(), rt::wall());
+        let (view, now) = (self.view(), rt::wall());
         for event in batch.events {
             let key = &event.object.key;
             if self.queue.slow.takes_event(key, now) {
@@ -257,11 +281,13 @@ impl Manager<'_> {
                 return;
             }
             let Some((item, cause)) = self.queue.next(now) else { return };
-            let (reconciler, view) = (&mut self.reconcilers[item.0], self.member.view());
-            let (decided, took) = timed(|| decide(reconciler, item, cause, &view));
+            let view = self.view();
+            let inputs = self.reviews.inputs(&item, &view, now);
+            let reconciler = &mut self.reconcilers[item.0];
+            let (decided, took) = timed(|| decide(reconciler, item, cause, inputs));
             if !reconciler.is_scheduler() {
                 self.queue.slow.record(&decided.item.1, took, rt::wall());
-            } else if let Some(decision) = &decided.decision {
+            } else if let Some((decision, _)) = &decided.decision {
                 self.timings.record(view.revision(), decision.commands.len(), took);
                 // All pods share the scheduler's key, so a high rate is not a loop while it makes
                 // progress.
@@ -276,12 +302,15 @@ impl Manager<'_> {
     /// Starts turns of slow lanes on other threads.
     fn start_slow_work(&mut self) {
         while let Some(work) = self.queue.slow.next() {
+            let (reconcilers, view) = (self.reconcilers.clone(), self.view());
             let start = |work: Work| match &work {
-                Work::Decide(item) => (self.queue.start(item), work),
-                Work::FindKeys(event) => (event.revision, work),
+                Work::Decide(item) => {
+                    let inputs = self.reviews.inputs(item, &view, rt::wall());
+                    (Some((self.queue.start(item), inputs)), work)
+                }
+                Work::FindKeys(_) => (None, work),
             };
             let work = work.into_iter().map(start).collect();
-            let (reconcilers, view) = (self.reconcilers.clone(), self.member.view());
             let completions = self.completions.clone();
             rt::blocking("slow namespace", move || {
                 // The receiving loop may have ended with its term.
@@ -294,7 +323,11 @@ impl Manager<'_> {
         let now = rt::wall();
         let turn = match completion {
             Completion::Submitted { item, wake_at, result } => {
-                return self.queue.finished(&item, wake_at, result, now);
+                return self.finish(&item, wake_at, result, now);
+            }
+            Completion::Answered(item, answers) => {
+                self.reviews.answered(&item, answers);
+                return self.queue.resume(item);
             }
             Completion::Turn(turn) => turn,
         };
@@ -313,14 +346,47 @@ impl Manager<'_> {
         }
     }
 
-    /// Submits the commands of a decision in the background.
-    fn submit(&mut self, Decided { item, cause, read, decision, span }: Decided, now: Millis) {
-        let Some(Decision { commands, wake_at }) = decision else {
-            return self.queue.finished(&item, None, SubmitResult::Panicked, now);
+    /// Ends a key's decision.
+    fn finish(
+        &mut self,
+        item: &ControllerKey,
+        wake_at: Option<Millis>,
+        result: SubmitResult,
+        now: Millis,
+    ) {
+        let wake_at = wake_at.into_iter().chain(self.reviews.finished(item, result, now)).min();
+        self.queue.finished(item, wake_at, result, now);
+    }
+
+    /// Gets the answers to the questions of a decision in the background.
+    fn ask(&mut self, item: ControllerKey, inputs: Inputs, questions: Vec<OpenQuestion>) {
+        let Some(asking) = self.reviews.ask(self.api, &item, inputs, questions) else {
+            return self.queue.finished(&item, None, SubmitResult::Failed, rt::wall());
         };
-        if commands.is_empty() {
-            return self.queue.finished(&item, wake_at, SubmitResult::Applied, now);
+        self.queue.suspend();
+        let completions = self.completions.clone();
+        rt::spawn("questions", async move {
+            // The receiving loop may have ended with its term.
+            let _ = completions.send(Completion::Answered(item, asking.await));
+        });
+    }
+
+    /// Submits the commands of a decision in the background, or asks its questions.
+    fn submit(&mut self, Decided { item, cause, inputs, decision, span }: Decided, now: Millis) {
+        let Some((Decision { commands, wake_at }, questions)) = decision else {
+            return self.finish(&item, None, SubmitResult::Panicked, now);
+        };
+        // Commands that answers have completed do not wait for further questions.
+        if !questions.is_empty() && (commands.is_empty() || !self.reviews.has_asked(&item)) {
+            return self.ask(item, inputs, questions);
         }
+        if inputs.is_behind || !questions.is_empty() {
+            self.queue.enqueue(item.clone(), cause);
+        }
+        if commands.is_empty() {
+            return self.finish(&item, wake_at, SubmitResult::Applied, now);
+        }
+        let read = inputs.view.revision();
         let reconciler = &self.reconcilers[item.0];
         let agent = format!("{} {}", reconciler.name(), item.1).into();
         let origin = Command { cause, read, ..empty_command(reconciler.actor(), agent) };
@@ -335,19 +401,25 @@ impl Manager<'_> {
     }
 }
 
-/// Does pieces of work, each with the revision that caused it, until they have taken `SLOW_WORK`.
-fn run_turn(mut reconcilers: Vec<Reconciler>, work: Vec<(Revision, Work)>, view: &View) -> Turn {
+/// Does pieces of work until they have taken `SLOW_WORK`. A decision comes with the revision that
+/// caused it, and its inputs.
+fn run_turn(
+    mut reconcilers: Vec<Reconciler>,
+    work: Vec<(Option<(Revision, Inputs)>, Work)>,
+    view: &View,
+) -> Turn {
     let first = work.first().expect("a turn has work").1.key().clone();
     let (began, mut work) = (rt::now(), work.into_iter());
     let (mut decisions, mut affected) = (Vec::new(), Vec::new());
-    for (cause, piece) in work.by_ref() {
+    for (start, piece) in work.by_ref() {
         match piece {
             Work::Decide(item) => {
-                decisions.push(decide(&mut reconcilers[item.0], item, cause, view))
+                let (cause, inputs) = start.expect("a decision has inputs");
+                decisions.push(decide(&mut reconcilers[item.0], item, cause, inputs))
             }
             Work::FindKeys(event) => {
                 let keys = affected_keys(&reconcilers, &event, view);
-                affected.extend(keys.into_iter().map(|item| (item, cause)));
+                affected.extend(keys.into_iter().map(|item| (item, event.revision)));
             }
         }
         if rt::now().since(began) >= SLOW_WORK {
@@ -377,18 +449,18 @@ fn decide(
     reconciler: &mut Reconciler,
     item: ControllerKey,
     cause: Revision,
-    view: &View,
+    inputs: Inputs,
 ) -> Decided {
-    let (name, read) = (reconciler.name(), view.revision());
+    let (name, read) = (reconciler.name(), inputs.view.revision());
     let span =
         tracing::debug_span!("decision", controller = name, key = %item.1, revision = read.0);
     let decision = span.in_scope(|| {
-        let decision =
-            catch_panic(name, &item.1, || reconciler.decide(Context::of(view), &item.1))?;
+        let deciding = || reconciler.decide_with(&inputs.admission, inputs.context(), &item.1);
+        let (decision, questions) = catch_panic(name, &item.1, deciding)?;
         tracing::debug!(commands = decision.commands.len(), cause = cause.0, "decided");
-        Some(decision)
+        Some((decision, questions))
     });
-    Decided { item, cause, read, decision, span }
+    Decided { item, cause, inputs, decision, span }
 }
 
 fn timed<T>(run: impl FnOnce() -> T) -> (T, Duration) {

@@ -140,3 +140,21 @@ pub const NODE_PROVISION_MAX: Duration = Duration::from_secs(900);
 pub const SCALING_STEP_MAX: usize = 8;
 /// The shortest and the longest pause between two trials of more nodes for the pending pods.
 pub const SCALING_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+
+/// Keys of controllers that wait for admission webhooks or policies: in all, and in one namespace.
+/// Further keys are decided again after a growing pause.
+pub const WAITING_KEYS_MAX: usize = 1_024;
+pub const WAITING_KEYS_PER_NAMESPACE_MAX: usize = 64;
+/// Bytes of the objects that those keys ask about.
+pub const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Questions that one key asks in one round, and those of one resource that it asks at once.
+pub const QUESTIONS_PER_ROUND_MAX: usize = 256;
+pub const QUESTIONS_AT_ONCE_MAX: usize = 16;
+/// After this many rounds of questions, a key is decided on the view that it has asked about.
+pub const REVIEW_ROUNDS_ON_NEWEST_VIEW: u32 = 2;
+/// After this many rounds of questions or conflicts, a key's answers are dropped. It is enough for
+/// the questions of the largest command.
+pub const REVIEW_ROUNDS_MAX: u32 = 16;
+/// The first and the longest pause before a refused write is asked about again.
+pub const REFUSAL_PAUSE_FIRST: Duration = Duration::from_secs(1);
+pub const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -191,8 +191,14 @@ impl Nodes {
         );
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
-        let author =
-            ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);
+        let author = ReportWriter::new(
+            self.member.clone(),
+            self.signer.clone(),
+            self.access.clone(),
+            session,
+            node,
+            version,
+        );
         if let Some(authority) = self.authority.clone() {
             let (session, node, member) = (session.clone(), node.to_owned(), self.member.clone());
             let access = self.access.clone();

@@ -177,12 +177,13 @@ impl WiredMember {
         self.tasks.push(rt::spawn("decide", {
             let (member, timings, stop) =
                 (member.clone(), self.operator.timings.clone(), stop.clone());
+            let api = self.api.clone();
             async move {
                 stop.unless(crate::parts::disable(&member, &disable)).await;
                 if let Some(cloud) = cloud {
                     stop.unless(cloud.announce()).await;
                 }
-                controller_manager::run(member, Reconciler::builtin(), timings, stop).await;
+                controller_manager::run(member, api, Reconciler::builtin(), timings, stop).await;
             }
         }));
         self.tasks.push(rt::spawn("aggregation", {

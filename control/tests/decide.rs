@@ -1,5 +1,7 @@
 //! The leader's loop with a toy controller on a member that stands alone: what happens becomes
 //! decisions, decisions become commands.
+use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
 use consensus::Member;
 use control::controller_manager;
 use control::controller_manager::reconciler::Reconciler;
@@ -24,6 +26,10 @@ fn map(name: &str, data: Value) -> Change {
         "data": data,
     });
     Change::Put(api::kinds::body("configmaps", &value).expect("a body"))
+}
+
+fn api(member: &Member) -> ApiServer {
+    ApiServer::new(ServerConfig::new(member.clone()))
 }
 
 fn key(name: &str) -> Key {
@@ -106,6 +112,7 @@ async fn existing_and_new_objects_are_reconciled() {
         "decide",
         controller_manager::run(
             member.clone(),
+            api(&member),
             vec![Reconciler::Controller(COPIER)],
             Default::default(),
             stop.clone(),
@@ -137,6 +144,7 @@ async fn a_timer_appends_an_entry_and_fires_on_time() {
         "decide",
         controller_manager::run(
             member.clone(),
+            api(&member),
             vec![Reconciler::Controller(COPIER)],
             Default::default(),
             stop.clone(),
@@ -158,6 +166,7 @@ async fn a_controller_converges_despite_conflicting_writes() {
         "decide",
         controller_manager::run(
             member.clone(),
+            api(&member),
             vec![Reconciler::Controller(COPIER)],
             Default::default(),
             stop.clone(),
@@ -180,6 +189,7 @@ async fn a_panic_in_one_decision_does_not_stop_the_others() {
         "decide",
         controller_manager::run(
             member.clone(),
+            api(&member),
             vec![Reconciler::Controller(clumsy)],
             Default::default(),
             stop.clone(),
@@ -227,7 +237,13 @@ async fn the_scheduler_does_not_wait_for_the_keys_of_controllers() {
     let reconcilers = vec![Reconciler::Controller(COPIER), Reconciler::Scheduler(Box::default())];
     rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            api(&member),
+            reconcilers,
+            Default::default(),
+            stop.clone(),
+        ),
     );
     schedule(&member, "first").await;
     let original = |name: String| Write {
@@ -273,7 +289,13 @@ async fn a_long_decision_does_not_delay_other_namespaces_again() {
     let reconcilers = [BLOCKING, COPIER].map(Reconciler::Controller).into();
     rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            api(&member),
+            reconcilers,
+            Default::default(),
+            stop.clone(),
+        ),
     );
     // Each decision counts when it starts and when it ends.
     let counted = async |count| {

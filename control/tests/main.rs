@@ -4,3 +4,4 @@ mod decide;
 mod node_restriction;
 mod nodes;
 mod quorum;
+mod webhooks;

@@ -94,7 +94,8 @@ fn all(view: &View) -> Vec<Key> {
     [service()].into_iter().chain(nodes).chain(left).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Context { view, now, .. } = context;
     if view
         .get(Namespace::RESOURCE, "", NAMESPACE)
         .is_none_or(|namespace| namespace.facet.deleting.is_some())
@@ -112,7 +113,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off"));
     }
     let writes = if *key == service() {
-        create_service(view)?
+        create_service(context)?
     } else {
         endpoint(view, key)?.into_iter().collect()
     };
@@ -127,7 +128,8 @@ fn is_own(service: Service<'_>) -> bool {
 
 /// Creates the Service and its IPAddress, unless the Service exists or another Service has the
 /// address.
-fn create_service(view: &View) -> Result<Vec<Write>, EncodeError> {
+fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
+    let view = context.view;
     let claim = view.get(IPAddress::RESOURCE, "", ADDRESS).map(|claim| claim.value());
     let parent =
         json!({"group": "", "resource": Service::RESOURCE, "namespace": NAMESPACE, "name": NAME});
@@ -156,7 +158,8 @@ fn create_service(view: &View) -> Result<Vec<Write>, EncodeError> {
         },
         "status": {"loadBalancer": {}},
     });
-    if admit(view, Service::RESOURCE, NAME, &mut value).is_err() {
+    // Without the answers, so that the framework reports a refusal.
+    if admit(Context::at(view, context.now), Service::RESOURCE, NAME, &mut value).is_err() {
         return Ok(Vec::new());
     }
     let address = allocation::record(&Key::new(IPAddress::RESOURCE, "", ADDRESS), NAMESPACE, NAME);

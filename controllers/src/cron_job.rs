@@ -5,7 +5,7 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::fields;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::{EncodeError, refusal};
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::event_recorder::KubernetesEvent;
@@ -49,12 +49,14 @@ fn all(view: &View) -> Vec<Key> {
     view.list(CronJob::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
     let value = object.value();
     CronJobSync {
+        context,
         view,
         object,
         cron_job: CronJob::new(&value),
@@ -68,6 +70,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 
 /// One decision about one CronJob.
 struct CronJobSync<'a> {
+    context: Context<'a>,
     view: &'a View,
     object: &'a Arc<Object>,
     cron_job: CronJob<'a>,
@@ -251,6 +254,10 @@ impl CronJobSync<'_> {
             return Ok(());
         }
         let name = format!("{}-{}", self.object.key.name, due.0 / 60_000);
+        if let Some(error) = refusal(self.context, Job::RESOURCE, namespace, &name) {
+            self.record_once(true, "FailedCreate", &format!("Error creating job: {error}"));
+            return Ok(());
+        }
         if self.view.get(Job::RESOURCE, namespace, &name).is_none() {
             let job = self.job(&name, local_time);
             self.writes.push(create(Job::RESOURCE, &job)?);

@@ -9,6 +9,7 @@ mod status;
 mod strategy;
 mod template;
 
+use crate::framework::admission::questions::pods_max;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
@@ -122,7 +123,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(DaemonSet::RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if object.facet.deleting.is_some() || namespaces::is_terminating(view, &key.namespace) {
         // The garbage collector or the namespace controller handles its dependents.
@@ -140,6 +142,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::idle());
     };
     DaemonSetSync {
+        context,
         view,
         object,
         value,
@@ -174,6 +177,7 @@ fn owner(set: &Object) -> Value {
 
 /// One decision about one DaemonSet.
 struct DaemonSetSync<'a> {
+    context: Context<'a>,
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -325,10 +329,10 @@ impl DaemonSetSync<'_> {
 
     /// Creates as many of the planned pods as the quotas and the size of a command allow.
     fn create_pods(&mut self, plan: &PodChanges, template: PodTemplateSpec<'_>) {
-        let (view, namespace) = (self.view, &*self.object.key.namespace);
+        let (context, namespace) = (self.context, &*self.object.key.namespace);
         let prefix = format!("{}-", self.object.key.name);
         let mut names: Vec<String> = Vec::new();
-        let (mut number, mut count) = (0, plan.create.len().min(BURST_DAEMONS));
+        let (mut number, mut count) = (0, plan.create.len().min(pods_max(context, BURST_DAEMONS)));
         for (node, failures) in &plan.create {
             if names.len() >= count || self.bytes >= COMMAND_BYTES {
                 break;
@@ -336,7 +340,7 @@ impl DaemonSetSync<'_> {
             let mut template = template::pin_to_node(template, node);
             failure_backoff::record(&mut template, *failures);
             let mut name = generate_name(
-                view,
+                context,
                 Pod::RESOURCE,
                 namespace,
                 &prefix,
@@ -345,7 +349,7 @@ impl DaemonSetSync<'_> {
             );
             while names.contains(&name) {
                 name = generate_name(
-                    view,
+                    context,
                     Pod::RESOURCE,
                     namespace,
                     &prefix,
@@ -354,7 +358,7 @@ impl DaemonSetSync<'_> {
                 );
             }
             let pod = match from_template(
-                view,
+                context,
                 PodTemplateSpec::new(&template),
                 namespace,
                 &name,
@@ -371,7 +375,7 @@ impl DaemonSetSync<'_> {
             if names.is_empty() {
                 // All pods use the same resources, so one quota check is enough.
                 let error;
-                (count, error) = allowed_count(view, Pod::RESOURCE, &pod, count);
+                (count, error) = allowed_count(context, Pod::RESOURCE, &pod, count);
                 if let Some(error) = error {
                     self.retry_later(
                         &format!("pods {prefix:?} is forbidden: {error}"),

@@ -6,7 +6,7 @@ mod status;
 
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::{EncodeError, refusal};
 use crate::framework::owner_references::{
     controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
@@ -70,7 +70,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Deployment::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
@@ -80,6 +81,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     };
     let limits = RolloutLimits::read(Deployment::new(&value));
     let mut sync = DeploymentSync {
+        context,
         view,
         object,
         value,
@@ -88,6 +90,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         sets: Vec::new(),
         writes: Vec::new(),
         note: String::new(),
+        refusal: None,
     };
     sync.claim(&selector)?;
     sync.decide()
@@ -95,6 +98,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 
 /// One decision about one Deployment.
 struct DeploymentSync<'a> {
+    context: Context<'a>,
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -104,6 +108,8 @@ struct DeploymentSync<'a> {
     sets: Vec<OwnedSet>,
     writes: Vec<Write>,
     note: String,
+    /// Why admission has refused the new ReplicaSet.
+    refusal: Option<String>,
 }
 
 /// A ReplicaSet of the Deployment: the stored object, its next value, and its replica counts.
@@ -237,6 +243,18 @@ impl DeploymentSync<'_> {
             }
             collisions += 1;
         };
+        if let Some(error) = refusal(self.context, ReplicaSet::RESOURCE, namespace, &name) {
+            let message = format!("Failed to create new replica set {name:?}: {error}");
+            let event = KubernetesEvent {
+                component: "deployment-controller",
+                warning: true,
+                reason: status::CREATE_ERROR,
+                message: &message,
+            };
+            self.writes.extend(events::write_once(self.view, &self.value, event, self.now));
+            self.refusal = Some(message);
+            return Ok(None);
+        }
         if collisions > 0 {
             Deployment::FIELD.status().collision_count().set(&mut self.value, collisions);
         }
@@ -298,7 +316,7 @@ impl DeploymentSync<'_> {
         let newest = match (created, new) {
             (Some(name), _) => NewReplicaSet::Created(name),
             (None, Some(new)) => NewReplicaSet::Found(self.sets[new].object.key.name.to_string()),
-            (None, None) => NewReplicaSet::None,
+            (None, None) => self.refusal.take().map_or(NewReplicaSet::None, NewReplicaSet::Refused),
         };
         let mut value = self.value.clone();
         let wake_at = put_status(&mut value, self.limits, counts, &newest, self.now);

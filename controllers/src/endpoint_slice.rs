@@ -60,7 +60,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Service::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let view = context.view;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
@@ -84,7 +85,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
         }
     }
 
-    let mut sync = SliceSync::new(view, object, service);
+    let mut sync = SliceSync::new(context, object, service);
     if groups.is_empty() {
         // A Service without endpoints has an empty slice, so readers can see that it was
         // reconciled.
@@ -106,7 +107,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
 
 /// One decision about the slices of one Service.
 struct SliceSync<'a> {
-    view: &'a View,
+    context: Context<'a>,
     object: &'a Object,
     service: Service<'a>,
     /// The slices that no group of endpoints has taken yet, by the JSON of their ports.
@@ -117,14 +118,14 @@ struct SliceSync<'a> {
 }
 
 impl<'a> SliceSync<'a> {
-    fn new(view: &'a View, object: &'a Object, service: Service<'a>) -> Self {
+    fn new(context: Context<'a>, object: &'a Object, service: Service<'a>) -> Self {
         let mut spare: BTreeMap<_, Vec<&Object>> = BTreeMap::new();
-        for slice in controlled(view, EndpointSlice::RESOURCE, object) {
+        for slice in controlled(context.view, EndpointSlice::RESOURCE, object) {
             if slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none() {
                 spare.entry(ports_json(slice)).or_default().push(slice);
             }
         }
-        Self { view, object, service, spare, writes: Writes::default(), count: 0 }
+        Self { context, object, service, spare, writes: Writes::default(), count: 0 }
     }
 
     /// Puts endpoints with the same ports into slices of at most `SLICE_ENDPOINTS`, changing as few
@@ -172,7 +173,7 @@ impl<'a> SliceSync<'a> {
             let contents: Vec<Value> = new.by_ref().take(SLICE_ENDPOINTS).collect();
             let prefix = format!("{}-", object.key.name);
             let name = generate_name(
-                self.view,
+                self.context,
                 EndpointSlice::RESOURCE,
                 &object.key.namespace,
                 &prefix,

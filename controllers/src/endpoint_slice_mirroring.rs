@@ -53,7 +53,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Endpoints::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let view = context.view;
     // The garbage collector deletes the slices of deleted Endpoints.
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
@@ -88,7 +89,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
             None => {
                 let prefix = format!("{}-", key.name);
                 let name = generate_name(
-                    view,
+                    context,
                     EndpointSlice::RESOURCE,
                     &key.namespace,
                     &prefix,

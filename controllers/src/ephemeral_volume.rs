@@ -46,7 +46,8 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(context: Context<'_>, key: &Key) -> Decision {
+    let Context { view, now, .. } = context;
     let active = view
         .get(Namespace::RESOURCE, "", &key.namespace)
         .is_some_and(|namespace| namespace.facet.deleting.is_none());
@@ -56,7 +57,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let (value, mut decision, mut writes) = (pod.value(), Decision::idle(), Vec::new());
     for volume in Pod::new(&value).spec().volumes() {
         let Some(template) = volume.ephemeral().volume_claim_template().present() else { continue };
-        match ensure_claim(view, pod, &format!("{}-{}", key.name, volume.name()), template) {
+        match ensure_claim(context, pod, &format!("{}-{}", key.name, volume.name()), template) {
             Ok(write) => writes.extend(write),
             Err(error) => {
                 decision.wake(Millis(now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
@@ -75,12 +76,12 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
 }
 
 fn ensure_claim(
-    view: &View,
+    context: Context<'_>,
     pod: &Object,
     name: &str,
     template: PersistentVolumeClaimTemplate<'_>,
 ) -> Result<Option<Write>, String> {
-    if let Some(claim) = view.get(CLAIMS, &pod.key.namespace, name) {
+    if let Some(claim) = context.view.get(CLAIMS, &pod.key.namespace, name) {
         return check_owner(pod, claim).map(|()| None);
     }
     let mut claim = json!({
@@ -93,6 +94,6 @@ fn ensure_claim(
     let metadata = PersistentVolumeClaimTemplate::FIELD.metadata();
     fields::copy(metadata.labels(), template.json(), &mut claim);
     fields::copy(metadata.annotations(), template.json(), &mut claim);
-    admit(view, CLAIMS, name, &mut claim)?;
+    admit(context, CLAIMS, name, &mut claim)?;
     create(CLAIMS, &claim).map(Some).map_err(|error| error.to_string())
 }

@@ -1,4 +1,5 @@
 //! Code that several controllers share.
+pub mod admission;
 mod allocations;
 pub(crate) mod binds;
 pub mod controller;

@@ -82,10 +82,11 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Job::RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let view = context.view;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource != Pod::RESOURCE {
-        return decide::decide(view, object, now);
+        return decide::decide(context, object);
     }
     if has_finalizers_without_job(view, object) && tracked(object) {
         let write = drop_finalizer(object, TRACKING);

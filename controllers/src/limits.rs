@@ -18,6 +18,10 @@ pub const INGRESS_EVENTS_MAX: usize = 4;
 /// Pods that one decision creates or deletes (Kubernetes' `BurstReplicas`). The next decision
 /// continues.
 pub const BURST_PODS: usize = 500;
+/// Pods that one decision creates if a webhook or a policy must see each of them.
+pub const REVIEWED_PODS_MAX: usize = 64;
+/// Bytes that are kept of the message with which admission refused a write.
+pub const REFUSAL_BYTES_MAX: usize = 1_024;
 /// Up to this many creations or deletions in one decision get an Event each. More share one Event.
 pub const POD_EVENTS_MAX: usize = 16;
 /// Pods that one decision of a DaemonSet creates, and as many that it deletes (Kubernetes'

@@ -1,5 +1,6 @@
 //! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to
 //! match `spec.replicas`.
+use crate::framework::admission::questions::{pods_max, reviews_pods};
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
@@ -15,9 +16,9 @@ use crate::limits::BURST_PODS;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::selector::LabelSelector;
+use api::typed::PodPhase;
 use api::typed::apps_v1::ReplicaSet;
 use api::typed::core_v1::{Pod, PodTemplateSpec, ReplicationController};
-use api::typed::{FromJson, Map, PodPhase};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -53,10 +54,7 @@ static REPLICATION_CONTROLLERS: SetKind = SetKind {
     kind: ReplicationController::KIND,
     api_version: ReplicationController::API_VERSION,
     component: "replication-controller",
-    selector: |set| {
-        let labels = ReplicationController::FIELD.spec().selector().decode(set);
-        selectors::of_labels(Map::from_json(&labels))
-    },
+    selector: selectors::of_label_map,
 };
 
 /// The condition of a set whose pods were rejected.
@@ -121,11 +119,8 @@ impl SetKind {
         view.list(self.resource, None).chain(orphans).map(|object| object.key.clone()).collect()
     }
 
-    fn decide(
-        &'static self,
-        Context { view, now, .. }: Context<'_>,
-        key: &Key,
-    ) -> Result<Decision, EncodeError> {
+    fn decide(&'static self, context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+        let Context { view, now, .. } = context;
         let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
         if &*key.resource == Pod::RESOURCE {
             return self.adopt_one(view, object);
@@ -134,6 +129,7 @@ impl SetKind {
         let Some(selector) = (self.selector)(object) else { return Ok(Decision::idle()) };
         ReplicaSetSync {
             sets: self,
+            context,
             view,
             object,
             value,
@@ -179,6 +175,7 @@ fn failed(set: &Arc<Object>) -> bool {
 /// One decision about one set.
 struct ReplicaSetSync<'a> {
     sets: &'static SetKind,
+    context: Context<'a>,
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -236,7 +233,7 @@ impl ReplicaSetSync<'_> {
         if !deleting && active.len() < wanted && due.is_some() {
             retry_at = due;
         } else if !deleting && active.len() < wanted {
-            let count = (wanted - active.len()).min(BURST_PODS);
+            let count = (wanted - active.len()).min(pods_max(self.context, BURST_PODS));
             note = format!("create {} of {wanted}", self.create_pods(count, failures));
         } else if !deleting && active.len() > wanted {
             let count = (active.len() - wanted).min(BURST_PODS);
@@ -276,46 +273,43 @@ impl ReplicaSetSync<'_> {
         let mut template = self.set().spec().template().json().clone();
         failure_backoff::record(&mut template, failures);
         let template = PodTemplateSpec::new(&template);
-        let (view, uid, mut number) = (self.view, self.object.uid, 0);
+        let (context, owner, mut number) = (self.context, self.sets.owner(self.object), 0);
+        let uid = self.object.uid;
         let generated = std::iter::repeat_with(|| {
-            generate_name(view, Pod::RESOURCE, namespace, &prefix, uid, &mut number)
+            generate_name(context, Pod::RESOURCE, namespace, &prefix, uid, &mut number)
         });
         let mut seen = BTreeSet::new();
-        let mut unique = generated.filter(|name| seen.insert(name.clone())).peekable();
+        let unique = generated.filter(|name| seen.insert(name.clone()));
+
         // The pods differ only in generated names, so admission, the quota check and encoding run
-        // once.
-        let Some(name) = unique.peek() else { return 0 };
-        let pod = match from_template(
-            view,
-            template,
-            namespace,
-            name,
-            &prefix,
-            &prefix,
-            self.sets.owner(self.object),
-        ) {
-            Ok(pod) => pod,
-            Err(error) => {
-                self.rejection = Some(error);
-                return 0;
-            }
-        };
-        let (count, error) = allowed_count(view, Pod::RESOURCE, &pod, count);
-        self.rejection = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
-        let prototype = match Prototype::new(template, Pod::new(&pod)) {
-            Ok(prototype) => prototype,
-            Err(error) => {
-                self.rejection = Some(error.to_string());
-                return 0;
-            }
-        };
-        let mut names = Vec::with_capacity(count);
-        for name in unique.take(count) {
-            self.writes.put(prototype.replica(&name));
-            names.push(name);
-            if self.writes.is_full() {
+        // once, unless each pod becomes a question.
+        let (mut prototype, mut count, mut names) = (None::<Prototype>, count, Vec::new());
+        for name in unique {
+            if names.len() >= count || self.writes.is_full() {
                 break;
             }
+            if prototype.is_none() || reviews_pods(context) {
+                let built = from_template(
+                    context,
+                    template,
+                    namespace,
+                    &name,
+                    &prefix,
+                    &prefix,
+                    owner.clone(),
+                )
+                .and_then(|pod| {
+                    let error;
+                    (count, error) = allowed_count(context, Pod::RESOURCE, &pod, count);
+                    self.rejection =
+                        error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
+                    Prototype::new(template, Pod::new(&pod)).map_err(|error| error.to_string())
+                });
+                prototype = built.map_err(|error| self.rejection = Some(error)).ok();
+            }
+            let Some(prototype) = prototype.as_ref().filter(|_| count > 0) else { break };
+            self.writes.put(prototype.replica(&name));
+            names.push(name);
         }
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         names.len()

@@ -36,7 +36,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Namespace::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let live = |object: &&Arc<Object>| object.facet.deleting.is_none();
     let Some(namespace) = view.get_key(key).filter(live).map(|object| &*object.key.name) else {
         return Ok(Decision::idle());

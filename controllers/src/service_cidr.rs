@@ -46,7 +46,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(ServiceCIDR::RESOURCE, None).map(|cidr| cidr.key.clone()).collect()
 }
 
-fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut cidr = object.value();
     let condition = match object.facet.deleting {

@@ -7,6 +7,7 @@ mod failed;
 mod identity;
 mod status;
 
+use crate::framework::admission::questions::pods_max;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
@@ -88,7 +89,8 @@ fn set_by_pod_name(view: &View, pod: &Object) -> Option<Key> {
     view.get_key(&key).map(|_| key)
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let view = context.view;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource == Pod::RESOURCE {
         return adopt_one(view, object);
@@ -97,7 +99,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let Some(selector) = selectors::read(StatefulSet::new(&value).spec().selector()) else {
         return Ok(Decision::idle());
     };
-    StatefulSetSync::new(view, object, value, selector, now).decide()
+    StatefulSetSync::new(context, object, value, selector).decide()
 }
 
 /// Gives an orphaned pod to the StatefulSet that it is named after, if the selector matches.
@@ -117,6 +119,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
 
 /// One decision about one StatefulSet.
 struct StatefulSetSync<'a> {
+    context: Context<'a>,
     view: &'a View,
     object: &'a Arc<Object>,
     value: Value,
@@ -146,15 +149,16 @@ struct StatefulSetSync<'a> {
 
 impl<'a> StatefulSetSync<'a> {
     fn new(
-        view: &'a View,
+        context: Context<'a>,
         object: &'a Arc<Object>,
         value: Value,
         selector: LabelSelector,
-        now: Millis,
     ) -> Self {
+        let Context { view, now, .. } = context;
         let spec = StatefulSet::new(&value).spec();
         let count = |count: Option<i64>| u64::try_from(count?).ok();
         Self {
+            context,
             view,
             object,
             start: count(spec.ordinals().start()).unwrap_or(0),
@@ -193,7 +197,7 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Whether the command has reached its size limit. The next decision does the rest.
     fn is_full(&self) -> bool {
-        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
+        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * pods_max(self.context, BURST_PODS)
     }
 
     fn decide(mut self) -> Result<Decision, EncodeError> {
@@ -363,7 +367,7 @@ impl<'a> StatefulSetSync<'a> {
             if self.cannot_create || self.is_full() {
                 return false;
             }
-            match self.claims.create(self.view, self.object, at, name) {
+            match self.claims.create(self.context, self.object, at, name) {
                 Ok(write) => {
                     if self.put(Some(write)) {
                         let message = format!("created claim {name} of pod {pod}");
@@ -428,7 +432,8 @@ impl<'a> StatefulSetSync<'a> {
         let template = history.template(revision);
         let template = PodTemplateSpec::new(&template);
         let mut pod =
-            match identity::pod(view, self.object, self.set(), template, ordinal, revision) {
+            match identity::pod(self.context, self.object, self.set(), template, ordinal, revision)
+            {
                 Ok(pod) => pod,
                 Err(error) => return self.retry_later(&name, &error),
             };

@@ -303,7 +303,7 @@ fn one_decision_creates_250_pods_and_the_next_creates_the_rest() {
     let controller =
         cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let key = model::object::key::Key::new(SETS, "default", "d");
-    let decision = controller.decision(Context { view: &view, now: cluster.now }, &key);
+    let decision = controller.decision(Context::at(&view, cluster.now), &key);
     let made = decision
         .commands
         .iter()

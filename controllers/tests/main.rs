@@ -25,6 +25,7 @@ mod largest_objects;
 mod lifecycle;
 mod load_balancers;
 mod oversized_objects;
+mod questions;
 mod quotas;
 mod service_cidrs;
 mod services;

@@ -352,7 +352,7 @@ fn no_command_exceeds_the_size_of_a_log_entry() {
     let decide = |name: &str, key: &model::object::key::Key, view: &store::view::View| {
         let controller =
             cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
-        (controller.decide)(Context { view, now }, key).expect("a decision")
+        (controller.decide)(Context::at(view, now), key).expect("a decision")
     };
     assert!(
         decide(
@@ -402,8 +402,8 @@ fn decided(
     let controller =
         cluster::all().iter().find(|found| found.name == controller).expect("a controller");
     let key = model::object::key::Key::new(resource, "default", name);
-    let decision = (controller.decide)(Context { view: &cluster.view(), now: cluster.now }, &key)
-        .expect("a decision");
+    let decision =
+        (controller.decide)(Context::at(&cluster.view(), cluster.now), &key).expect("a decision");
     let writes = decision.commands.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {

@@ -16,6 +16,7 @@ pub mod sessions;
 pub mod state_file;
 pub mod volume_plugin;
 pub mod volumes;
+pub(crate) mod webhook;
 
 /// The error of a simulated system call.
 fn injected(kind: std::io::ErrorKind, text: &str) -> node::system_error::SystemError {

@@ -8,6 +8,7 @@ mod node;
 mod node_network;
 mod offline;
 mod process;
+mod webhook;
 
 use super::scenario::old_names;
 use super::scenario::size::Size;
@@ -20,7 +21,7 @@ pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 44] = [
+pub const ALL: [&Fault; 48] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -65,7 +66,16 @@ pub const ALL: [&Fault; 44] = [
     &cloud::REPLACED_MACHINE,
     &cloud::LOST_MACHINE,
     &cloud::ZONE_DOWN,
+    &webhook::SLOW,
+    &webhook::DOWN,
+    &webhook::WRONG,
+    &webhook::INCONSISTENT,
 ];
+
+/// The name of the workload that gives the cluster a cloud provider.
+pub(crate) const CLOUD_WORKLOAD: &str = "cloud";
+/// The name of the workload that configures admission webhooks.
+pub(crate) const WEBHOOKS_WORKLOAD: &str = "webhooks";
 
 /// Enough draws for a kind to produce every combination of members and agents that it supports.
 const SAMPLE_DRAWS: u64 = 64;
@@ -203,10 +213,12 @@ impl PlannedFault {
 }
 
 impl Fault {
-    /// Whether the fault needs a cloud provider.
+    /// The workload without which the fault has no target, if there is one.
     #[must_use]
-    pub fn is_of_cloud(&self) -> bool {
-        cloud::ALL.iter().any(|fault| fault.name == self.name)
+    pub fn workload(&self) -> Option<&'static str> {
+        let is_in = |faults: &[&Self]| faults.iter().any(|fault| fault.name == self.name);
+        let of_cloud = is_in(&cloud::ALL).then_some(CLOUD_WORKLOAD);
+        of_cloud.or_else(|| is_in(&webhook::ALL).then_some(WEBHOOKS_WORKLOAD))
     }
 
     /// The number of processes that the fault names, or `None` if it is impossible in a cluster of

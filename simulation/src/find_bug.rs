@@ -41,6 +41,10 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
         | Bug::GroupLimitIgnored
         | Bug::DrainSkipped
         | Bug::LocalVolumesIgnored => include_str!("../scenarios/cloud.txt"),
+        Bug::WebhooksLostInElection => {
+            "for 12s\nclient-pause 200ms\nclients 1 webhooks\nat 4s for 3s stop m1"
+        }
+        Bug::ChargedBeforeWebhooks => "for 6s\nclient-pause 200ms\nclients 1 webhooks\nfaults none",
         _ => "",
     };
     let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");

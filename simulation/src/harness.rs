@@ -37,6 +37,7 @@ use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volume_plugin::{MountEvent, MountLog, SimulatedPlugin};
 use crate::adapters::volumes::SimulatedVolumes;
+use crate::adapters::webhook::SimulatedWebhooks;
 use crate::evidence::log::{FinalState, MemberLog, Record};
 use crate::evidence::log_calls::{ObservedState, Recorder};
 use crate::evidence::member_logs::{between, committed};
@@ -85,6 +86,7 @@ pub(crate) struct Harness {
     pub(crate) api_calls: ApiCalls,
     pub(crate) ingress: ingress::IngressPods,
     pub(crate) cloud: Option<SimulatedCloud>,
+    webhooks: SimulatedWebhooks,
     scenario: Arc<Scenario>,
     authority: Arc<Authority>,
     quic: Arc<Quic>,
@@ -204,6 +206,7 @@ impl Harness {
             api_calls: ApiCalls::default(),
             ingress: ingress::IngressPods::default(),
             cloud,
+            webhooks: SimulatedWebhooks::new(world.stream("webhooks")),
             scenario: Arc::new(scenario.clone()),
             authority,
             devices: Arc::new(devices),
@@ -380,7 +383,7 @@ impl Harness {
             audit: None,
             cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
-            extensions: None,
+            extensions: Some(Arc::new(self.webhooks.clone())),
             load_generator: false,
         };
         let mut wired = match wire(parts).await {
@@ -642,6 +645,7 @@ impl Harness {
         }
         self.network.heal();
         self.cloud.iter().for_each(SimulatedCloud::heal);
+        self.webhooks.heal();
         self.network.set_mean(self.scenario.network_micros * 1_000);
         self.lock().down.clear();
         for device in self.devices.values() {

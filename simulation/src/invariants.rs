@@ -47,6 +47,7 @@ mod unique_identity;
 mod volume_binding;
 mod volume_data;
 mod volume_one_writer;
+mod webhook_admission;
 
 #[cfg(test)]
 pub(crate) mod api_example;
@@ -149,6 +150,10 @@ pub const ALL: &[Invariant] = &[
          time"
     ),
     invariant!(api_linearizable, "all API responses are consistent with the order of the log"),
+    invariant!(
+        webhook_admission,
+        "a pod has the sidecar of its webhook exactly once, and its quota is charged for it"
+    ),
     invariant!(
         decisions_reproducible,
         "each controller decision yields the same writes when it is computed again from its view"

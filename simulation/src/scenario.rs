@@ -8,6 +8,7 @@ pub(crate) mod size;
 pub mod units;
 
 use super::faults::Plan;
+pub(crate) use super::faults::{CLOUD_WORKLOAD, WEBHOOKS_WORKLOAD};
 use super::harness::backup::Backup;
 use super::scenario::expectations::Expectation;
 use super::scenario::size::Size;
@@ -19,8 +20,6 @@ use std::fmt;
 
 /// The name of the workload that bypasses the API.
 pub(crate) const LOG_WORKLOAD: &str = "log";
-/// The name of the workload that gives the cluster a cloud provider.
-pub(crate) const CLOUD_WORKLOAD: &str = "cloud";
 
 /// Clients that run the same workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ mod rollouts;
 mod stateful_sets;
 mod verbs;
 mod volumes;
+pub(crate) mod webhooks;
 mod worker;
 
 use crate::scenario::old_names;
@@ -35,7 +36,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 24] = [
+pub const ALL: [&Workload; 25] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -60,6 +61,7 @@ pub const ALL: [&Workload; 24] = [
     &attachments::WORKLOAD,
     &network_policies::WORKLOAD,
     &cloud::WORKLOAD,
+    &webhooks::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
@@ -95,6 +97,7 @@ impl WorkloadClient {
             && priorities::clean_up(self).await
             && namespaces::clean_up(self).await
             && quotas::clean_up(self).await
+            && webhooks::clean_up(self).await
             && cloud::clean_up(self).await
     }
 }

@@ -1,5 +1,6 @@
 //! The input of a decision by a controller or the scheduler.
 use crate::view::View;
+use model::answers::{Answers, NO_ANSWERS};
 use model::revision::Millis;
 
 /// Everything that a decision may depend on, apart from its key.
@@ -9,6 +10,8 @@ pub struct Context<'a> {
     pub view: &'a View,
     /// The time against which the decision compares deadlines.
     pub now: Millis,
+    /// What admission webhooks and policies have said about the writes of this key.
+    pub answers: &'a Answers,
 }
 
 impl<'a> Context<'a> {
@@ -16,6 +19,12 @@ impl<'a> Context<'a> {
     /// the log.
     #[must_use]
     pub fn of(view: &'a View) -> Self {
-        Self { view, now: view.time() }
+        Self::at(view, view.time())
+    }
+
+    /// A context without answers.
+    #[must_use]
+    pub fn at(view: &'a View, now: Millis) -> Self {
+        Self { view, now, answers: &NO_ANSWERS }
     }
 }

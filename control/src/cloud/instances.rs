@@ -344,7 +344,7 @@ fn write_record(node: &KnownNode, record: &InstanceRecord, writes: &mut Decision
 }
 
 fn report_kept(
-    Context { view, now }: Context<'_>,
+    Context { view, now, .. }: Context<'_>,
     node: &str,
     volume: &Key,
     writes: &mut Decision,

@@ -187,7 +187,7 @@ impl LoadBalancers {
 }
 
 fn write_addresses(
-    Context { view, now }: Context<'_>,
+    Context { view, now, .. }: Context<'_>,
     service: &KnownService,
     entries: Vec<Value>,
     writes: &mut Decision,

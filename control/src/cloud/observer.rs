@@ -141,7 +141,7 @@ impl Observer {
 }
 
 /// Reports a failed call in an Event about its object, or else about the ConfigMap of the cloud.
-fn report(Context { view, now }: Context<'_>, call: &Call, error: &str, events: &mut Decision) {
+fn report(Context { view, now, .. }: Context<'_>, call: &Call, error: &str, events: &mut Decision) {
     let node = |name: &str| Some(Key::new(Node::RESOURCE, "", name));
     let (about, reason, action) = match call {
         Call::Describe => (None, "DescribeFailed", "read what the cloud offers".into()),

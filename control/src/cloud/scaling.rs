@@ -229,7 +229,7 @@ impl Scaler {
 
     /// Adds one node at a time to a preview, as long as more pods then get a node.
     fn add_nodes(&mut self, context: Context<'_>) -> Decision {
-        let Context { view, now } = context;
+        let Context { view, now, .. } = context;
         let (groups, mut sizes) = (self.groups.clone(), self.open_groups());
         let coming = self.nodes.values().filter(|node| node.is_coming(view)).filter_map(|node| {
             let ready = ready_node(&node.object.key.name, &node.group, groups.get(&node.group)?);
@@ -359,7 +359,7 @@ impl Scaler {
 
     /// Returns the writes, and whether they start the removal or only say why the node stays.
     fn start_removal(&mut self, context: Context<'_>, object: &Object) -> (Vec<Write>, bool) {
-        let Context { view, now } = context;
+        let Context { view, now, .. } = context;
         let mut node = object.value();
         if InstanceRecord::of(&node).is_none() {
             // It is only a request. A machine that appears all the same is deleted as a leftover.

@@ -131,7 +131,7 @@ impl Leader {
 
     fn decide(&mut self, decide: impl FnOnce(&mut Self, Context<'_>) -> Decision) {
         let view = self.view.clone();
-        let decision = decide(self, Context { view: &view, now: Millis(self.seconds * 1_000) });
+        let decision = decide(self, Context::at(&view, Millis(self.seconds * 1_000)));
         decision.commands.into_iter().for_each(|command| self.write(command.writes));
     }
 

@@ -1,5 +1,6 @@
 //! One interface for the controllers, which have no state, and the scheduler, whose cache is owned
 //! here.
+use controllers::framework::admission::{Admission, OpenQuestion};
 use controllers::framework::controller::Controller;
 use controllers::framework::quota;
 use model::decision::Decision;
@@ -39,10 +40,21 @@ impl Reconciler {
     /// Returns the commands to submit for `key`, including their quota charges.
     #[must_use]
     pub fn decide(&mut self, context: Context<'_>, key: &Key) -> Decision {
+        self.decide_with(&Admission::of(context.view), context, key).0
+    }
+
+    /// Like `decide`, and returns the questions of the commands that are left out. No webhook or
+    /// policy sees the scheduler's commands.
+    pub(super) fn decide_with(
+        &mut self,
+        admission: &Admission,
+        context: Context<'_>,
+        key: &Key,
+    ) -> (Decision, Vec<OpenQuestion>) {
         match self {
-            Self::Controller(controller) => controller.decision(context, key),
+            Self::Controller(controller) => controller.decision_with(admission, context, key),
             Self::Scheduler(cache) => {
-                quota::add_charges(context, key, scheduler::decide(context, cache))
+                (quota::add_charges(context, key, scheduler::decide(context, cache)), Vec::new())
             }
         }
     }

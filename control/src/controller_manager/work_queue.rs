@@ -134,6 +134,20 @@ impl WorkQueue {
         self.slow.push(Work::Decide(item));
     }
 
+    /// Lets a key wait for answers. It stays in flight, but does not count.
+    pub(super) fn suspend(&mut self) {
+        self.in_flight -= 1;
+    }
+
+    /// Queues a key that has waited for answers.
+    pub(super) fn resume(&mut self, item: ControllerKey) {
+        let state = self.items.get_mut(&item).expect("a key in flight has a state");
+        state.running = false;
+        state.dirty = false;
+        state.queued = true;
+        self.ready.push_back(item);
+    }
+
     /// Forgets the key's decisions of this second, so that they do not lead to throttling.
     pub(crate) fn reset_rate(&mut self, item: &ControllerKey) {
         self.rates.remove(item);
@@ -219,9 +233,10 @@ impl WorkQueue {
     }
 }
 
-fn delay(failures: u32, shortest: Duration, longest: Duration) -> u64 {
+/// Returns milliseconds: `shortest`, doubled for each failure.
+pub(super) fn delay(failures: u32, shortest: Duration, longest: Duration) -> u64 {
     let longest = longest.as_millis();
-    let delay = shortest.as_millis().checked_shl(failures).unwrap_or(longest).min(longest);
+    let delay = (shortest.as_millis() << failures.min(32)).min(longest);
     u64::try_from(delay).unwrap_or(u64::MAX)
 }
 

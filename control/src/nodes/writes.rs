@@ -5,22 +5,24 @@ use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::nodes::volumes;
 use crate::submit::{Actor, submit};
+use api::admission::configuration::Configuration;
 use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
 use apiserver::admission::node_restriction::addresses;
 use apiserver::authentication::signer::Signer;
+use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
 use link::message::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use link::session::Session;
-use model::command::{Outcome, Write};
+use model::command::{Condition, Outcome, Write};
 use model::object::key::Key;
 use model::revision::Revision;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use store::view::View;
 use tokio::sync::mpsc;
 
@@ -28,6 +30,7 @@ use tokio::sync::mpsc;
 pub(crate) struct ReportWriter {
     pub(crate) member: Member,
     pub(crate) signer: Arc<Signer>,
+    access: Arc<OnceLock<NodeAccess>>,
     pub(crate) node: String,
     pub(crate) version: String,
     /// Whether the node may create its Node object.
@@ -40,6 +43,7 @@ impl ReportWriter {
     pub(crate) fn new(
         member: Member,
         signer: Arc<Signer>,
+        access: Arc<OnceLock<NodeAccess>>,
         session: &Session,
         node: &str,
         version: String,
@@ -47,7 +51,7 @@ impl ReportWriter {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         let may_register = AtomicBool::new(session.may_register());
-        Self { member, signer, node: node.to_owned(), version, may_register, local }
+        Self { member, signer, access, node: node.to_owned(), version, may_register, local }
     }
 
     /// Writes reports until the session ends, and returns the reason.
@@ -182,6 +186,7 @@ impl ReportWriter {
         for _ in 0..REPORT_RETRIES {
             let view = self.member.view();
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
+            let write = self.admit(&view, write).await?;
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
             let by = Actor { actor: &actor, agent: &agent };
@@ -192,6 +197,22 @@ impl ReportWriter {
             }
         }
         Err("too many write conflicts on this object; retry".into())
+    }
+
+    /// Webhooks and policies see a new Node or CSINode. A kubelet makes its other writes through
+    /// the subresource `status`.
+    async fn admit(&self, view: &View, write: Write) -> Result<Write, Rejection> {
+        if write.condition != Condition::Absent || !write.key.namespace.is_empty() {
+            return Ok(write);
+        }
+        let Some(access) = self.access.get() else {
+            return match Configuration::read(view).is_empty() {
+                true => Ok(write),
+                false => Err("the member cannot call admission webhooks yet".into()),
+            };
+        };
+        let admitted = Box::pin(access.admit(view, &self.node, write)).await;
+        admitted.map_err(|status| status.message.clone())
     }
 }
 

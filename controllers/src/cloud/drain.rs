@@ -197,7 +197,7 @@ fn all(view: &View) -> Vec<Key> {
     nodes.map(|node| node.key.clone()).collect()
 }
 
-fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|node| is_draining(node)) else {
         return Ok(Decision::idle());
     };

@@ -94,7 +94,7 @@ fn initialize(mut node: Value, provider: &str, record: &InstanceRecord) -> Value
 }
 
 fn delete(
-    Context { view, now }: Context<'_>,
+    Context { view, now, .. }: Context<'_>,
     object: &Object,
     node: &Value,
     reason: &str,
@@ -108,7 +108,7 @@ fn delete(
 }
 
 /// Says in an Event why a Node that has joined by itself still gets no pods.
-fn explain_wait(Context { view, now }: Context<'_>, object: &Object, node: &Value) -> Decision {
+fn explain_wait(Context { view, now, .. }: Context<'_>, object: &Object, node: &Value) -> Decision {
     if !cloud::has_taint(node, UNINITIALIZED_TAINT) || object.facet.label(GROUP_LABEL).is_some() {
         return Decision::idle();
     }

@@ -8,6 +8,8 @@ use model::revision::Millis;
 use serde_json::Value;
 
 const PROGRESSING: &str = "Progressing";
+/// The reason of the condition and of the Event for a ReplicaSet that admission has refused.
+pub(super) const CREATE_ERROR: &str = "ReplicaSetCreateError";
 
 /// Sums over the statuses of the Deployment's ReplicaSets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub(crate) enum NewReplicaSet {
     None,
     Created(String),
     Found(String),
+    /// Admission has refused to create it, with this message.
+    Refused(String),
 }
 
 /// Sets counts and conditions of `deployment`; returns when the progress deadline passes.
@@ -122,6 +126,10 @@ fn put_progress(
     }
     let name = match newest {
         NewReplicaSet::None => return None,
+        NewReplicaSet::Refused(message) => {
+            progress(deployment, "False", CREATE_ERROR, message);
+            return None;
+        }
         NewReplicaSet::Created(name) => {
             let message = format!("Created new replica set \"{name}\"");
             progress(deployment, "True", "NewReplicaSetCreated", &message);

@@ -1,8 +1,12 @@
 //! The interface of a controller: a name and three pure functions.
+use crate::framework::admission::Admission;
+use crate::framework::admission::questions::{Author, OpenQuestion};
 use crate::framework::objects::EncodeError;
 use crate::framework::{allocations, quota, writes};
 use crate::limits::ENCODING_RETRY_MILLIS;
+use model::answers::Answers;
 use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::revision::Millis;
 use model::watch_event::WatchEvent;
@@ -25,18 +29,61 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Calls `decide`, shortens commands that are too large, releases the allocations of deleted
-    /// objects, and charges created objects to their resource quotas. The result is ready to
-    /// submit. If an object cannot be encoded, the decision only records a Warning Event, once, and
-    /// is retried later.
+    /// Like `decision_with`, for a caller that cannot ask questions.
     #[must_use]
     pub fn decision(&self, context: Context<'_>, key: &Key) -> Decision {
-        let Context { view, now } = context;
+        self.decision_with(&Admission::of(context.view), context, key).0
+    }
+
+    /// Calls `decide`, shortens commands that are too large, applies the answers of `admission`,
+    /// which must be that of the view, releases the allocations of deleted objects, and charges
+    /// created objects to their resource quotas. The result is ready to submit. Commands that need
+    /// more answers are left out, and their questions are returned.
+    #[must_use]
+    pub fn decision_with(
+        &self,
+        admission: &Admission,
+        context: Context<'_>,
+        key: &Key,
+    ) -> (Decision, Vec<OpenQuestion>) {
+        let (view, author) = (context.view, Author { controller: self.name, key });
+        let charges_early = injected(Bug::ChargedBeforeWebhooks);
+        let admitted = |context| {
+            let mut decision = self.limited(context, key);
+            if charges_early {
+                decision = quota::add_charges(context, key, decision);
+            }
+            admission.apply(context, author, decision)
+        };
+
+        // Controllers build their pods differently if each becomes a question.
+        let first = Answers { began: Some(view.revision()), ..Answers::default() };
+        let asking = Context { answers: &first, ..context };
+        let (decision, questions) = if context.answers.began.is_some() {
+            admitted(context)
+        } else if admission.may_apply_to_template(view, key) {
+            admitted(asking)
+        } else {
+            let (decision, questions) = admitted(context);
+            let has_pod = questions.iter().any(OpenQuestion::creates_pod);
+            if has_pod { admitted(asking) } else { (decision, questions) }
+        };
+
+        let decision = allocations::add_releases(view, decision);
+        if charges_early {
+            return (decision, questions);
+        }
+        (quota::add_charges(context, key, decision), questions)
+    }
+
+    /// If an object cannot be encoded, the decision only records a Warning Event, once, and is
+    /// retried later.
+    fn limited(&self, context: Context<'_>, key: &Key) -> Decision {
+        let Context { view, now, .. } = context;
         let decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {
             wake_at: Some(Millis(now.0.saturating_add(ENCODING_RETRY_MILLIS))),
             ..Decision::one(error.warning(view, now).into_iter().collect(), error.to_string())
         });
-        let decision = allocations::add_releases(view, writes::limit_commands(decision, now));
-        quota::add_charges(context, key, decision)
+        writes::limit_commands(decision, now)
     }
 }

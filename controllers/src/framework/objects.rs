@@ -1,11 +1,16 @@
 //! Encoding and admission of the objects that controllers write.
+use crate::framework::admission::questions::reviews_pods;
 use crate::framework::events;
 use api::event_recorder::{KubernetesEvent, reference};
 use api::typed::AnyObject;
+use api::typed::core_v1::Pod;
+use model::answers::Action;
 use model::command::Write;
+use model::object::key::Key;
 use model::object::{BodyError, Object};
 use model::revision::Millis;
 use serde_json::{Value, json};
+use store::context::Context;
 use store::view::View;
 
 /// A controller built an object that cannot be stored, usually because it is too large.
@@ -65,19 +70,38 @@ pub(crate) fn or_warning(
 }
 
 /// Runs defaulting and admission on a new object of `resource`. Error messages use the name
-/// `display_name`.
+/// `display_name`. A pod that becomes a question gets only defaults and the mutating plug-ins here.
 ///
 /// # Errors
-/// The message with which admission would reject a client's request.
+/// The message with which admission would reject a client's request, or has refused this object.
 pub(crate) fn admit(
-    view: &View,
+    context: Context<'_>,
     resource: &str,
     display_name: &str,
     value: &mut Value,
 ) -> Result<(), String> {
+    let metadata = AnyObject::new(value).metadata();
+    if let Some(message) = refusal(context, resource, metadata.namespace(), metadata.name()) {
+        return Err(message.to_owned());
+    }
     let Some(kind) = api::kinds::builtin().iter().find(|kind| &*kind.resource == resource) else {
         return Ok(());
     };
-    api::admission::admit_controller_object(kind, view, view.time(), display_name, value)
+    let admit = match resource == Pod::RESOURCE && reviews_pods(context) {
+        true => api::admission::mutate_controller_object,
+        false => api::admission::admit_controller_object,
+    };
+    admit(kind, context.view, context.now, display_name, value)
         .map_err(|status| status.message.clone())
+}
+
+/// The message with which a webhook, a policy or a quota has refused to create this object.
+pub(crate) fn refusal<'a>(
+    context: Context<'a>,
+    resource: &str,
+    namespace: &str,
+    name: &str,
+) -> Option<&'a str> {
+    context.answers.began?;
+    context.answers.refusal(&Key::new(resource, namespace, name), Action::Create)
 }

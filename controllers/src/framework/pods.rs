@@ -12,7 +12,7 @@ use model::revision::{Millis, Revision};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use store::view::View;
+use store::context::Context;
 
 /// The fields of a pod that controllers use. The rest is not decoded.
 #[derive(Clone, Debug)]
@@ -151,10 +151,10 @@ pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-/// Generates an unused name: `prefix` plus five characters. They depend on the owner, the view's
-/// revision and `count`, so a replay gives the same name.
+/// Generates an unused name: `prefix` plus five characters. They depend on the owner, `count` and
+/// the revision of the first decision, so a replay and a decision with answers give the same name.
 pub(crate) fn generate_name(
-    view: &View,
+    Context { view, answers, .. }: Context<'_>,
     resource: &str,
     namespace: &str,
     prefix: &str,
@@ -165,7 +165,7 @@ pub(crate) fn generate_name(
     // `generateName`.
     let prefix: String = prefix.chars().take(58).collect();
     loop {
-        let Revision(revision) = view.revision();
+        let Revision(revision) = answers.began.unwrap_or(view.revision());
         let parts: [&[u8]; 3] =
             [&owner.0.to_le_bytes(), &revision.to_le_bytes(), &count.to_le_bytes()];
         let name = format!("{prefix}{}", hash_suffix(&parts, SUFFIX_BYTES));
@@ -191,7 +191,7 @@ pub(crate) fn without_null_timestamp(template: PodTemplateSpec<'_>) -> Value {
 /// # Errors
 /// Admission rejected the pod.
 pub(crate) fn from_template(
-    view: &View,
+    context: Context<'_>,
     template: PodTemplateSpec<'_>,
     namespace: &str,
     name: &str,
@@ -212,7 +212,7 @@ pub(crate) fn from_template(
     fields::copy(metadata.annotations(), template.json(), &mut pod);
     fields::copy(metadata.finalizers(), template.json(), &mut pod);
 
-    admit(view, Pod::RESOURCE, display_name, &mut pod)?;
+    admit(context, Pod::RESOURCE, display_name, &mut pod)?;
     Ok(pod)
 }
 

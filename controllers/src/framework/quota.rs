@@ -2,6 +2,7 @@
 //!
 //! `Controller::decision` adds the charge to the command that creates the object, so no controller
 //! can forget it.
+use crate::framework::admission::questions::reviews_pods;
 use crate::framework::events;
 use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
@@ -26,17 +27,44 @@ fn quotas(view: &View, namespace: &str) -> Vec<Arc<Object>> {
 }
 
 /// Returns how many of `wanted` objects like `value` the quotas allow, and the reason if that is
-/// fewer.
+/// fewer. Objects that webhooks may change are counted when their answers arrive.
 pub(crate) fn allowed_count(
-    view: &View,
+    context: Context<'_>,
     resource: &str,
     value: &Value,
     wanted: usize,
 ) -> (usize, Option<String>) {
+    if reviews_pods(context) {
+        return (wanted, None);
+    }
+    let view = context.view;
     let namespace = AnyObject::new(value).metadata().namespace();
     let quotas = quotas(view, namespace);
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     api::quota::capacity(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
+}
+
+/// The quotas of some namespaces, charged for new objects one after the other.
+#[derive(Default)]
+pub(super) struct Created(BTreeMap<Arc<str>, Vec<Arc<Object>>>);
+
+impl Created {
+    /// # Errors
+    /// The reason why this object does not fit beside the others.
+    pub(super) fn add(&mut self, view: &View, key: &Key, new: &Value) -> Result<(), String> {
+        let namespace = &key.namespace;
+        let quotas = self.0.entry(namespace.clone()).or_insert_with(|| quotas(view, namespace));
+        let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
+        let object = ChargedObject { resource: &key.resource, old: None, new };
+
+        for Write { key, change, .. } in charge(quotas, &[object], &list)? {
+            let quota = quotas.iter_mut().find(|quota| quota.key == key);
+            if let (Some(quota), Change::Put(body)) = (quota, change) {
+                *quota = Arc::new(body.join(key, quota.uid, quota.created, quota.revision));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Adds quota charges to each command. A command that exceeds a quota is replaced by an Event about
@@ -54,7 +82,7 @@ pub fn add_charges(
     }
     let mut all = Decision { commands: Vec::new(), wake_at: decision.wake_at };
     for mut draft in decision.commands {
-        match charges(view, &draft.writes) {
+        match charges(view, draft.writes.iter()) {
             Ok(charges) => {
                 draft.writes.extend(charges);
                 all.commands.push(draft);
@@ -81,9 +109,14 @@ fn value(body: &Body) -> Value {
     model::json::value(&body.text).unwrap_or(Value::Null)
 }
 
-fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
+/// Whether the quotas allow these writes.
+pub(super) fn fit<'a>(view: &View, writes: impl Iterator<Item = &'a Write>) -> bool {
+    charges(view, writes).is_ok()
+}
+
+fn charges<'a>(view: &View, writes: impl Iterator<Item = &'a Write>) -> Result<Vec<Write>, String> {
     let mut by_namespace: BTreeMap<&str, Vec<&Write>> = BTreeMap::new();
-    for write in writes.iter().filter(|write| created_body(write).is_some()) {
+    for write in writes.filter(|write| created_body(write).is_some()) {
         by_namespace.entry(&write.key.namespace).or_default().push(write);
     }
     let mut all = Vec::new();

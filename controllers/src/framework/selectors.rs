@@ -1,7 +1,9 @@
 //! Parses selectors for controllers. An empty selector is rejected, because it would match every
 //! pod.
 use api::selector::LabelSelector;
+use api::typed::FromJson;
 use api::typed::apps_v1::ReplicaSet;
+use api::typed::core_v1::ReplicationController;
 use api::typed::{Map, meta_v1};
 use model::object::Object;
 
@@ -14,6 +16,11 @@ pub(crate) fn read(selector: meta_v1::LabelSelector<'_>) -> Option<LabelSelector
 /// selector in the same field.
 pub(crate) fn of_workload(workload: &Object) -> Option<LabelSelector> {
     read(meta_v1::LabelSelector::new(&ReplicaSet::FIELD.spec().selector().decode(workload)))
+}
+
+/// Returns the selector of a stored ReplicationController, which is a map of labels.
+pub(crate) fn of_label_map(owner: &Object) -> Option<LabelSelector> {
+    of_labels(Map::from_json(&ReplicationController::FIELD.spec().selector().decode(owner)))
 }
 
 /// Whether the selector of a stored workload matches `dependent`.

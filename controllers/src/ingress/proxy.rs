@@ -74,7 +74,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         },
         "status": {},
     });
-    admit(view, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
+    admit(context, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
     let write = match existing {
         None => create(Deployment::RESOURCE, &desired).map(Some),
         Some((object, mut value)) => {
@@ -281,14 +281,15 @@ fn pod_spec(program: &str, image: &str) -> Value {
 }
 
 /// The traffic policy `Local` preserves the addresses of clients.
-fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, String> {
+fn create_service(context: Context<'_>) -> Result<Vec<Write>, String> {
+    let Context { view, now, .. } = context;
     let port = |name: &str, port: u16| json!({"name": name, "port": port, "targetPort": name});
     let mut value = json!({"apiVersion": "v1", "kind": "Service",
         "metadata": {"name": PROXY_NAME, "namespace": PROXY_NAMESPACE, "labels": labels()},
         "spec": {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "selector": labels(),
             "ports": [port("http", 80), port("https", 443)]},
         "status": {"loadBalancer": {}}});
-    admit(view, Service::RESOURCE, PROXY_NAME, &mut value)?;
+    admit(context, Service::RESOURCE, PROXY_NAME, &mut value)?;
     let request = AdmissionRequest {
         operation: Operation::Create,
         kind: api::kinds::builtin()

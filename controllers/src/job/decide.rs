@@ -11,9 +11,8 @@ use api::typed::batch_v1::Job;
 
 use model::decision::Decision;
 use model::object::Object;
-use model::revision::Millis;
 use std::sync::Arc;
-use store::view::View;
+use store::context::Context;
 
 /// Whether the Job would adopt this orphaned pod.
 pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
@@ -23,12 +22,8 @@ pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
     }
 }
 
-pub(super) fn decide(
-    view: &View,
-    object: &Arc<Object>,
-    now: Millis,
-) -> Result<Decision, EncodeError> {
-    let mut sync = JobSync::new(view, object, now);
+pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decision, EncodeError> {
+    let mut sync = JobSync::new(context, object);
     let deleting = object.facet.deleting.is_some();
     if let Some(completed) = with_generated_selector(object).filter(|_| !deleting) {
         return Ok(Decision::one(

@@ -11,7 +11,7 @@ use api::typed::core_v1::{Container, Pod, PodTemplateSpec};
 use model::command::Write;
 use model::object::Object;
 use serde_json::{Value, json};
-use store::view::View;
+use store::context::Context;
 
 /// The maximum length of a generated name's prefix.
 const PREFIX_MAX: usize = 58;
@@ -22,7 +22,7 @@ const PREFIX_MAX: usize = 58;
 /// # Errors
 /// Admission rejected the pod, or it cannot be encoded.
 pub(super) fn write(
-    view: &View,
+    context: Context<'_>,
     job: &Object,
     template: PodTemplateSpec<'_>,
     index: Option<(usize, Option<IndexFailures>)>,
@@ -37,10 +37,10 @@ pub(super) fn write(
         failures.write(&mut template);
     }
     let namespace = &*job.key.namespace;
-    let pod_name = generate_name(view, Pod::RESOURCE, namespace, &prefix, job.uid, count);
+    let pod_name = generate_name(context, Pod::RESOURCE, namespace, &prefix, job.uid, count);
     let owner = controller_reference(Job::API_VERSION, Job::KIND, job);
     let pod = from_template(
-        view,
+        context,
         PodTemplateSpec::new(&template),
         namespace,
         &pod_name,

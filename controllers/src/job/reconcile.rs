@@ -24,11 +24,13 @@ use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::context::Context;
 use store::view::View;
 
 const COMPONENT: &str = "job-controller";
 
 pub(super) struct JobSync<'a> {
+    pub(super) context: Context<'a>,
     pub(super) view: &'a View,
     pub(super) object: &'a Arc<Object>,
     /// The Job with this decision's changes.
@@ -55,7 +57,8 @@ pub(super) struct JobSync<'a> {
 }
 
 impl<'a> JobSync<'a> {
-    pub(super) fn new(view: &'a View, object: &'a Arc<Object>, now: Millis) -> Self {
+    pub(super) fn new(context: Context<'a>, object: &'a Arc<Object>) -> Self {
+        let Context { view, now, .. } = context;
         let next = object.value();
         let (spec, status) = (JobSpec::read(Job::new(&next)), Job::new(&next).status());
         let count = |count: Option<i64>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
@@ -65,6 +68,7 @@ impl<'a> JobSync<'a> {
         let succeeded = if spec.indexed { done.len() } else { count(status.succeeded()) };
         let failed = count(status.failed());
         Self {
+            context,
             view,
             object,
             spec,

@@ -5,6 +5,7 @@ use super::backoff_limit_per_index::{self, IndexFailures};
 use super::new_pod;
 use super::pods::JobPod;
 use super::reconcile::JobSync;
+use crate::framework::admission::questions::pods_max;
 use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::{Writes, replace};
@@ -81,7 +82,8 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError>
             String::new()
         }
         _ => {
-            format!("create {} of {wanted}", create_pods(sync, (wanted - existing).min(BURST_PODS)))
+            let count = (wanted - existing).min(pods_max(sync.context, BURST_PODS));
+            format!("create {} of {wanted}", create_pods(sync, count))
         }
     })
 }
@@ -159,7 +161,7 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
         let index = index.map(|index| (index, failures));
         let template = sync.job().spec().template();
         let (name, write) =
-            match new_pod::write(sync.view, sync.object, template, index, &mut number) {
+            match new_pod::write(sync.context, sync.object, template, index, &mut number) {
                 Ok(created) => created,
                 Err(error) => {
                     sync.retry_later(&error);

@@ -16,6 +16,7 @@ use model::object::facet::Owner;
 use model::object::key::Key;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use store::context::Context;
 use store::view::View;
 
 /// A StatefulSet's claim templates and retention policy.
@@ -56,7 +57,7 @@ impl ClaimTemplates {
     /// Admission rejected the claim, or it cannot be encoded.
     pub(super) fn create(
         &self,
-        view: &View,
+        context: Context<'_>,
         owner: &Object,
         at: usize,
         name: &str,
@@ -77,7 +78,7 @@ impl ClaimTemplates {
             metadata.owner_references().push(&mut claim, identity::owner_reference(owner));
         }
 
-        admit(view, PersistentVolumeClaim::RESOURCE, name, &mut claim)?;
+        admit(context, PersistentVolumeClaim::RESOURCE, name, &mut claim)?;
         create(PersistentVolumeClaim::RESOURCE, &claim).map_err(|error| error.to_string())
     }
 

@@ -6,7 +6,7 @@ use api::typed::apps_v1::StatefulSet;
 use api::typed::core_v1::{Pod, PodTemplateSpec};
 use model::object::Object;
 use serde_json::Value;
-use store::view::View;
+use store::context::Context;
 
 pub(super) static REVISION_OWNER: RevisionOwner = RevisionOwner {
     kind: StatefulSet::KIND,
@@ -45,7 +45,7 @@ pub(super) fn revision(pod: &Object) -> &str {
 /// # Errors
 /// Admission rejected the pod.
 pub(super) fn pod(
-    view: &View,
+    context: Context<'_>,
     owner: &Object,
     set: StatefulSet<'_>,
     template: PodTemplateSpec<'_>,
@@ -55,7 +55,7 @@ pub(super) fn pod(
     let (name, prefix) = (name(owner, ordinal), format!("{}-", owner.key.name));
     let reference = owner_reference(owner);
     let mut pod =
-        from_template(view, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
+        from_template(context, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
     for (label, value) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
         Pod::FIELD.metadata().labels().insert(&mut pod, label, value);
     }

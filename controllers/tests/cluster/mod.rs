@@ -236,7 +236,7 @@ impl Cluster {
             decided.push(key.clone());
             assert!(decided.len() < DECISIONS_MAX, "hot loop: {} at {key}", all()[number].name);
             let view = self.view();
-            let decision = all()[number].decision(Context { view: &view, now: self.now }, &key);
+            let decision = all()[number].decision(Context::at(&view, self.now), &key);
             self.timers.remove(&(number, key.clone()));
             if let Some(at) = decision.wake_at {
                 self.timers.insert((number, key.clone()), at);
@@ -273,7 +273,7 @@ impl Cluster {
         for controller in all() {
             for key in (controller.all)(&view) {
                 let Decision { commands, .. } =
-                    controller.decision(Context { view: &view, now: self.now }, &key);
+                    controller.decision(Context::at(&view, self.now), &key);
                 assert!(
                     commands.is_empty(),
                     "{} has not converged at {key}: {commands:?}",
@@ -282,7 +282,7 @@ impl Cluster {
             }
         }
         for (number, key, view, now, commands) in self.made.drain(..) {
-            let again = all()[number].decision(Context { view: &view, now }, &key);
+            let again = all()[number].decision(Context::at(&view, now), &key);
             assert_eq!(
                 again.commands,
                 commands,

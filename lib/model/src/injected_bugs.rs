@@ -134,6 +134,10 @@ bugs! {
         "the machine of an idle node is deleted before its pods have gone",
     LocalVolumesIgnored "local-volumes-ignored"
         "an idle node is removed although it has a local volume",
+    WebhooksLostInElection "webhooks-lost-in-election"
+        "the controllers of a new leader know no webhooks until a configuration changes",
+    ChargedBeforeWebhooks "charged-before-webhooks"
+        "a controller's pod is charged to its quota before webhooks have added to it",
 }
 
 thread_local! {

@@ -66,7 +66,8 @@ impl TestCluster {
 
     /// Decides, and checks that the plain scheduler agrees.
     pub fn decide(&mut self) -> Decision {
-        let context = Context { view: &self.view(), now: Millis(self.now) };
+        let view = self.view();
+        let context = Context::at(&view, Millis(self.now));
         let decision = scheduler::decide(context, &mut self.cache);
         assert_eq!(decision, scheduler::decide_plainly(context));
         decision

@@ -64,7 +64,8 @@ fn explain(world: &mut TestCluster, pod: &Value) -> Explanation {
     let [namespace, name] =
         ["namespace", "name"].map(|field| pod["metadata"][field].as_str().expect("a name"));
     world.put("pods", pod.clone());
-    let context = Context { view: &world.view(), now: Millis(world.now) };
+    let view = world.view();
+    let context = Context::at(&view, Millis(world.now));
     let explanation =
         scheduler::explain(context, &Key::new("pods", namespace, name)).expect("the pod exists");
     world.decide();

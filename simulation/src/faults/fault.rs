@@ -4,6 +4,7 @@ use crate::adapters::disk::Device;
 use crate::adapters::network::Network;
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volumes::VolumeFault;
+use crate::adapters::webhook::SimulatedWebhooks;
 use crate::scenario::size::Size;
 use crate::scenario::units::span;
 use crate::world::World;
@@ -69,6 +70,7 @@ pub(crate) trait FaultTarget {
     fn state_file(&self, agent: Node) -> Option<&SimulatedStateFile>;
     /// The cloud, if the scenario has one.
     fn cloud(&self) -> Option<&SimulatedCloud>;
+    fn webhooks(&self) -> &SimulatedWebhooks;
     /// Destroys a machine that Rutter has added, unless a workload depends on local volumes.
     fn destroy_added_machine(&self);
     /// The clients that watch.

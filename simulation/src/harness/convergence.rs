@@ -17,6 +17,7 @@ use super::convergence::workloads::{
 };
 use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
+use crate::workloads::webhooks::UNANSWERED;
 use api::kinds::conditions;
 use api::unstructured::list;
 use model::object::Object;
@@ -51,8 +52,12 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     {
         return Err(format!("{} is in a deleted namespace", orphan.key));
     }
-    of("deployments.apps").try_for_each(|deployment| check_deployment(&deployment.value()))?;
-    of("replicasets.apps").try_for_each(|set| check_replica_set(&set.value()))?;
+    let is_answered = |object: &&std::sync::Arc<Object>| &*object.key.namespace != UNANSWERED;
+    let mut deployments = of("deployments.apps").filter(is_answered);
+    deployments.try_for_each(|deployment| check_deployment(&deployment.value()))?;
+    let mut sets = of("replicasets.apps").filter(is_answered);
+    sets.try_for_each(|set| check_replica_set(&set.value()))?;
+    check_unanswered(&view)?;
     of("jobs.batch").try_for_each(|job| check_job(&job.value()))?;
     of("statefulsets.apps").try_for_each(|set| check_stateful_set(&view, set))?;
     of("pods").try_for_each(|pod| {
@@ -80,6 +85,20 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     routes::check_routes(&view, &harness.routes())?;
     dns::check_dns(&view, &harness.names())?;
     policies::check_policies(&view, &harness.policies())
+}
+
+/// Checks that the Deployment whose webhook never answers has a ReplicaSet that names the webhook.
+fn check_unanswered(view: &View) -> Result<(), String> {
+    let is_reported = view.list("replicasets.apps", Some(UNANSWERED)).any(|set| {
+        let value = set.value();
+        let failure =
+            conditions::find(&value, "ReplicaFailure").map(|one| one["message"].to_string());
+        failure.is_some_and(|message| message.contains("unanswered.example.com"))
+    });
+    if !is_reported && view.count("deployments.apps", Some(UNANSWERED)) > 0 {
+        return Err("no ReplicaSet reports the webhook that never answers".into());
+    }
+    Ok(())
 }
 
 /// Checks that all members are healthy and equal, and that the Raft membership consists of exactly

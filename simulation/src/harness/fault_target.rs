@@ -6,6 +6,7 @@ use crate::adapters::disk::Device;
 use crate::adapters::network::Network;
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volumes::VolumeFault;
+use crate::adapters::webhook::SimulatedWebhooks;
 use crate::evidence::Transition;
 use crate::faults::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 use crate::world::World;
@@ -195,6 +196,10 @@ impl FaultTarget for Harness {
 
     fn cloud(&self) -> Option<&SimulatedCloud> {
         self.cloud.as_ref()
+    }
+
+    fn webhooks(&self) -> &SimulatedWebhooks {
+        &self.webhooks
     }
 
     fn destroy_added_machine(&self) {

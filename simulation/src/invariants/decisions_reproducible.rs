@@ -1,13 +1,16 @@
 //! Every decision in the log is reproducible: the same controller returns the same writes for the
 //! same key and view. Explanations and forecasts depend on this.
 //!
+//! The answers of webhooks and policies come from the command's note and writes.
+//!
 //! A command records only the revision that it read. Entries without writes advance the time but
 //! not the revision, so the check tries each view of that revision.
 use crate::evidence::Evidence;
 use control::controller_manager::reconciler::Reconciler;
+use model::answers::Answers;
 use model::command::{Command, Write};
 use model::object::key::Key;
-use model::revision::Revision;
+use model::revision::{Millis, Revision};
 use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
@@ -31,9 +34,12 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
                 continue;
             }
             let asked = (command.read.0, command.agent.to_string());
-            let drafts = known
-                .entry(asked)
-                .or_insert_with(|| reproduce(reconciler, &key, views, command.read, record.index));
+            let mut again =
+                |answers| reproduce(reconciler, &key, views, (command.read, answers), record.index);
+            let drafts = match Answers::of_command(command) {
+                Some(answers) => &again(Some(answers)),
+                None => &*known.entry(asked).or_insert_with(|| again(None)),
+            };
             if !drafts.contains(&command.writes) {
                 return Err(format!(
                     "the decision {} at index {}, on revision {}, is not reproducible: {} writes \
@@ -74,7 +80,7 @@ fn reproduce(
     reconciler: &mut Reconciler,
     key: &Key,
     views: &BTreeMap<u64, View>,
-    read: Revision,
+    (read, answers): (Revision, Option<(Answers, Millis)>),
     before: u64,
 ) -> Vec<Vec<Write>> {
     let mut all = Vec::new();
@@ -86,8 +92,11 @@ fn reproduce(
         }
         // The leader used its long-lived cache, so this also compares the cache with the plain
         // scheduler.
-        let decision = match reconciler.name() {
-            scheduler::NAME => scheduler::decide_plainly(Context::of(view)),
+        let decision = match (reconciler.name(), &answers) {
+            (scheduler::NAME, _) => scheduler::decide_plainly(Context::of(view)),
+            (_, Some((answers, now))) => {
+                reconciler.decide(Context { view, now: *now, answers }, key)
+            }
             _ => reconciler.decide(Context::of(view), key),
         };
         all.extend(decision.commands.into_iter().map(|draft| draft.writes));

@@ -2,7 +2,7 @@
 //! own random stream or be drawn last, so that existing seeds keep their scenarios.
 use super::file::ScenarioFile;
 use super::size::{NODE_CORES, Size};
-use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
+use super::{CLOUD_WORKLOAD, ClientGroup, LOG_WORKLOAD, Scenario, SessionKind, WEBHOOKS_WORKLOAD};
 use crate::adapters::machine::FailureRates;
 use crate::faults;
 use crate::workloads;
@@ -25,8 +25,10 @@ impl Scenario {
         let size = settings.size;
         // The name of a stream determines its numbers, so these names cannot change.
         let mut random = RandomStream::new(seed, "whole");
-        let (of_cloud, others): (Vec<_>, Vec<_>) =
-            settings.faults.iter().partition(|fault| fault.is_of_cloud());
+        let kinds = |workload: Option<&str>| {
+            let kinds = settings.faults.iter().copied();
+            kinds.filter(|fault| fault.workload() == workload).collect::<Vec<_>>()
+        };
         let drawn = Self {
             seed,
             size,
@@ -53,14 +55,19 @@ impl Scenario {
             client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
             from: None,
             expected: Vec::new(),
-            plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &others),
+            plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
         };
         let mut scenario =
             settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn });
-        if scenario.has_cloud() && !settings.has_fixed_plan() {
-            let random = &mut RandomStream::new(seed, "cloud plan");
-            scenario.plan.extend(faults::draw(random, size, &of_cloud));
-            scenario.plan.sort_by_key(|step| step.at);
+        let has_webhooks = scenario.has_workload(WEBHOOKS_WORKLOAD);
+        for (workload, has) in
+            [(CLOUD_WORKLOAD, scenario.has_cloud()), (WEBHOOKS_WORKLOAD, has_webhooks)]
+        {
+            if has && !settings.has_fixed_plan() {
+                let random = &mut RandomStream::new(seed, &format!("{workload} plan"));
+                scenario.plan.extend(faults::draw(random, size, &kinds(Some(workload))));
+                scenario.plan.sort_by_key(|step| step.at);
+            }
         }
         scenario
     }

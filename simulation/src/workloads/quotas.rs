@@ -127,15 +127,19 @@ pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
     if !matches!((quota, response), (Some((404, _)), Some(_)) | (_, Some((200, _)))) {
         return false;
     }
-    let Some((200, list)) = worker.ask("GET", &format!("{NAMESPACE_PATH}/pods"), Value::Null).await
-    else {
+    delete_bare_pods(worker, NAMESPACE_PATH).await
+}
+
+/// Deletes the pods without an owner in the namespace at `path`. Returns true if there were none.
+pub(super) async fn delete_bare_pods(worker: &mut WorkloadClient, path: &str) -> bool {
+    let Some((200, list)) = worker.ask("GET", &format!("{path}/pods"), Value::Null).await else {
         return false;
     };
     let bare = items(&list).filter(|pod| pod["metadata"]["ownerReferences"].is_null());
     let bare: Vec<String> = bare.map(name).map(str::to_owned).collect();
     let none = bare.is_empty();
     for name in bare {
-        worker.ask("DELETE", &format!("{NAMESPACE_PATH}/pods/{name}"), Value::Null).await;
+        worker.ask("DELETE", &format!("{path}/pods/{name}"), Value::Null).await;
     }
     none
 }

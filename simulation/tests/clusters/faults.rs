@@ -38,6 +38,7 @@ fn arguments(kind: &str) -> &'static str {
         "zone-down" => "1",
         "cloud-throttled" | "cloud-lost-replies" | "cloud-late-calls" | "cloud-stale-lists"
         | "lost-machine" => "",
+        "webhook-slow" | "webhook-down" | "webhook-wrong" | "webhook-inconsistent" => "",
         other => panic!("add arguments for the fault `{other}` here"),
     }
 }
@@ -80,22 +81,27 @@ fn each_kind_changes_the_outcome(share: usize) {
         let with_fault = outcome(Some(kind));
         if kind == "address-change" { with_fault != outcome(None) } else { with_fault != simulated }
     };
-    let kinds = faults::ALL.iter().filter(|fault| !fault.is_of_cloud());
+    let kinds = faults::ALL.iter().filter(|fault| fault.workload().is_none());
     let kinds = kinds.map(|fault| fault.name).skip(share).step_by(SHARES);
     let without_effect: Vec<&str> =
         kinds.filter(|kind| !TESTED_SEPARATELY.contains(kind) && !has_effect(kind)).collect();
     assert!(without_effect.is_empty(), "these faults have no effect: {without_effect:?}");
 }
 
-#[test]
-fn each_kind_of_the_cloud_changes_the_outcome() {
+cases! { each_kind_of_a_workload_changes_the_outcome:
+    cloud = ("cloud", "for 14s\nclient-pause 10ms", "at 6s for 16s"),
+    webhooks = ("webhooks", "for 3s\nclient-pause 100ms", "at 1s for 2s"),
+}
+
+fn each_kind_of_a_workload_changes_the_outcome((workload, phase, time): (&str, &str, &str)) {
     let run = |faults: &str| {
-        let settings = "members 1\nnodes 2\nfor 14s\nsessions simulated\nclient-pause 10ms\n\
-            runtime pull 50ms call 5ms failing 0 crashing 0\nclients 2 cloud";
-        summary(&format!("{settings}\n{faults}\n"))
+        let settings = "members 1\nnodes 2\nsessions simulated\n\
+            runtime pull 50ms call 5ms failing 0 crashing 0";
+        summary(&format!("{settings}\n{phase}\nclients 2 {workload}\n{faults}\n"))
     };
     let without = run("faults none");
-    for kind in faults::ALL.iter().filter(|fault| fault.is_of_cloud()).map(|fault| fault.name) {
-        assert_ne!(run(&format!("at 6s for 16s {kind} {}", arguments(kind))), without, "{kind}");
+    let kinds = faults::ALL.iter().filter(|fault| fault.workload() == Some(workload));
+    for kind in kinds.map(|fault| fault.name) {
+        assert_ne!(run(&format!("{time} {kind} {}", arguments(kind))), without, "{kind}");
     }
 }

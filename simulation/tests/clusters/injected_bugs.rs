@@ -40,6 +40,8 @@ cases! { its_invariant_finds:
     group_limit_ignored = (Bug::GroupLimitIgnored, "cloud_node_scaling"),
     drain_skipped = (Bug::DrainSkipped, "cloud_node_scaling"),
     local_volumes_ignored = (Bug::LocalVolumesIgnored, "cloud_node_scaling"),
+    webhooks_lost_in_election = (Bug::WebhooksLostInElection, "webhook_admission"),
+    charged_before_webhooks = (Bug::ChargedBeforeWebhooks, "webhook_admission"),
 }
 
 fn its_invariant_finds((bug, invariant): (Bug, &str)) {

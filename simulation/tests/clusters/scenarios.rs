@@ -37,6 +37,7 @@ file_cases! { two_seeds_pass:
     stateful_sets,
     verbs,
     volumes,
+    webhooks,
 }
 
 fn two_seeds_pass(test: &str) {

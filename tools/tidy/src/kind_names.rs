@@ -193,6 +193,14 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         sends again"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),
+    ("control/src/cloud.rs", "Node", "admits the Nodes that are added for waiting pods"),
+    ("controllers/src/framework/admission/accounts.rs", "Endpoints", "the name of a controller"),
+    ("controllers/src/framework/admission/questions.rs", "DaemonSet Event IPAddress Job Lease Pod \
+        ReplicaSet ReplicationController StatefulSet",
+        "lists the kinds that are exempt from admission, and those that create pods"),
+    ("controllers/src/framework/admission/review.rs", "ReplicaSet",
+        "a Deployment recognises its ReplicaSet by the template"),
+    ("controllers/src/framework/objects.rs", "Pod", "webhooks come before a pod's validation"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),

@@ -1,0 +1,231 @@
+//! Passes the writes of controllers through admission webhooks and policies.
+//!
+//! A decision calls nobody. A write that may match a webhook or a policy becomes a question, and
+//! its command is left out. The caller gets the answer from the API server, adds it to the
+//! `Answers`, and decides the key again. The admitted object is then the write.
+mod accounts;
+pub(crate) mod questions;
+mod review;
+
+use crate::framework::{events, quota};
+use api::admission::configuration::{Configuration, RESOURCES};
+use api::event_recorder::KubernetesEvent;
+use model::answers::{Action, AdmissionNote, AdmittedWrite, RefusedWrite};
+use model::command::{Change, Write};
+use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
+use model::object::Body;
+use model::object::key::Key;
+use questions::Author;
+pub use questions::OpenQuestion;
+pub use review::record;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::context::Context;
+use store::view::{ResourceSubset, View};
+
+/// The webhooks and policies of a view. The default has none.
+#[derive(Clone, Debug, Default)]
+pub struct Admission {
+    source: ResourceSubset,
+    configuration: Arc<Configuration>,
+    /// The sum of their hashes. An answer holds only for the configuration that gave it.
+    hash: u128,
+}
+
+/// The writes of one command, by what the answers say about them.
+#[derive(Default)]
+struct Sorted {
+    /// The exempt writes, and the admitted ones in their admitted form.
+    writes: Vec<Write>,
+    /// The record and the question of each admitted write.
+    admitted: Vec<AdmittedWrite>,
+    answered: Vec<OpenQuestion>,
+    open: Vec<OpenQuestion>,
+    /// The first refusal.
+    refused: Option<RefusedWrite>,
+}
+
+impl Admission {
+    #[must_use]
+    pub fn of(view: &View) -> Self {
+        let mut admission = Self::default();
+        admission.update(view);
+        admission
+    }
+
+    /// That of a new leader's first view.
+    #[must_use]
+    pub fn of_new_leader(view: &View) -> Self {
+        let admission = Self::of(view);
+        match injected(Bug::WebhooksLostInElection) {
+            true => Self { configuration: Arc::default(), ..admission },
+            false => admission,
+        }
+    }
+
+    /// Whether it is that of `view`. It may return false after a change that was reverted.
+    #[must_use]
+    pub fn is_current(&self, view: &View) -> bool {
+        self.source.is_current(view)
+    }
+
+    /// Makes it that of `view`, and parses only the objects that have changed. Returns whether any
+    /// has.
+    pub fn update(&mut self, view: &View) -> bool {
+        let objects = RESOURCES.iter().flat_map(|resource| view.list(resource, None));
+        let (before, hash) = (self.hash, objects.map(|one| one.hash).fold(0, u128::wrapping_add));
+        let configuration = Arc::new(self.configuration.updated(view));
+        *self = Self { source: view.part(&RESOURCES), configuration, hash };
+        hash != before
+    }
+
+    /// Whether a webhook or a policy may apply to new pods from the template of the object at
+    /// `key`.
+    pub(super) fn may_apply_to_template(&self, view: &View, key: &Key) -> bool {
+        questions::template_matches(&self.configuration, view, key)
+    }
+
+    /// Replaces each write by its admitted form. Leaves out the commands with a refused or an
+    /// unanswered write, and records an Event about the first refusal. Of a command that only
+    /// deletes, the admitted part stays.
+    pub(super) fn apply(
+        &self,
+        context: Context<'_>,
+        author: Author<'_>,
+        decision: Decision,
+    ) -> (Decision, Vec<OpenQuestion>) {
+        if self.configuration.is_empty() && context.answers.began.is_none() {
+            return (decision, Vec::new());
+        }
+        let mut result = Decision { commands: Vec::new(), wake_at: decision.wake_at };
+        let (mut open, mut first_refused) = (Vec::new(), None);
+
+        for command in decision.commands {
+            let is_divisible = command.writes.iter().all(|write| only_deletes(context.view, write));
+            let mut sorted = Sorted::default();
+            for write in command.writes {
+                self.sort(context, author, write, &mut sorted);
+            }
+            // The quota was checked when the answers arrived. A refusal must come from there, or
+            // the log could not repeat it.
+            if !quota::fit(context.view, sorted.admitted_creates()) {
+                sorted.open.append(&mut sorted.answered);
+            }
+
+            if is_divisible || (sorted.open.is_empty() && sorted.refused.is_none()) {
+                result.push(sorted.writes, note(context, command.note, sorted.admitted, None));
+            }
+            if is_divisible || sorted.refused.is_none() {
+                open.append(&mut sorted.open);
+            }
+            first_refused = first_refused.or(sorted.refused);
+        }
+
+        if let Some(refused) = first_refused {
+            let event = refusal_event(context, author.key, &refused);
+            let is_new = |event: &Write| {
+                result.commands.iter().flat_map(|one| &one.writes).all(|one| one.key != event.key)
+            };
+            let event = event.filter(is_new).into_iter().collect();
+            result.push(event, note(context, String::new(), Vec::new(), Some(refused)));
+        }
+        (result, open)
+    }
+
+    fn sort(&self, context: Context<'_>, author: Author<'_>, write: Write, sorted: &mut Sorted) {
+        let Some(question) = questions::of_write(&self.configuration, context, author, &write)
+        else {
+            return sorted.writes.push(write);
+        };
+        let (answers, action) = (context.answers, question.action);
+        if let Some(message) = answers.refusal(&write.key, action) {
+            sorted.refused.get_or_insert_with(|| RefusedWrite::new(&write.key, action, message));
+            return;
+        }
+
+        let open = OpenQuestion {
+            digest: questions::digest(self.hash, context.view, &question),
+            question,
+        };
+        let Some(answer) = answers.admitted.get(&write.key).filter(|one| one.digest == open.digest)
+        else {
+            return sorted.open.push(open);
+        };
+        let (digest, changed_by) = (answer.digest.clone(), answer.changed_by.clone());
+        sorted.admitted.push(AdmittedWrite { key: write.key.to_string(), digest, changed_by });
+        sorted.writes.push(admitted_write(write, action, answer.object.as_ref()));
+        sorted.answered.push(open);
+    }
+}
+
+impl Sorted {
+    fn admitted_creates(&self) -> impl Iterator<Item = &Write> {
+        let creates = self.answered.iter().filter(|open| open.question.action == Action::Create);
+        let keys: BTreeSet<&Key> = creates.map(|open| &open.question.key).collect();
+        self.writes.iter().filter(move |write| keys.contains(&write.key))
+    }
+}
+
+fn only_deletes(view: &View, write: &Write) -> bool {
+    match &write.change {
+        Change::Delete => true,
+        Change::Put(body) => view
+            .get_key(&write.key)
+            .is_some_and(|old| old.facet.deleting.is_none() && body.facet.deleting.is_some()),
+    }
+}
+
+/// An update keeps the status that was decided last, because that is not part of its question.
+fn admitted_write(write: Write, action: Action, object: Option<&Body>) -> Write {
+    let (Change::Put(decided), Some(admitted)) = (&write.change, object) else { return write };
+    let body = match action {
+        Action::Delete => return write,
+        Action::Create => admitted.clone(),
+        Action::Update | Action::Scale => {
+            let mut value = questions::decode(admitted);
+            questions::take_status(&mut value);
+            if let Some(status) = questions::take_status(&mut questions::decode(decided)) {
+                value["status"] = status;
+            }
+            // If the new status does not fit, the next decision reports that.
+            api::kinds::body(&write.key.resource, &value).unwrap_or_else(|_| admitted.clone())
+        }
+    };
+    Write { change: Change::Put(body), ..write }
+}
+
+/// Returns the controller's note, with the record of the answers if the decision had any. Refused
+/// creates are in each record, because controllers act on them.
+fn note(
+    Context { now, answers, .. }: Context<'_>,
+    note: String,
+    admitted: Vec<AdmittedWrite>,
+    refused: Option<RefusedWrite>,
+) -> String {
+    let has_answers = !answers.admitted.is_empty() || !answers.refused.is_empty();
+    let Some(began) = answers.began.filter(|_| has_answers) else { return note };
+    let creates = answers.refused.iter().filter(|((_, action), _)| *action == Action::Create);
+    let creates = creates.map(|((key, action), message)| RefusedWrite::new(key, *action, message));
+    let other = refused.filter(|refused| refused.action != Action::Create);
+    let refused = creates.chain(other).collect();
+
+    let record = AdmissionNote { note, began: began.0, time: now.0, admitted, refused };
+    serde_json::to_string(&record).expect("a note has only strings and numbers")
+}
+
+/// Returns the Event about the object at `key`, or about the refused object, unless it exists.
+fn refusal_event(context: Context<'_>, key: &Key, refused: &RefusedWrite) -> Option<Write> {
+    let Context { view, now, .. } = context;
+    let about = view.get_key(key).or_else(|| view.get_key(&refused.key()))?.value();
+    let (reason, doing) = match refused.action {
+        Action::Create => ("FailedCreate", "creating"),
+        Action::Update => ("FailedUpdate", "updating"),
+        Action::Scale => ("FailedRescale", "scaling"),
+        Action::Delete => ("FailedDelete", "deleting"),
+    };
+    let message = format!("Error {doing} {}: {}", refused.resource, refused.message);
+    let event =
+        KubernetesEvent { component: "admission", warning: true, reason, message: &message };
+    events::write_once(view, &about, event, now)
+}

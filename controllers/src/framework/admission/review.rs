@@ -1,0 +1,131 @@
+//! Turns the API server's reviews into the answers of a decision.
+use super::questions::OpenQuestion;
+use crate::framework::{quota, selectors};
+use crate::limits::REFUSAL_BYTES_MAX;
+use api::admission::question::{Question, Review};
+use api::typed::AnyObject;
+use api::typed::apps_v1::ReplicaSet;
+use model::answers::{Action, Admitted, Answers};
+use model::object::Body;
+use model::object::facet::Facet;
+use serde_json::Value;
+use store::view::View;
+
+/// Adds the reviews of one round of questions, which were asked on `view`, in their order.
+///
+/// A review does not count as admitted if it changes what the controller depends on, or if its
+/// object exceeds a quota together with those before it. Only the first refused create of each
+/// resource is kept, because controllers stop there.
+pub fn record(
+    answers: &mut Answers,
+    view: &View,
+    reviews: Vec<(OpenQuestion, Result<Review, String>)>,
+) {
+    answers.began.get_or_insert(view.revision());
+    let mut created = quota::Created::default();
+    let mut stopped = Vec::new();
+
+    for (OpenQuestion { question, digest }, review) in reviews {
+        let (key, action) = (&question.key, question.action);
+        if action == Action::Create && stopped.contains(&key.resource) {
+            continue;
+        }
+        let admitted = review.and_then(|Review { object, changed_by }| {
+            let body = object.as_ref().map(|object| encode(view, &question, object, &changed_by));
+            let body = body.transpose()?;
+            if action == Action::Create {
+                let object = object.unwrap_or_else(|| question.new_value());
+                let forbidden =
+                    |error| format!("{} {:?} is forbidden: {error}", key.resource, key.name);
+                created.add(view, key, &object).map_err(forbidden)?;
+            }
+            Ok(Admitted { digest, object: body, changed_by })
+        });
+
+        match admitted {
+            Ok(admitted) => _ = answers.admitted.insert(key.clone(), admitted),
+            Err(message) => {
+                stopped.extend((action == Action::Create).then(|| key.resource.clone()));
+                answers.refused.insert((key.clone(), action), stable(&question, message));
+            }
+        }
+    }
+}
+
+/// Replaces a generated name by its prefix, so that each retry reports the same message.
+fn stable(question: &Question, mut message: String) -> String {
+    if question.action == Action::Create {
+        let object = question.new_value();
+        let prefix = AnyObject::new(&object).metadata().generate_name();
+        if !prefix.is_empty() {
+            message = message.replace(&*question.key.name, prefix);
+        }
+    }
+    let mut length = message.len().min(REFUSAL_BYTES_MAX);
+    while !message.is_char_boundary(length) {
+        length -= 1;
+    }
+    message.truncate(length);
+    message
+}
+
+fn encode(
+    view: &View,
+    question: &Question,
+    admitted: &Value,
+    changed_by: &[String],
+) -> Result<Body, String> {
+    let changed = |what: &str| format!("admission by {} has changed {what}", changed_by.join(", "));
+    let body = api::kinds::body(&question.key.resource, admitted)
+        .map_err(|error| changed(&format!("the object, which cannot be stored: {error}")))?;
+    let Some(decided) = question.new.as_ref().filter(|_| !changed_by.is_empty()) else {
+        return Ok(body);
+    };
+    match lost_part(view, question, (&decided.facet, &body.facet), admitted) {
+        Some(part) => Err(changed(&format!("{part}, which the controller depends on"))),
+        None => Ok(body),
+    }
+}
+
+/// Names a part that the admitted object has lost, and without which its controller would not
+/// recognize it. The controller would then create or change objects without end.
+fn lost_part(
+    view: &View,
+    question: &Question,
+    (decided_facet, facet): (&Facet, &Facet),
+    admitted: &Value,
+) -> Option<String> {
+    if facet.controller() != decided_facet.controller() {
+        return Some("the owner reference".into());
+    }
+    let decided = question.new_value();
+    let finalizers = |object| AnyObject::new(object).metadata().finalizers();
+    if let Some(lost) = finalizers(&decided).iter().find(|one| !finalizers(admitted).contains(one))
+    {
+        return Some(format!("the finalizer {lost}"));
+    }
+    let owner = decided_facet.controller()?;
+    let template = ReplicaSet::FIELD.spec().template();
+    if &*question.key.resource == ReplicaSet::RESOURCE
+        && template.json(&decided) != template.json(admitted)
+    {
+        return Some("spec.template".into());
+    }
+
+    // The labels of a workload's template belong to its user, unless its selector needs them.
+    let reference = AnyObject::new(&decided).metadata().owner_references();
+    let reference = reference.iter().find(|reference| reference.controller() == Some(true))?;
+    let key = crate::framework::owner_lookup::key(view, &question.key.namespace, reference)?;
+    let owner = view.get_key(&key).filter(|found| found.uid.0 == owner.uid)?;
+    let selector = selectors::of_workload(owner).or_else(|| selectors::of_label_map(owner));
+    if selector.is_some_and(|one| one.matches(decided_facet) && !one.matches(facet)) {
+        return Some(format!("the labels that {} selects", owner.key));
+    }
+    let from_template = template.metadata().labels().decode(owner);
+    let is_lost = |(name, value): &&(Box<str>, Box<str>)| {
+        facet.label(name) != Some(value)
+            && from_template.get(&**name).is_none()
+            && owner.facet.label(name).is_none()
+    };
+    decided_facet.labels.iter().find(is_lost).map(|(name, _)| format!("the label {name}"))
+}

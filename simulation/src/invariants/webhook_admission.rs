@@ -1,0 +1,113 @@
+//! A pod has the webhook's sidecar at most once, and once if its controller saw the webhook's
+//! configuration. No refused pod exists, and the quota is charged for what the webhook added.
+use crate::adapters::webhook::{REFUSED_LABEL, SIDECAR};
+use crate::evidence::Evidence;
+use crate::evidence::commands::AppliedCommand;
+use crate::workloads::webhooks::{SIDECARS, UNANSWERED};
+use api::typed::admissionregistration_v1::MutatingWebhookConfiguration;
+use api::typed::core_v1::{Pod, ResourceQuota};
+use model::object::Object;
+use model::watch_event::EventType;
+
+pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+    for command in &evidence.commands {
+        let added = command.changes.iter().filter(|event| event.event_type == EventType::Added);
+        let pods: Vec<&Object> = added
+            .map(|event| &*event.object)
+            .filter(|object| &*object.key.resource == Pod::RESOURCE)
+            .filter(|pod| [SIDECARS, UNANSWERED].contains(&&*pod.key.namespace))
+            .collect();
+        pods.iter().try_for_each(|pod| check_pod(command, pod))?;
+        check_charge(command, &pods)?;
+    }
+    Ok(())
+}
+
+fn check_pod(command: &AppliedCommand, pod: &Object) -> Result<(), String> {
+    let (key, revision, value) = (&pod.key, pod.revision, pod.value());
+    if &*key.namespace == UNANSWERED || pod.facet.label(REFUSED_LABEL).is_some() {
+        return Err(format!("{key} is created at revision {revision}, but no webhook allows it"));
+    }
+
+    let containers = Pod::new(&value).spec().containers().iter();
+    let sidecars = containers.filter(|container| container.name().starts_with(SIDECAR)).count();
+    // A request reads a newer view after its webhooks have answered.
+    let needs_one = pod.facet.controller().is_some()
+        && command.read.get(MutatingWebhookConfiguration::RESOURCE, "", SIDECAR).is_some();
+    if sidecars > 1 || (needs_one && sidecars == 0) {
+        return Err(format!("{key} is created at revision {revision} with {sidecars} sidecars"));
+    }
+    Ok(())
+}
+
+fn check_charge(command: &AppliedCommand, pods: &[&Object]) -> Result<(), String> {
+    let used = |quota: &Object| {
+        let amount = quota.value()["status"]["used"]["requests.cpu"].as_str()?.to_owned();
+        Some(api::quantity::thousandths(&amount))
+    };
+    let mut changes = command.changes.iter().filter(|_| !pods.is_empty());
+    let Some(quota) = changes.find(|event| &*event.object.key.resource == ResourceQuota::RESOURCE)
+    else {
+        return Ok(());
+    };
+    let charged = used(&quota.object).zip(quota.before.as_deref().and_then(used));
+    let requested: i64 = pods.iter().map(|pod| pod.facet.amount("cpu")).sum();
+    match charged.map(|(after, before)| after - before) {
+        Some(charged) if charged != requested => Err(format!(
+            "at revision {}, pods that request {requested}m are charged with {charged}m",
+            quota.revision
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::api_example::{LogBuilder, owner, pod};
+    use serde_json::{Value, json};
+
+    fn replica(containers: &[&str]) -> Value {
+        let mut pod = pod("p", "", 10);
+        pod["metadata"]["namespace"] = SIDECARS.into();
+        pod["metadata"]["ownerReferences"] = owner("ReplicaSet", "web", &"1".repeat(32));
+        for name in containers {
+            Pod::FIELD.spec().containers().push(&mut pod, json!({"name": name}));
+        }
+        pod
+    }
+
+    fn quota(used: &str) -> Value {
+        json!({
+            "apiVersion": "v1", "kind": "ResourceQuota",
+            "metadata": {"namespace": SIDECARS, "name": "q"},
+            "status": {"used": {"requests.cpu": used}},
+        })
+    }
+
+    #[test]
+    fn violations_are_found() {
+        let configuration = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
+            "metadata": {"name": SIDECAR},
+        });
+        let log = LogBuilder::default().put("a", ResourceQuota::RESOURCE, quota("5m")).put(
+            "a",
+            MutatingWebhookConfiguration::RESOURCE,
+            configuration,
+        );
+        let result = |behind, pod, used| {
+            let objects = vec![(Pod::RESOURCE, pod), (ResourceQuota::RESOURCE, quota(used))];
+            check(&log.clone().put_all("a", behind, objects).build()).err().unwrap_or_default()
+        };
+
+        assert_eq!(result(0, replica(&["sidecar-1"]), "15m"), "");
+        assert_eq!(result(1, replica(&[]), "15m"), "", "the author saw no configuration");
+        assert!(result(0, replica(&[]), "15m").contains("with 0 sidecars"));
+        assert!(result(0, replica(&["sidecar-1", "sidecar-2"]), "15m").contains("with 2 sidecars"));
+        assert!(result(0, replica(&["sidecar-1"]), "10m").contains("10m are charged with 5m"));
+        let mut refused = replica(&["sidecar-1"]);
+        refused["metadata"]["labels"] = json!({REFUSED_LABEL: "yes"});
+        assert!(result(0, refused, "15m").contains("no webhook allows it"));
+    }
+}
