@@ -11,6 +11,8 @@ use std::ops::Range;
 const STEPS_PER_COST: u64 = 10;
 /// Ignoring case in a range of up to a million characters.
 const FOLDING_COST: u64 = 50_000;
+/// Looking up a Unicode class such as `\p{L}`, which has hundreds of ranges.
+const UNICODE_CLASS_COST: u64 = 1_000;
 
 /// Rewrites `pattern` for the crate `regex`: in RE2, `\d`, `\w`, `\s` and `\b` are ASCII-only, and
 /// character classes have no set operators.
@@ -88,6 +90,8 @@ struct Machine<'s> {
 impl Pattern {
     pub(crate) fn compile(pattern: &str, meter: &mut Meter) -> Result<Self, Error> {
         meter.charge(100 + 10 * pattern.len() as u64 + FOLDING_COST * folded_ranges(pattern))?;
+        let classes = pattern.matches("\\p").chain(pattern.matches("\\P")).count();
+        meter.charge(UNICODE_CLASS_COST * classes as u64)?;
         let config = NFA::config()
             .nfa_size_limit(Some(PATTERN_BYTES_MAX))
             .which_captures(WhichCaptures::None);

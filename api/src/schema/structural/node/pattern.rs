@@ -35,6 +35,8 @@ mod tests {
             (r"^[[:alpha:]_]+$", "ab_", true),
             (r"\bx\b", "éx", true),
             (r"^\.\[$", ".[", true),
+            (r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]*$", "Größe 1", true),
+            (r"^\p{Greek}+$", "abc", false),
         ] {
             assert_eq!(compile(pattern).expect(pattern).is_match(text), fits, "{pattern} {text}");
         }
