@@ -1,8 +1,10 @@
 //! API Priority and Fairness (KEP-1040): the default flow schemas and priority levels
-//! (`data/flow.txt`), and request classification. This module does no queuing.
+//! (`data/flow.txt`), request classification, and the seats and queues of the levels.
 mod flow_schema;
+pub mod priority_level;
+pub mod queues;
 
-pub use flow_schema::{FlowSchema, Requester};
+pub use flow_schema::{Distinguisher, FlowSchema, Requester};
 
 use serde_json::{Value, json};
 use std::sync::LazyLock;

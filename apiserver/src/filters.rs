@@ -1,6 +1,6 @@
 //! Filters that a request passes before it reaches its handler.
 pub mod holder;
 pub mod impersonation;
-pub mod max_in_flight;
 pub mod priority_and_fairness;
+pub mod seat;
 pub mod timeout;

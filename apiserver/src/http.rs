@@ -2,6 +2,7 @@
 //! request sizes and times, and passes each request to `ApiServer`.
 pub(crate) mod coalesce;
 pub(crate) mod forwarding;
+pub(crate) mod large_response;
 pub mod request;
 pub(crate) mod websocket;
 
@@ -10,9 +11,8 @@ use crate::filters::holder::Holder;
 use crate::http::request::{Chunks, Content, Duplex, Request, Response};
 use crate::limits::{
     ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_BYTES_PER_SECOND_MIN,
-    BODY_RATE_GRACE, BODY_READ_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT, GZIP_BYTES_MIN,
-    HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX,
-    STREAMS_MAX,
+    BODY_RATE_GRACE, BODY_READ_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT, HANDSHAKE_TIMEOUT,
+    HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX, STREAMS_MAX,
 };
 use crate::server::ApiServer;
 use api::status::Status;
@@ -22,9 +22,7 @@ use futures::future::{BoxFuture, Either, select};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY,
-};
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::limits::REQUEST_BYTES_MAX;
@@ -34,7 +32,6 @@ use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::convert::Infallible;
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -334,11 +331,6 @@ async fn serve(
         .contains_key(hyper::header::UPGRADE)
         .then(|| (hyper::upgrade::on(&mut incoming), slot.clone()));
     let (head, mut body) = incoming.into_parts();
-    let gzip = head
-        .headers
-        .get(ACCEPT_ENCODING)
-        .and_then(|value| value.to_str().ok())
-        .is_some_and(|text| text.contains("gzip"));
     let (method, uri, headers) = (head.method, head.uri, head.headers);
     let no_credentials = user.is_none() && !headers.contains_key(AUTHORIZATION);
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
@@ -353,7 +345,7 @@ async fn serve(
         };
         discard_body(body, bytes_max, time_max).await;
     }
-    to_hyper_response(response, gzip, upgrade)
+    to_hyper_response(response, upgrade)
 }
 
 /// Reads a body that is within the limits of size, time and rate.
@@ -398,20 +390,11 @@ async fn discard_body(mut body: Incoming, bytes_max: usize, time_max: Duration) 
 
 fn to_hyper_response(
     response: Response,
-    gzip: bool,
     upgrade: Option<(hyper::upgrade::OnUpgrade, Slot<Holder>)>,
 ) -> hyper::Response<BodyContent> {
     let Response { code, mut headers, content } = response;
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     let body = match content {
-        Content::Whole(bytes) if gzip && bytes.len() >= GZIP_BYTES_MIN => match compress(&bytes) {
-            Some(small) => {
-                headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-                headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-                BodyContent::Whole(Some(small))
-            }
-            None => BodyContent::Whole(Some(bytes)),
-        },
         Content::Whole(bytes) => BodyContent::Whole(Some(bytes)),
         Content::Chunks(chunks) => BodyContent::Chunks(chunks),
         Content::Upgrade(run) => {
@@ -435,15 +418,6 @@ fn to_hyper_response(
     *response.status_mut() = code;
     *response.headers_mut() = headers;
     response
-}
-
-fn compress(bytes: &[u8]) -> Option<Bytes> {
-    let mut encoder = flate2::write::GzEncoder::new(
-        Vec::with_capacity(bytes.len() / 4),
-        flate2::Compression::new(1),
-    );
-    encoder.write_all(bytes).ok()?;
-    encoder.finish().ok().map(Bytes::from)
 }
 
 /// A response body, complete or streaming.

@@ -22,9 +22,6 @@ pub const BODY_READ_TIMEOUT: Duration = Duration::from_secs(60);
 pub const BODY_BYTES_PER_SECOND_MIN: u64 = 1_024;
 /// How far a body may fall behind that rate.
 pub const BODY_RATE_GRACE: Duration = Duration::from_secs(10);
-/// How long a write may continue after another client has taken its place among the requests in
-/// flight.
-pub const EVICTED_WRITE_GRACE: Duration = Duration::from_secs(5);
 /// Timeout of a request that is not long-running (kube-apiserver's `--request-timeout`).
 pub const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// Idle timeout of a connection, as in kube-apiserver. Detection can take twice as long.
@@ -33,9 +30,17 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 /// Approximate size of the chunks in which lists and watches are sent.
 pub const CHUNK_BYTES: usize = 64 * 1024;
-/// Non-streaming responses of at least this size are compressed if the client accepts gzip, as in
-/// kube-apiserver.
-pub const GZIP_BYTES_MIN: usize = 128 * 1024;
+/// A list whose objects have more bytes is sent in chunks.
+pub const WHOLE_LIST_BYTES_MAX: usize = 4 * CHUNK_BYTES;
+/// Responses of at least this size are sent in pieces, and compressed if the client accepts gzip,
+/// as in kube-apiserver.
+pub const LARGE_RESPONSE_BYTES_MIN: usize = 128 * 1024;
+/// Size of such a piece. Compressing it takes about one `TURN`.
+pub const PIECE_BYTES: usize = 16 * 1024;
+/// How long a list or a large response computes before other requests run.
+pub const TURN: Duration = Duration::from_micros(100);
+/// Objects that a list selects from before it looks at the clock.
+pub const OBJECTS_PER_STEP: usize = 8;
 /// Conflicts after which a read-modify-write fails with 409. Each conflict means that another write
 /// succeeded, and a member has only a few hundred writes in flight.
 pub const WRITE_ATTEMPTS: usize = 1_024;
@@ -152,10 +157,18 @@ pub const WATCH_END_MAX: Duration = Duration::from_secs(5);
 pub const WATCH_SHARDS: usize = 16;
 /// Lock shards of a table of counters; a power of two.
 pub const METRIC_SHARDS: usize = 16;
-/// Concurrent read-only requests (kube-apiserver's `--max-requests-inflight`).
-pub const READS_IN_FLIGHT_MAX: usize = 400;
-/// Concurrent mutating requests (kube-apiserver's `--max-mutating-requests-inflight`).
-pub const MUTATIONS_IN_FLIGHT_MAX: usize = 200;
+/// The seats that the priority levels share on one member, as in kube-apiserver.
+pub const SEATS: usize = 600;
+/// Further seats for requests that match no flow schema.
+pub const UNCLASSIFIED_SEATS: usize = 50;
+/// A list takes one seat for this many objects, up to `REQUEST_SEATS_MAX`.
+pub const LIST_OBJECTS_PER_SEAT: usize = 100;
+pub const REQUEST_SEATS_MAX: usize = 10;
+/// Requests that wait without a seat for their body or for another server, shared fairly between
+/// clients.
+pub const UNSEATED_REQUESTS_MAX: usize = 400;
+/// How long a request that cannot be queued waits for its 429.
+pub const REJECTION_DELAY: Duration = Duration::from_millis(500);
 /// Size of an `Audit-ID` supplied by the client.
 pub const AUDIT_ID_BYTES_MAX: usize = 64;
 /// Size of a body in an audit event. A larger body is omitted and the event is marked as truncated.
@@ -168,8 +181,6 @@ pub const TAG_BYTES_MAX: usize = 64 * 1024;
 pub const GZIP_CHUNK_BYTES: usize = 4 * 1024;
 /// Ports of one port-forward over WebSocket channels.
 pub const FORWARD_PORTS_MAX: usize = 127;
-/// Larger lists are encoded as protobuf on a blocking thread.
-pub const PROTOBUF_INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Time for a SPDY client to open the streams of an exec or attach, as in Kubernetes.
 pub const STREAMS_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Time for a SPDY client to close the connection after its exec has ended.

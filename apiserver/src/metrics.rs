@@ -1,4 +1,5 @@
 //! Request counters and latency histograms, with kube-apiserver's metric names.
+pub mod flow_control;
 pub mod page;
 
 use crate::limits::METRIC_SHARDS;

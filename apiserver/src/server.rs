@@ -6,8 +6,8 @@
 //!    flow control headers and the audit event.
 //! 2. `serve`: authentication, impersonation, parsing of path and query.
 //! 3. `serve_resource`: timeout.
-//! 4. `filter`: audit, the member's health, authorization, max-in-flight; then the past view, the
-//!    body and the kind.
+//! 4. `filter`: audit, the member's health, authorization, priority and fairness; then the past
+//!    view, the body and the kind.
 //! 5. `handlers::dispatch`: the handler of the verb.
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server.
@@ -17,15 +17,16 @@ use crate::encoding::{object, pretty};
 use crate::extension::aggregation::forward::{self, Forwarded};
 use crate::extension::aggregation::routes::RemoteApi;
 use crate::filters::holder::Holder;
-use crate::filters::max_in_flight::InFlightGuard;
+use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
 use crate::handlers::non_resource::{self, NonResourceRequest};
+use crate::http::large_response::{self, Preferences};
 use crate::http::request::{PendingBody, Request, Response};
 use crate::limits::REQUEST_MAX;
 use crate::request::context::{AUDIT_ID, RequestContext};
 use crate::request::info::{self, RequestInfo, Route};
-use crate::request::options::Parameters;
+use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
 use crate::request::resolve;
 use crate::request::resource::{ResourceRequest, not_allowed};
 use crate::state::consistency;
@@ -67,8 +68,7 @@ impl ApiServer {
         self.handle_with(request, ready(Ok(body)).boxed()).await
     }
 
-    /// As `handle`, but reads `body` only after the request is authorized and within the in-flight
-    /// limit.
+    /// As `handle`, but reads `body` only after the request is authorized and has a seat.
     pub fn handle_with<'a>(
         &'a self,
         request: Request,
@@ -89,15 +89,15 @@ impl ApiServer {
             let mut context = RequestContext::new(&request);
             let accept = request.headers.get(ACCEPT).cloned();
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
-            let indent = pretty::is_requested(&request);
+            let mut preferences = Preferences::of(&request);
             let span = context.span.clone();
             let serving = serve(state, &mut context, connection, request, body).instrument(span);
             // A panic must not abort the other requests on the connection.
             let result = AssertUnwindSafe(serving).catch_unwind().await;
-            let response = match result {
-                Ok(Ok(response)) if indent && can_indent(&context) => pretty::indent(response),
+            preferences.indent =
+                preferences.indent && (matches!(result, Ok(Err(_))) || can_indent(&context));
+            let mut response = match result {
                 Ok(Ok(response)) => response,
-                Ok(Err(status)) if indent => pretty::indent(object::respond_error(accept, status)),
                 Ok(Err(status)) => object::respond_error(accept, status),
                 Err(_) => {
                     tracing::error!(
@@ -108,6 +108,15 @@ impl ApiServer {
                     Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
+            let is_large = connection.is_some()
+                && large_response::applies(&response)
+                && !context.long_running()
+                && !context.delegated;
+            let pace = is_large.then(|| state.turns.pace(context.flow_holder()));
+            if preferences.indent && !is_large {
+                response = pretty::indent(response);
+            }
+
             let code = response.code.as_u16();
             tracing::debug!(parent: &context.span, code, "request served");
             state.metrics.count_request(&context, code, rt::now().since(context.began));
@@ -116,8 +125,12 @@ impl ApiServer {
                 warnings if warnings.is_empty() => response,
                 warnings => response.warn(&warnings),
             };
-            let response = state.flows.add_headers(&state.member().view(), &context, response);
-            audit::record_response(state, context, response)
+            let response = state.flows.add_headers(state.member(), &context, response);
+            let response = audit::record_response(state, context, response);
+            match pace {
+                Some(pace) => large_response::send(response, preferences, pace),
+                None => response,
+            }
         })
     }
 
@@ -239,15 +252,17 @@ async fn serve_resource(
             .await;
     }
     if context.long_running() {
-        // For watches and streams, the timeout and the in-flight limit end before the handler
-        // starts.
-        let (request, _) =
+        // For watches and streams, the timeout ends before the handler starts.
+        let mut request =
             timeout::within(limit, pin!(filter(state, context, request, target, body))).await?;
+        if context.verb != "watch" {
+            request.seat = Seat::default();
+        }
         return dispatch(request, context.verb).await;
     }
     let serving = async {
-        let (request, in_flight) = filter(state, context, request, target, body).await?;
-        in_flight.handle(pin!(dispatch(request, context.verb))).await
+        let request = filter(state, context, request, target, body).await?;
+        dispatch(request, context.verb).await
     };
     timeout::within(limit, pin!(serving)).await
 }
@@ -260,7 +275,7 @@ async fn filter(
     request: ParsedRequest<'_>,
     target: Arc<RequestInfo>,
     body: PendingBody<'_>,
-) -> Result<(ResourceRequest, InFlightGuard), Status> {
+) -> Result<ResourceRequest, Status> {
     let ParsedRequest { mut http, user, path, query, as_of } = request;
     audit::request_received(state, context);
     // An unhealthy member does not even serve stale reads: its state may be wrong, or may never
@@ -291,60 +306,76 @@ async fn filter(
         history::authorize(state, &user, &attributes).await?;
     }
 
-    let mut in_flight = limit_in_flight(state, context, path, &user, reads_history).await?;
+    let seat = take_seat(state, context, path, &query, reads_history).await?;
 
     let past = match &as_of {
-        Some(moment) if reads_history => Some(
-            in_flight.read(Box::pin(history::view_at(state, moment, &user, &attributes))).await?,
-        ),
+        Some(moment) if reads_history => {
+            Some(Box::pin(history::view_at(state, moment, &user, &attributes)).await?)
+        }
         Some(_) => Some(state.member().view()),
         None => None,
     };
-    http.body = in_flight.receive(body).await?;
+    http.body = seat.receive(body).await?;
     context.body = http.body.clone();
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
     context.kind_served = true;
     let format = resolve::response_format(&http, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;
     let origin = context.origin();
-    Ok((
-        ResourceRequest {
-            state: state.clone(),
-            http,
-            user,
-            holder: context.holder(),
-            target,
-            kind,
-            query,
-            format,
-            past,
-            origin,
-        },
-        in_flight,
-    ))
+    let holder = context.holder();
+    let state = state.clone();
+    Ok(ResourceRequest {
+        state,
+        http,
+        user,
+        holder,
+        seat,
+        target,
+        kind,
+        query,
+        format,
+        past,
+        origin,
+    })
 }
 
-/// Counts the request as in flight. A long-running request counts only if it rebuilds a past view.
-async fn limit_in_flight(
+/// Waits for the request's seats. A stream needs one only if it rebuilds a past view.
+async fn take_seat(
+    state: &ServerState,
+    context: &mut RequestContext,
+    path: &str,
+    query: &Parameters,
+    reads_history: bool,
+) -> Result<Seat, Status> {
+    let is_stream = context.long_running() && context.verb != "watch";
+    // Health checks are exempt, so that an overloaded server is not reported as dead.
+    let seat = if is_stream && !reads_history || authorization::allows_anonymous(path) {
+        Seat::default()
+    } else {
+        let objects = listed_objects(state, context, query).unwrap_or(1);
+        let demand = state.flows.demand(state.member(), context, objects);
+        Seat::take(demand, timeout::of(query).unwrap_or(REQUEST_MAX) / 4).await?
+    };
+    // Wait on the seat, so that the seats also bound the requests that wait for the audit log.
+    audit::wait_for_sink(state, context).await;
+    Ok(seat)
+}
+
+/// How many objects a list may read; `None` for other requests.
+fn listed_objects(
     state: &ServerState,
     context: &RequestContext,
-    path: &str,
-    user: &UserInfo,
-    reads_history: bool,
-) -> Result<InFlightGuard, Status> {
-    // Health checks are exempt, so that an overloaded server is not reported as dead.
-    let counted =
-        (reads_history || !context.long_running()) && !authorization::allows_anonymous(path);
-    let guard = if counted {
-        let holder = (!user.is_administrator()).then(|| context.holder());
-        state.in_flight.enter(context.mutating(), holder)?
-    } else {
-        InFlightGuard::default()
-    };
-    // Wait with the guard held, so that the limit also bounds the requests that wait for the audit
-    // log.
-    guard.read(audit::wait_for_sink(state, context).map(Ok)).await?;
-    Ok(guard)
+    query: &Parameters,
+) -> Option<usize> {
+    let target = context.target.as_ref().filter(|_| context.verb == "list")?;
+    let view = state.member().view();
+    let kind = resolve::kind_in(state, &view, target)?;
+    let namespace = Some(target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
+    let options = list_options(query, false).ok()?;
+    let selects = !options.labels.is_empty() || !options.fields.is_empty();
+    let limit =
+        options.limit.filter(|_| !selects && options.freshness != ResourceVersionMatch::Any);
+    Some(view.count(&kind.resource, namespace).min(limit.unwrap_or(usize::MAX)))
 }
 
 /// The shorter chain of discovery, health checks and the other non-resource URLs.
@@ -360,7 +391,7 @@ async fn serve_non_resource(
     let limit = timeout::of(&query)?;
     audit::request_received(state, context);
     context.rule = Some(non_resource::authorize(state, &user, &http.method, path).await?);
-    let mut in_flight = limit_in_flight(state, context, path, &user, false).await?;
+    let seat = take_seat(state, context, path, &query, false).await?;
     // If the past view is forbidden or unavailable, discovery shows the current kinds. The client
     // then continues to its real request, which reports the reason.
     let past = match &as_of {
@@ -368,17 +399,16 @@ async fn serve_non_resource(
             if !authorization::allows_anonymous(path)
                 && history::allowed_in_any_namespace(state, &user) =>
         {
-            let past = pin!(timeout::within(limit, consistency::past(state, moment)));
-            in_flight.read(past).await.ok()
+            timeout::within(limit, consistency::past(state, moment)).await.ok()
         }
         _ => None,
     };
     if !matches!(http.method, Method::GET | Method::HEAD) {
-        http.body = in_flight.receive(body).await?;
+        http.body = seat.receive(body).await?;
         context.body = http.body.clone();
     }
     let request = NonResourceRequest { http: &http, user: &user, path, query: &query, past };
-    in_flight.handle(pin!(non_resource::serve(state, route, request))).await
+    non_resource::serve(state, route, request).await
 }
 
 /// The aggregated API server that has the path.
@@ -429,10 +459,11 @@ async fn serve_aggregated(
         return Err(Status::bad_request(message));
     }
 
-    let mut in_flight = limit_in_flight(state, context, path, &user, false).await?;
-    http.body = in_flight.receive(body).await?;
+    let seat = take_seat(state, context, path, &query, false).await?;
+    http.body = seat.receive(body).await?;
     context.body = http.body.clone();
-    drop(in_flight);
+    // Each aggregated server has its own limit of open requests.
+    drop(seat);
     forward::forward(state, &api, Forwarded { http, user: &user, context, limit }).await
 }
 
@@ -459,8 +490,8 @@ async fn serve_moment(
     if context.verb != "get" || request.as_of.is_some() {
         return Err(not_allowed());
     }
-    let in_flight = limit_in_flight(state, context, request.path, user, true).await?;
-    in_flight.read(pin!(history::resolve_moment(state, target))).await
+    let _seat = take_seat(state, context, request.path, &request.query, true).await?;
+    history::resolve_moment(state, target).await
 }
 
 /// Watches, streams, fixed documents and the responses of other servers are never reformatted.

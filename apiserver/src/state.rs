@@ -16,9 +16,8 @@ use crate::extension::aggregation::routes::{RouteCache, Routes};
 use crate::extension::client::ExtensionClient;
 use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
-use crate::filters::max_in_flight::MaxInFlight;
-use crate::filters::priority_and_fairness::FlowClassifier;
-use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, WATCH_SHARDS, WATCHES_MAX};
+use crate::filters::priority_and_fairness::FlowControl;
+use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, TURN, WATCH_SHARDS, WATCHES_MAX};
 use crate::metrics::Metrics;
 use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::state::metrics_source::MetricsSource;
@@ -32,6 +31,7 @@ use dashmap::DashMap;
 use expression_threads::ExpressionThreads;
 use model::revision::Revision;
 use rt::fair::{Slot, Slots};
+use rt::turns::Turns;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -93,7 +93,7 @@ pub(crate) struct ServerState {
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
     pub expressions: ExpressionThreads,
-    pub flows: FlowClassifier,
+    pub flows: FlowControl,
     /// The resource of each open watch.
     watches: DashMap<u64, Arc<str>, WatchIdHasher>,
     watch_slots: Slots<Holder>,
@@ -102,7 +102,8 @@ pub(crate) struct ServerState {
     stopping: AtomicBool,
     stop: Notify,
     pub metrics: Metrics,
-    pub in_flight: MaxInFlight,
+    /// The CPU time of lists and large responses.
+    pub turns: Turns<Holder>,
     /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
 }
@@ -120,14 +121,14 @@ impl ServerState {
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
             expressions: ExpressionThreads::default(),
-            flows: FlowClassifier::default(),
+            flows: FlowControl::default(),
             watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
             encoded_events: EncodedEventCache::default(),
             watch_ids: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             stop: Notify::new(),
             metrics: Metrics::default(),
-            in_flight: MaxInFlight::default(),
+            turns: Turns::new(TURN),
             pages: Mutex::default(),
         }
     }

@@ -58,11 +58,15 @@ async fn stalled_bodies_do_not_block_the_writes_of_another_user() {
         let request = request(UserInfo::new("first", &[]), Method::POST, REVIEWS);
         server.handle_with(request, std::future::pending().boxed())
     };
-    let mut stalled: Vec<_> = (0..200).map(stall).collect();
-    while !ask(&server, "GET", "/metrics", &[], "").await.body.contains("\"mutating\"} 200") {
-        assert!(stalled.iter_mut().all(|request| request.now_or_never().is_none()));
-        tokio::task::yield_now().await;
+    // More than all seats, and more than may wait without a seat.
+    let mut stalled: Vec<_> = (0..700).map(stall).collect();
+    for request in &mut stalled {
+        assert!(tokio::task::unconstrained(request).now_or_never().is_none());
     }
+    let metrics = ask(&server, "GET", "/metrics", &[], "").await.body;
+    let labels = r#"{flow_schema="global-default",priority_level="global-default"}"#;
+    assert!(metrics.contains(&format!("current_executing_requests{labels} 700\n")), "{metrics}");
+    assert!(metrics.contains(&format!("current_executing_seats{labels} 0\n")), "{metrics}");
 
     let second = Some(UserInfo::new("second", &[]));
     assert_eq!(ask_as(&server, second, "POST", REVIEWS, &[], "{}").await.code, 201);

@@ -1,9 +1,11 @@
-//! Flow schemas and priority levels: the defaults, their verbs, and the response headers that
-//! classify a request.
+//! Flow schemas and priority levels: the defaults, their verbs, the response headers that
+//! classify a request, queues, and lists that are encoded in turns.
 
-use crate::serve::{Reply, ask, ask_as, standalone};
+use crate::serve::{Reply, ask, ask_as, read_response, standalone};
 use api::user::UserInfo;
+use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
+use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
@@ -152,4 +154,109 @@ async fn both_kinds_have_every_verb_and_a_status() {
         let rest = ask(&api, "DELETE", &format!("{all}?labelSelector=t%3Dx"), &[], "").await;
         assert_eq!((rest.code, ask(&api, "GET", &one, &[], "").await.code), (200, 404));
     }
+}
+
+/// Sends all requests of everybody to a level without seats, which has places for two requests.
+async fn jail(api: &ApiServer) {
+    let queuing = json!({"queues": 1, "handSize": 1, "queueLengthLimit": 2});
+    let limited = json!({
+        "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0,
+        "limitResponse": {"type": "Queue", "queuing": queuing},
+    });
+    let level =
+        json!({"metadata": {"name": "jail"}, "spec": {"type": "Limited", "limited": limited}});
+    let mut schema =
+        ask(api, "GET", &format!("{GROUP}/flowschemas/catch-all"), &[], "").await.json();
+    schema["metadata"] = json!({"name": "jail"});
+    schema["spec"]["matchingPrecedence"] = 3.into();
+    schema["spec"]["priorityLevelConfiguration"]["name"] = "jail".into();
+    for (path, body) in [("prioritylevelconfigurations", level), ("flowschemas", schema)] {
+        let made = ask(api, "POST", &format!("{GROUP}/{path}"), &[], body.to_string()).await;
+        assert_eq!(made.code, 201, "{}", made.body);
+    }
+}
+
+async fn metric(api: &ApiServer, series: &str) -> String {
+    let page = ask(api, "GET", "/metrics", &[], "").await.body;
+    let prefix = format!("apiserver_flowcontrol_{series} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
+    value.unwrap_or_else(|| panic!("{series} is not in\n{page}")).to_owned()
+}
+
+#[tokio::test]
+async fn requests_wait_in_their_queue_until_their_level_has_seats() {
+    const LABELS: &str = r#"flow_schema="jail",priority_level="jail""#;
+    let api = standalone().await;
+    let nominal = metric(&api, r#"nominal_limit_seats{priority_level="global-default"}"#).await;
+    assert_eq!(nominal, "49", "as in kube-apiserver");
+    jail(&api).await;
+    let get =
+        |group, path| ask_as(&api, Some(UserInfo::new("ann", &[group])), "GET", path, &[], "");
+
+    let late = get("crew", "/api?timeout=200ms").await;
+    assert_eq!((late.code, late.headers["retry-after"].as_bytes()), (429, &b"1"[..]));
+    let mut queued = Box::pin(futures::future::join(get("crew", "/api"), get("crew", "/api")));
+    assert!(tokio::task::unconstrained(&mut queued).now_or_never().is_none());
+    assert_eq!(get("crew", "/api").await.code, 429);
+    assert_eq!(metric(&api, &format!("current_inqueue_requests{{{LABELS}}}")).await, "2");
+    for reason in ["time-out", "queue-full"] {
+        let series = format!("rejected_requests_total{{{LABELS},reason={reason:?}}}");
+        assert_eq!(metric(&api, &series).await, "1", "{reason}");
+    }
+    assert_eq!(get("crew", "/livez").await.code, 200);
+    assert_eq!(get("rutter:cluster-admins", "/api").await.code, 200);
+
+    let shares = r#"{"spec": {"limited": {"nominalConcurrencyShares": 1}}}"#;
+    let level = format!("{GROUP}/prioritylevelconfigurations/jail");
+    assert_eq!(ask(&api, "PATCH", &level, &[MERGE], shares).await.code, 200);
+    assert_eq!(get("crew", "/api").await.code, 200);
+    let (first, second) = queued.await;
+    assert_eq!((first.code, second.code), (200, 200));
+    assert_eq!(metric(&api, &format!("current_executing_seats{{{LABELS}}}")).await, "0");
+    assert_eq!(metric(&api, &format!("dispatched_requests_total{{{LABELS}}}")).await, "4");
+}
+
+#[tokio::test]
+async fn a_long_list_has_the_same_items_in_every_format() {
+    const PATH: &str = "/api/v1/namespaces/default/configmaps";
+    let api = standalone().await;
+    for number in 0..40 {
+        let annotations = json!({"text": "two\nlines\n\n", "padding": "x".repeat(9_000)});
+        let metadata = json!({"name": format!("c{number}"), "annotations": annotations});
+        let made = ask(&api, "POST", PATH, &[], json!({"metadata": metadata}).to_string()).await;
+        assert_eq!(made.code, 201);
+    }
+    let list = async |accept: &'static str| {
+        let request = Request {
+            method: hyper::Method::GET,
+            uri: PATH.parse().expect("a path"),
+            headers: [(hyper::header::ACCEPT, accept.parse().expect("a header"))]
+                .into_iter()
+                .collect(),
+            body: "".into(),
+            user: Some(UserInfo::cluster()),
+            from: None,
+        };
+        let response = api.handle(request).await;
+        assert!(matches!(response.content, Content::Chunks(_)), "{accept}");
+        read_response(response).await.2
+    };
+    let parse = |bytes: Vec<u8>| serde_json::from_slice::<Value>(&bytes).expect("JSON");
+    let metadata = |items: &Value, path: &str| -> Vec<Value> {
+        let items = items.as_array().expect("items").iter();
+        items.map(|item| item.pointer(path).expect("metadata").clone()).collect()
+    };
+
+    let json = parse(list("application/json").await);
+    let expected = metadata(&json["items"], "/metadata");
+    assert!(expected.len() >= 40);
+    let yaml = api::codec::yaml::parse(&list("application/yaml").await).expect("YAML");
+    assert!(yaml.value == json);
+    let table = parse(list("application/json;as=Table;g=meta.k8s.io;v=v1").await);
+    assert!(metadata(&table["rows"], "/object/metadata") == expected);
+    let partial = list("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await;
+    assert!(metadata(&parse(partial)["items"], "/metadata") == expected);
+    let protobuf = list("application/vnd.kubernetes.protobuf").await;
+    let padding = protobuf.iter().filter(|byte| **byte == b'x').count();
+    assert!(protobuf.starts_with(b"k8s\0") && padding / 9_000 == 40);
 }

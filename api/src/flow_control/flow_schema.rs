@@ -10,7 +10,16 @@ pub struct FlowSchema {
     pub precedence: i64,
     /// The priority level of matching requests.
     pub level: String,
+    /// `None`: all matching requests are one flow.
+    pub distinguisher: Option<Distinguisher>,
     rules: Vec<RulesWithSubjects>,
+}
+
+/// What the requests of one flow have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Distinguisher {
+    User,
+    Namespace,
 }
 
 type Patterns = Vec<Box<str>>;
@@ -57,6 +66,11 @@ impl FlowSchema {
             name: text(&meta["name"]),
             precedence: spec["matchingPrecedence"].as_i64().unwrap_or(i64::MAX),
             level: text(&spec["priorityLevelConfiguration"]["name"]),
+            distinguisher: match spec["distinguisherMethod"]["type"].as_str() {
+                Some("ByUser") => Some(Distinguisher::User),
+                Some("ByNamespace") => Some(Distinguisher::Namespace),
+                _ => None,
+            },
             rules: items(&spec["rules"]).map(RulesWithSubjects::of).collect(),
         }
     }

@@ -3,6 +3,12 @@
 use super::prelude::*;
 
 view! {
+    ExemptPriorityLevelConfiguration;
+    nominal_concurrency_shares "nominalConcurrencyShares": Option<i64>,
+    lendable_percent "lendablePercent": Option<i64>,
+}
+
+view! {
     FlowDistinguisherMethod;
     r#type "type": &'a str,
 }
@@ -48,6 +54,20 @@ view! {
 }
 
 view! {
+    LimitResponse;
+    r#type "type": &'a str,
+    queuing "queuing": QueuingConfiguration<'a>,
+}
+
+view! {
+    LimitedPriorityLevelConfiguration;
+    nominal_concurrency_shares "nominalConcurrencyShares": Option<i64>,
+    limit_response "limitResponse": LimitResponse<'a>,
+    lendable_percent "lendablePercent": Option<i64>,
+    borrowing_limit_percent "borrowingLimitPercent": Option<i64>,
+}
+
+view! {
     NonResourcePolicyRule;
     verbs "verbs": List<'a, &'a str>,
     non_resource_urls "nonResourceURLs": List<'a, &'a str>,
@@ -61,8 +81,47 @@ view! {
 }
 
 view! {
+    PriorityLevelConfiguration;
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
+    spec "spec": PriorityLevelConfigurationSpec<'a>,
+    status "status": PriorityLevelConfigurationStatus<'a>,
+}
+kind! {
+    PriorityLevelConfiguration, "flowcontrol.apiserver.k8s.io/v1",
+    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io"
+}
+
+view! {
+    PriorityLevelConfigurationCondition;
+    r#type "type": &'a str,
+    status "status": ConditionStatus,
+    last_transition_time "lastTransitionTime": Time<'a>,
+    reason "reason": &'a str,
+    message "message": &'a str,
+}
+
+view! {
     PriorityLevelConfigurationReference;
     name "name": &'a str,
+}
+
+view! {
+    PriorityLevelConfigurationSpec;
+    r#type "type": &'a str,
+    limited "limited": LimitedPriorityLevelConfiguration<'a>,
+    exempt "exempt": ExemptPriorityLevelConfiguration<'a>,
+}
+
+view! {
+    PriorityLevelConfigurationStatus;
+    conditions "conditions": List<'a, PriorityLevelConfigurationCondition<'a>>,
+}
+
+view! {
+    QueuingConfiguration;
+    queues "queues": Option<i64>,
+    hand_size "handSize": Option<i64>,
+    queue_length_limit "queueLengthLimit": Option<i64>,
 }
 
 view! {

@@ -112,7 +112,7 @@ impl<'a> DynamicAdmission<'a> {
         let context = self.context();
         let calls: Vec<_> =
             matching.iter().map(|(caller, shown)| caller.call(&context, shown)).collect();
-        let verdicts = futures::future::join_all(calls).await;
+        let verdicts = self.request.seat.wait_for(futures::future::join_all(calls)).await?;
         for (index, (verdict, (caller, _))) in verdicts.iter().zip(&matching).enumerate() {
             if matches!(verdict, Ok(Verdict::FailedOpen)) {
                 let key = format!("failed-open.{VALIDATING}round_0_index_{index}");
@@ -145,7 +145,7 @@ impl<'a> DynamicAdmission<'a> {
         let Webhook { name, configuration, .. } = &*caller.webhook;
         let context = self.context();
         let (record, mut changed) = (context.record, None);
-        match caller.call(&context, shown).await? {
+        match self.request.seat.wait_for(caller.call(&context, shown)).await?? {
             Verdict::Allowed { patch: None } => {}
             Verdict::Allowed { patch: Some(patch) } => {
                 let patched = patch::apply(self.request, shown, &patch).map_err(|reason| {

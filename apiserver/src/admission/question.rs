@@ -2,6 +2,7 @@
 use super::AdmissionChain;
 use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
+use crate::filters::seat::Seat;
 use crate::http::request::Request;
 use crate::limits::REQUEST_MAX;
 use crate::request::context::RequestOrigin;
@@ -151,6 +152,7 @@ fn request(
         user: user.clone(),
         // A tenant's workloads use the tenant's share of each webhook.
         holder: Holder::Namespace(key.namespace.clone()),
+        seat: Seat::default(),
         target: Arc::new(target),
         kind,
         query: Default::default(),

@@ -1,13 +1,12 @@
 //! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata
 //! only. Stored JSON is sent unchanged when possible.
 use crate::encoding::negotiation::{MetaVersion, ResponseFormat, error_format};
-use crate::http::request::{Content, Response};
+use crate::http::request::{Content, Response, YAML};
 use crate::request::resource::ResourceRequest;
-use api::codec::protobuf::encode::Encoder;
+use api::codec::protobuf::encode::{self, Encoder};
 use api::kind::{Kind, Schema};
 use api::status::Status;
 use bytes::Bytes;
-use hyper::header::HeaderValue;
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -104,14 +103,11 @@ pub fn respond(
         }
         ResponseFormat::Metadata(version) => Ok(Response::value(code, &metadata(version, object))),
         ResponseFormat::Table(version) => {
-            let mut response = table(
-                request,
-                version,
-                json!({"resourceVersion": object.revision.to_string()}),
-                std::slice::from_ref(object),
-            )?;
-            response.code = hyper::StatusCode::from_u16(code).unwrap_or(hyper::StatusCode::OK);
-            Ok(response)
+            let include = IncludeObject::of(request)?;
+            let row =
+                row(&VersionEncoder::of(request), version, include, object, table_time(request));
+            let meta = json!({"resourceVersion": object.revision.to_string()});
+            Ok(Response::value(code, &table(request, version, meta, &[row])))
         }
     }
 }
@@ -236,11 +232,29 @@ impl ProtobufEncoder {
         self.printer.object(&self.api_version, &self.kind, json)
     }
 
+    /// One item of a list.
+    ///
     /// # Errors
-    /// 500 if an object cannot be read.
-    pub fn list(&self, meta: &Value, objects: &[Arc<Object>]) -> Result<Vec<u8>, Status> {
-        let items = objects.iter().map(|object| self.version.bytes(object));
-        self.printer.list(&self.api_version, &self.list_kind, meta.to_string().as_bytes(), items)
+    /// 500 if the object cannot be read.
+    pub fn item(&self, object: &Object) -> Result<Vec<u8>, Status> {
+        self.printer.item(&self.version.bytes(object))
+    }
+
+    /// The bytes before and after the items of a list, which have `length` bytes.
+    ///
+    /// # Errors
+    /// 500 if `meta` is not an object.
+    pub fn around_items(
+        &self,
+        meta: &Value,
+        length: usize,
+    ) -> Result<(Vec<u8>, &'static [u8]), Status> {
+        encode::around_items(
+            &self.api_version,
+            &self.list_kind,
+            meta.to_string().as_bytes(),
+            length,
+        )
     }
 }
 
@@ -248,33 +262,27 @@ impl ProtobufEncoder {
 /// 500 if the value has no YAML form.
 pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
     let text = api::codec::yaml::print(value)?;
-    Ok(Response::new(
-        code,
-        HeaderValue::from_static("application/yaml"),
-        Content::Whole(text.into()),
-    ))
+    Ok(Response::new(code, YAML, Content::Whole(text.into())))
 }
 
-/// # Errors
-/// 400 for an unknown `includeObject`.
+/// A Table of the request's kind.
+#[must_use]
 pub fn table(
     request: &ResourceRequest,
     meta_version: MetaVersion,
     meta: Value,
-    objects: &[Arc<Object>],
-) -> Result<Response, Status> {
-    let include = IncludeObject::of(request)?;
-    let columns = api::table::columns(&request.kind);
-    // Under `/asof/`, ages are relative to that moment.
-    let now = request.past.as_ref().map_or_else(rt::wall, |past| past.time());
-    let version = VersionEncoder::of(request);
-    let rows: Vec<Value> =
-        objects.iter().map(|object| row(&version, meta_version, include, object, now)).collect();
-    let table = json!({
+    rows: &[Value],
+) -> Value {
+    json!({
         "kind": "Table", "apiVersion": meta_version.api_version(), "metadata": meta,
-        "columnDefinitions": columns, "rows": rows,
-    });
-    Ok(Response::value(200, &table))
+        "columnDefinitions": api::table::columns(&request.kind), "rows": rows,
+    })
+}
+
+/// The time to which the ages in a table are relative: now, or the moment of `/asof/`.
+#[must_use]
+pub fn table_time(request: &ResourceRequest) -> Millis {
+    request.past.as_ref().map_or_else(rt::wall, |past| past.time())
 }
 
 /// The `includeObject` parameter: how much of the object a table row contains.

@@ -1,5 +1,5 @@
-//! Names the client whose share of a limit a connection, request or watch uses (`rt::fair`). It
-//! takes the place of the flow distinguisher of Kubernetes' API Priority and Fairness.
+//! Names the client whose share of a limit a connection, request or watch uses (`rt::fair`). It is
+//! also the flow distinguisher `ByUser` of API Priority and Fairness.
 use api::user::{ANONYMOUS, UserInfo};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +15,6 @@ pub enum Holder {
 }
 
 impl Holder {
-    /// `user` is the authenticated user, not an impersonated one, whose name the client chooses.
     pub fn of(user: Option<&UserInfo>, from: Option<IpAddr>) -> Self {
         let Some(user) = user.filter(|user| &*user.name != ANONYMOUS) else {
             return Self::Address(from.map(rt::fair::address_holder));

@@ -1,11 +1,12 @@
 //! Renders `/metrics` in the Prometheus text format.
-use super::{BOUNDS, LabelHasher, Metrics};
+use super::flow_control::REASONS;
+use super::{BOUNDS, Histogram, LabelHasher, Metrics};
 use crate::state::ServerState;
 use dashmap::DashMap;
 use rt::process::Usage;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// All metrics of this server and its member.
 #[must_use]
@@ -21,7 +22,9 @@ pub fn render(state: &ServerState) -> String {
         page.line("apiserver_request_total", &labels, value);
     }
     page.durations(metrics);
-    let (reads, changes) = state.in_flight.counts();
+    page.flow_schemas(state);
+    page.priority_levels(state);
+    let [reads, changes] = state.flows.dispatcher.in_flight.each_ref().map(gauge);
     page.family(
         "apiserver_current_inflight_requests",
         "gauge",
@@ -65,6 +68,10 @@ pub fn render(state: &ServerState) -> String {
 }
 
 fn load(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
+}
+
+fn gauge(counter: &AtomicUsize) -> usize {
     counter.load(Ordering::Relaxed)
 }
 
@@ -172,28 +179,68 @@ impl MetricsPage {
         let known: BTreeMap<String, ()> =
             metrics.durations.iter().map(|entry| (entry.key().clone(), ())).collect();
         for labels in known.into_keys() {
-            let Some(durations) = metrics.durations.get(&labels) else { continue };
-            let mut below = 0;
-            for (bound, bucket) in BOUNDS.iter().zip(&durations.buckets) {
-                below += load(bucket);
-                self.line(
-                    &format!("{NAME}_bucket"),
-                    &format!("{labels},le=\"{}\"", seconds(*bound)),
-                    below,
-                );
+            if let Some(durations) = metrics.durations.get(&labels) {
+                self.histogram(NAME, &labels, &durations);
             }
-            self.line(
-                &format!("{NAME}_bucket"),
-                &format!("{labels},le=\"+Inf\""),
-                load(&durations.count),
-            );
-            let micros = load(&durations.micros);
-            self.line(
-                &format!("{NAME}_sum"),
-                &labels,
-                format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000),
-            );
-            self.line(&format!("{NAME}_count"), &labels, load(&durations.count));
+        }
+    }
+
+    fn histogram(&mut self, name: &str, labels: &str, histogram: &Histogram) {
+        let (bucket_name, count) = (format!("{name}_bucket"), load(&histogram.count));
+        let mut below = 0;
+        for (bound, bucket) in BOUNDS.iter().zip(&histogram.buckets) {
+            below += load(bucket);
+            self.line(&bucket_name, &format!("{labels},le=\"{}\"", seconds(*bound)), below);
+        }
+        self.line(&bucket_name, &format!("{labels},le=\"+Inf\""), count);
+        let micros = load(&histogram.micros);
+        let sum = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+        self.line(&format!("{name}_sum"), labels, sum);
+        self.line(&format!("{name}_count"), labels, count);
+    }
+
+    fn flow_schemas(&mut self, state: &ServerState) {
+        const DISPATCHED: &str = "apiserver_flowcontrol_dispatched_requests_total";
+        const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
+        const QUEUED: &str = "apiserver_flowcontrol_current_inqueue_requests";
+        const EXECUTING: &str = "apiserver_flowcontrol_current_executing_requests";
+        const SEATS: &str = "apiserver_flowcontrol_current_executing_seats";
+        const WAITS: &str = "apiserver_flowcontrol_request_wait_duration_seconds";
+        self.family(DISPATCHED, "counter", "Requests that have started.");
+        self.family(REJECTED, "counter", "Requests that got 429, by reason.");
+        self.family(QUEUED, "gauge", "Requests that wait in a queue.");
+        self.family(EXECUTING, "gauge", "Requests that have started and not ended.");
+        self.family(SEATS, "gauge", "Seats in use.");
+        self.family(WAITS, "histogram", "Time in the queue of the requests that have started.");
+        for schema in &state.flows.configuration(state.member()).schemas {
+            let (rules, metrics) = (&schema.rules, &schema.metrics);
+            let labels = format!("flow_schema={:?},priority_level={:?}", rules.name, rules.level);
+            self.line(DISPATCHED, &labels, load(&metrics.waits.count));
+            self.line(QUEUED, &labels, gauge(&metrics.queued));
+            self.line(EXECUTING, &labels, gauge(&metrics.executing));
+            self.line(SEATS, &labels, gauge(&metrics.seats));
+            for (reason, count) in REASONS.iter().zip(&metrics.rejected) {
+                self.line(REJECTED, &format!("{labels},reason={reason:?}"), gauge(count));
+            }
+            if load(&metrics.waits.count) > 0 {
+                self.histogram(WAITS, &format!("execute=\"true\",{labels}"), &metrics.waits);
+            }
+        }
+    }
+
+    fn priority_levels(&mut self, state: &ServerState) {
+        let name = |limit: &str| format!("apiserver_flowcontrol_{limit}_limit_seats");
+        self.family(&name("nominal"), "gauge", "The level's share of the seats.");
+        self.family(&name("lower"), "gauge", "Seats that the level never lends.");
+        self.family(&name("upper"), "gauge", "The most seats, with borrowed ones.");
+        self.family(&name("current"), "gauge", "Seats that the level could use now.");
+        for (level_name, level) in &state.flows.configuration(state.member()).levels {
+            let labels = format!("priority_level={level_name:?}");
+            let current = state.flows.dispatcher.change(|queues| queues.current_limit(level.uid));
+            self.line(&name("nominal"), &labels, level.limits.nominal);
+            self.line(&name("lower"), &labels, level.limits.lower());
+            self.line(&name("upper"), &labels, level.limits.upper);
+            self.line(&name("current"), &labels, current);
         }
     }
 

@@ -1,10 +1,10 @@
-//! GET of a collection, with pagination. A JSON list concatenates the stored bytes without decoding
-//! them.
+//! GET of a collection, with pagination.
+mod encoder;
+
 use crate::authorization::history::{self, SecretRedactor};
-use crate::encoding::negotiation::ResponseFormat;
-use crate::encoding::object;
-use crate::http::request::{Content, JSON, Response};
-use crate::limits::{CHUNK_BYTES, CONTINUE_MILLIS_MAX, PROTOBUF_INLINE_BYTES_MAX};
+use crate::filters::holder::Holder;
+use crate::http::request::Response;
+use crate::limits::{CONTINUE_MILLIS_MAX, OBJECTS_PER_STEP};
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
 use crate::request::resource::ResourceRequest;
@@ -12,10 +12,10 @@ use crate::state::consistency;
 use api::status::Status;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::revision::Revision;
+use rt::turns::Pace;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
@@ -32,7 +32,8 @@ pub(crate) struct ListPage {
 /// As `Selection::new` and `consistency::view`; 410 for an expired continue token.
 pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(request, options)?;
-    let page = page(request, options, &selection).await?;
+    let mut pace = request.pace();
+    let page = page(request, options, &selection, &mut pace).await?;
     let mut meta = json!({"resourceVersion": page.view.revision().to_string()});
     if let Some(token) = page.continuing {
         meta["continue"] = token.into();
@@ -40,7 +41,7 @@ pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Re
     if let Some(remaining) = page.remaining {
         meta["remainingItemCount"] = remaining.into();
     }
-    respond(request, meta, page.objects).await
+    Box::pin(encoder::respond(request, meta, page.objects, pace)).await
 }
 
 /// Encodes the objects as a list in the requested format.
@@ -52,45 +53,39 @@ pub async fn respond(
     meta: Value,
     objects: Vec<Arc<Object>>,
 ) -> Result<Response, Status> {
-    match request.format {
-        ResponseFormat::Json => Ok(json_list(request, &meta, objects)),
-        ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
-            let encoder = object::ProtobufEncoder::of(request)?;
-            if objects.iter().map(|object| object.bytes.len()).sum::<usize>()
-                <= PROTOBUF_INLINE_BYTES_MAX
-            {
-                return Ok(Response::protobuf(200, encoder.list(&meta, &objects)?));
-            }
-            let encoded = rt::blocking("protobuf", move || encoder.list(&meta, &objects)).await;
-            let encoded = encoded.unwrap_or_else(|_| {
-                Err(Status::internal("encoding of the list was interrupted"))
-            })?;
-            Ok(Response::protobuf(200, encoded))
-        }
-        ResponseFormat::Table(version) => object::table(request, version, meta, &objects),
-        ResponseFormat::Metadata(version) => {
-            let items: Vec<Value> =
-                objects.iter().map(|object| object::metadata(version, object)).collect();
-            let list = json!({
-                "kind": "PartialObjectMetadataList", "apiVersion": version.api_version(),
-                "metadata": meta, "items": items,
-            });
-            Ok(Response::value(200, &list))
-        }
-        ResponseFormat::Yaml => {
-            let items: Vec<Value> =
-                objects.iter().map(|object| object::value(request, object)).collect();
-            let (kind, version) = (&*request.kind.list_kind, request.kind.api_version());
-            object::yaml(
-                200,
-                &json!({"kind": kind, "apiVersion": version, "metadata": meta, "items": items}),
-            )
-        }
-    }
+    Box::pin(encoder::respond(request, meta, objects, request.pace())).await
 }
 
-/// The selected objects of `view`, ordered by namespace and name.
-pub fn selected<'a>(
+/// The first `limit` selected objects of `view` that follow `after`, ordered by namespace and name.
+///
+/// # Errors
+/// As `SecretRedactor::object`.
+pub(crate) async fn select(
+    request: &ResourceRequest,
+    view: &View,
+    selection: &Selection,
+    (after, limit): (Option<(&str, &str)>, usize),
+    pace: &mut Pace<Holder>,
+) -> Result<Vec<Arc<Object>>, Status> {
+    let redactor = SecretRedactor::of(request, view);
+    let mut objects = Vec::new();
+    for (index, object) in candidates(request, view, selection, after).enumerate() {
+        if index % OBJECTS_PER_STEP == 0 {
+            pace.step().await;
+        }
+        if selection.matches(object) {
+            objects.push(redactor.object(object)?);
+        }
+        if objects.len() == limit {
+            break;
+        }
+    }
+    Ok(objects)
+}
+
+/// The objects that the indexes cannot exclude. The field index is also ordered by namespace and
+/// name, so a page may end anywhere.
+fn candidates<'a>(
     request: &ResourceRequest,
     view: &'a View,
     selection: &'a Selection,
@@ -102,22 +97,12 @@ pub fn selected<'a>(
         selection.name(),
         after,
     ) {
-        return Box::new(
-            view.get(resource, namespace, name)
-                .into_iter()
-                .filter(|object| selection.matches(object)),
-        );
+        return Box::new(view.get(resource, namespace, name).into_iter());
     }
     if let (Some(node), "pods", None) = (selection.node(), resource, after) {
-        return Box::new(
-            view.list_by_field("pods", "spec.nodeName", node)
-                .filter(|object| selection.matches(object)),
-        );
+        return Box::new(view.list_by_field("pods", "spec.nodeName", node));
     }
-    Box::new(
-        view.list_after(resource, selection.namespace(), after)
-            .filter(|object| selection.matches(object)),
-    )
+    Box::new(view.list_after(resource, selection.namespace(), after))
 }
 
 /// # Errors
@@ -126,6 +111,7 @@ pub(crate) async fn page(
     request: &ResourceRequest,
     options: &ListOptions,
     selection: &Selection,
+    pace: &mut Pace<Holder>,
 ) -> Result<ListPage, Status> {
     let token = options.continuing.as_deref().map(ContinueToken::parse).transpose()?;
     let view = match (&request.past, &token) {
@@ -149,23 +135,12 @@ pub(crate) async fn page(
     } else {
         options.limit
     };
-    let redactor = SecretRedactor::of(request, &view);
-    let Some(limit) = limit else {
-        let objects =
-            selected(request, &view, selection, after).map(|object| redactor.object(object));
-        let objects = objects.collect::<Result<_, _>>()?;
-        return Ok(ListPage { view, objects, continuing: None, remaining: None });
-    };
-    let mut objects = Vec::with_capacity(limit.min(1_024));
-    let mut more = false;
-    // The field index is also ordered by namespace and name, so a page may end anywhere.
-    for object in selected(request, &view, selection, after) {
-        if objects.len() == limit {
-            more = true;
-            break;
-        }
-        objects.push(redactor.object(object)?);
-    }
+    let limit = limit.unwrap_or(usize::MAX);
+    // One more object shows whether another page follows.
+    let range = (after, limit.saturating_add(1));
+    let mut objects = select(request, &view, selection, range, pace).await?;
+    let more = objects.len() > limit;
+    objects.truncate(limit);
     let mut page = ListPage { view, objects, continuing: None, remaining: None };
     if let (true, Some(last)) = (more, page.objects.last()) {
         let before = token.as_ref().map_or(0, |token| token.returned);
@@ -262,53 +237,6 @@ impl ContinueToken {
             status
         })
     }
-}
-
-/// Concatenates the objects' bytes into a JSON list. A large list is streamed in chunks.
-fn json_list(request: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>) -> Response {
-    let kind = Value::from(&*request.kind.list_kind);
-    let mut head = format!(
-        "{{\"kind\":{kind},\"apiVersion\":{},\"metadata\":{meta},\"items\":[",
-        Value::from(request.kind.api_version())
-    );
-    let size: usize = objects.iter().map(|object| object.bytes.len() + 1).sum();
-    if head.len() + size <= CHUNK_BYTES * 4 {
-        head.reserve_exact(size + 3);
-        let mut whole = head.into_bytes();
-        for (number, object) in objects.iter().enumerate() {
-            if number > 0 {
-                whole.push(b',');
-            }
-            whole.extend_from_slice(&object::bytes(request, object));
-        }
-        whole.extend_from_slice(b"]}\n");
-        return Response::json(200, whole);
-    }
-    let version = object::VersionEncoder::of(request);
-    let state = (Some(head.into_bytes()), objects.into_iter(), version, true);
-    let chunks =
-        futures::stream::unfold(state, |(buffer, mut objects, version, mut first)| async move {
-            let mut buffer = buffer?;
-            buffer.reserve(CHUNK_BYTES);
-            loop {
-                let Some(object) = objects.next() else {
-                    buffer.extend_from_slice(b"]}\n");
-                    return Some((Bytes::from(buffer), (None, objects, version, first)));
-                };
-                if !first {
-                    buffer.push(b',');
-                }
-                first = false;
-                buffer.extend_from_slice(&version.bytes(&object));
-                if buffer.len() >= CHUNK_BYTES {
-                    return Some((
-                        Bytes::from(buffer),
-                        (Some(Vec::new()), objects, version, first),
-                    ));
-                }
-            }
-        });
-    Response::new(200, JSON, Content::Chunks(Box::pin(chunks)))
 }
 
 #[cfg(test)]

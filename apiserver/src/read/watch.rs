@@ -7,7 +7,7 @@ mod definition;
 pub mod encoded_events;
 mod encoder;
 
-use crate::authorization::history::{self, SecretRedactor};
+use crate::authorization::history;
 use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
@@ -15,7 +15,7 @@ use crate::http::websocket::{self, Handshake};
 use crate::limits::{
     BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN,
 };
-use crate::read::list::selected;
+use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
 use crate::request::resource::ResourceRequest;
@@ -34,6 +34,7 @@ use model::object::Object;
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
 use rt::fair::Slot;
+use rt::turns::Pace;
 use std::sync::Arc;
 use std::time::Duration;
 use store::watch::{Batch, RevisionTooOld};
@@ -59,7 +60,8 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         matches!(request.format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
     let definition = DefinitionWatch::of(&request);
     let stream = WatchStream {
-        initial: initial.into_iter().flatten().collect::<Vec<_>>().into_iter(),
+        initial: initial.unwrap_or_default().into_iter(),
+        pace: request.pace(),
         initial_bookmark_due: options.initial_events == Some(true),
         from,
         source,
@@ -188,9 +190,9 @@ async fn start(
         (_, Some(false)) => return Ok((None, view.revision())),
         _ => {}
     }
-    let redactor = SecretRedactor::of(request, &view);
-    let objects = selected(request, &view, selection, None).map(|object| redactor.object(object));
-    Ok((Some(objects.collect::<Result<_, _>>()?), view.revision()))
+    let (all, mut pace) = ((None, usize::MAX), request.pace());
+    let objects = list::select(request, &view, selection, all, &mut pace).await?;
+    Ok((Some(objects), view.revision()))
 }
 
 /// When an idle watch wakes next: at its timeout, or for a bookmark. Bookmarks are sent every
@@ -205,6 +207,8 @@ fn next_wake(deadline: rt::Instant, bookmarks: bool) -> rt::Instant {
 
 struct WatchStream {
     initial: std::vec::IntoIter<Arc<Object>>,
+    /// The initial events take turns with lists.
+    pace: Pace<Holder>,
     /// The bookmark that ends the initial events has yet to be sent.
     initial_bookmark_due: bool,
     from: Revision,
@@ -243,6 +247,7 @@ impl WatchStream {
         }
         let mut chunk = Chunk::default();
         for object in self.initial.by_ref() {
+            self.pace.step().await;
             self.encoder.object(chunk.buffer(), "ADDED", &object);
             if chunk.len() >= CHUNK_BYTES {
                 return Some(chunk.bytes());

@@ -73,6 +73,8 @@ pub struct RequestContext {
     /// The request is passed to an aggregated API server.
     pub delegated: bool,
     pub rule: Option<Arc<str>>,
+    /// The uids of the flow schema and the priority level, once the request asks for its seat.
+    pub flow_uids: Option<Arc<[String; 2]>>,
     pub dry_run: bool,
     pub admission: AdmissionRecord,
     /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
@@ -101,6 +103,7 @@ impl RequestContext {
             kind_served: false,
             delegated: false,
             rule: None,
+            flow_uids: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
             admission: AdmissionRecord::default(),
             span: tracing::debug_span!(
@@ -113,9 +116,15 @@ impl RequestContext {
         }
     }
 
-    /// The client whose share of the limits the request uses.
+    /// The client whose share of the connections and watches the request uses.
     pub(crate) fn holder(&self) -> Holder {
         Holder::of(self.user.as_ref(), self.from)
+    }
+
+    /// The client whose share of the seats and turns the request uses. As in Kubernetes, it is the
+    /// impersonated user.
+    pub(crate) fn flow_holder(&self) -> Holder {
+        Holder::of(self.actor(), self.from)
     }
 
     /// The path and query, without the scheme and host that HTTP/2 URIs include.
@@ -176,7 +185,7 @@ impl RequestContext {
         AuditAttributes { user, groups, request: attempt }
     }
 
-    /// Whether this is a watch or a stream. These have no timeout and do not count as in flight.
+    /// Whether this is a watch or a stream. These have no timeout.
     #[must_use]
     pub fn long_running(&self) -> bool {
         let stream = |target: &Arc<RequestInfo>| {

@@ -1,6 +1,7 @@
 //! An authorized request for a resource whose kind is known: the input of every handler.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
+use crate::filters::seat::Seat;
 use crate::http::request::Request;
 use crate::request::context::RequestOrigin;
 use crate::request::info::RequestInfo;
@@ -10,6 +11,7 @@ use api::kind::Kind;
 use api::status::Status;
 use api::user::UserInfo;
 use model::object::key::Key;
+use rt::turns::Pace;
 use std::sync::Arc;
 use store::view::View;
 
@@ -19,6 +21,7 @@ pub struct ResourceRequest {
     pub user: UserInfo,
     /// The client whose share of the limits the request uses.
     pub holder: Holder,
+    pub(crate) seat: Seat,
     pub target: Arc<RequestInfo>,
     pub kind: Arc<Kind>,
     pub query: Parameters,
@@ -34,6 +37,11 @@ impl ResourceRequest {
     #[must_use]
     pub fn key(&self, name: &str) -> Key {
         Key::new(&self.kind.resource, &self.target.namespace, name)
+    }
+
+    /// Divides long work for this request into turns.
+    pub(crate) fn pace(&self) -> Pace<Holder> {
+        self.state.turns.pace(Holder::of(Some(&self.user), self.http.from))
     }
 
     #[must_use]

@@ -23,7 +23,7 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     let list = list_options(&request.query, false)?;
     let selection = Selection::new(request, &list)?;
     // With a limit, only the page that a list would return is deleted.
-    let mut objects = page(request, &list, &selection).await?.objects;
+    let mut objects = page(request, &list, &selection, &mut request.pace()).await?.objects;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
     let view = request.state.member().view();
     // A conflict in a batch would make webhooks see all of its objects again.

@@ -1,12 +1,13 @@
 //! Clock, random numbers and task spawning. In production they come from tokio and the operating
 //! system; in a simulation, from the current thread's `World`. Other crates must use these
 //! functions, so that simulations are deterministic. `fair` shares limits between the tasks of
-//! different clients.
+//! different clients, and `turns` shares CPU time.
 #![warn(missing_docs)]
 pub mod fair;
 pub mod process;
 mod race;
 mod runtime;
+pub mod turns;
 pub use race::race;
 pub use runtime::{
     Instant, JoinError, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep,

@@ -21,7 +21,7 @@ const KINDS: &[(&str, &str)] = &[
     ("core_v1", "PersistentVolume PersistentVolumeClaim ResourceQuota"),
     ("core_v1", "Secret Service ServiceAccount"),
     ("discovery_v1", "EndpointSlice"),
-    ("flowcontrol_v1", "FlowSchema"),
+    ("flowcontrol_v1", "FlowSchema PriorityLevelConfiguration"),
     ("networking_v1", "Ingress IngressClass IPAddress NetworkPolicy ServiceCIDR"),
     ("node_v1", "RuntimeClass"),
     ("policy_v1", "PodDisruptionBudget"),

@@ -52,37 +52,35 @@ impl Encoder {
         Ok(out.take())
     }
 
-    /// Encodes a list. `meta` is the JSON of its ListMeta.
+    /// Encodes `json` as one item of a list.
     ///
     /// # Errors
-    /// 500 if an item is not a JSON object.
-    pub fn list<B: AsRef<[u8]>>(
-        self,
-        api_version: &str,
-        kind: &str,
-        meta: &[u8],
-        items: impl DoubleEndedIterator<Item = B>,
-    ) -> Result<Vec<u8>, Status> {
-        let mut out = ReverseWriter::new(LIST_BYTES);
-        out.put(NO_CONTENT_TYPE);
-        let start = out.written();
-        for item in items.rev() {
-            let mut fields = read(item.as_ref(), self.message).map_err(encoding_error)?;
-            let mark = out.written();
-            message(&mut out, self.message, &mut fields);
-            out.close(2, mark);
-        }
-        let mark = out.written();
-        message(
-            &mut out,
-            plans().list_meta,
-            &mut read(meta, plans().list_meta).map_err(encoding_error)?,
-        );
-        out.close(1, mark);
-        out.close(2, start);
-        envelope(&mut out, api_version, kind);
+    /// 500 if `json` is not a JSON object.
+    pub fn item(self, json: &[u8]) -> Result<Vec<u8>, Status> {
+        let mut out = ReverseWriter::new(json.len());
+        message(&mut out, self.message, &mut read(json, self.message).map_err(encoding_error)?);
+        out.close(2, 0);
         Ok(out.take())
     }
+}
+
+/// The bytes before and after the items of a list, which have `length` bytes. `meta` is the JSON of
+/// its ListMeta.
+///
+/// # Errors
+/// 500 if `meta` is not a JSON object.
+pub fn around_items(
+    api_version: &str,
+    kind: &str,
+    meta: &[u8],
+    length: usize,
+) -> Result<(Vec<u8>, &'static [u8]), Status> {
+    let (mut out, list_meta) = (ReverseWriter::new(ENVELOPE_BYTES), plans().list_meta);
+    message(&mut out, list_meta, &mut read(meta, list_meta).map_err(encoding_error)?);
+    out.close(1, 0);
+    out.head(2, out.written() + length);
+    envelope(&mut out, api_version, kind);
+    Ok((out.take(), NO_CONTENT_TYPE))
 }
 
 /// Appends a watch frame with the event type and the object in `envelope`.
@@ -104,8 +102,6 @@ pub fn event(buffer: &mut Vec<u8>, what: &str, envelope: &[u8]) {
 const ENVELOPE_BYTES: usize = 128;
 /// The approximate overhead of a watch event.
 const EVENT_BYTES: usize = 32;
-/// The initial buffer size for a list.
-const LIST_BYTES: usize = 4_096;
 /// Unknown's contentEncoding and contentType, both empty.
 const NO_CONTENT_TYPE: &[u8] = &[0x1a, 0, 0x22, 0];
 

@@ -1,6 +1,6 @@
 //! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round
 //! trips of random objects.
-use super::{Encoder, event};
+use super::{Encoder, around_items, event};
 use crate::codec::protobuf::parse;
 use crate::schema::structure::{Message, MessageField, Shape, Type, message, messages};
 use proptest::prelude::*;
@@ -99,9 +99,10 @@ fn a_status_a_list_and_an_event_encode_to_the_expected_bytes() {
         r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{}}"#,
     ];
     let printer = Encoder::of("api.core.v1.ConfigMap").expect("a kind");
-    let list = printer
-        .list("v1", "ConfigMapList", br#"{"resourceVersion":"7"}"#, items.iter())
-        .expect("a list");
+    let items = items.map(|item| printer.item(item.as_bytes()).expect("an item")).concat();
+    let meta = br#"{"resourceVersion":"7"}"#;
+    let (head, tail) = around_items("v1", "ConfigMapList", meta, items.len()).expect("a list");
+    let list = [&head, &items, tail].concat();
     let raw = [
         part(1, &part(2, b"7")),
         part(2, &part(1, &part(1, b"a"))),

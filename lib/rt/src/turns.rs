@@ -1,0 +1,168 @@
+//! Shares CPU time between clients whose requests compute for a long time, such as lists.
+//!
+//! Such a request calls `Pace::step` often, and waits there for a new turn when its turn is over.
+//! Clients get turns in rotation, however many requests they have. A task grants one turn, and then
+//! yields until its thread has nothing else to run. So other work waits for at most one turn, and a
+//! request that is no longer polled, because its client does not read, delays nobody.
+//!
+//! In a simulation computing takes no time, so nothing waits.
+use crate::runtime::{Instant, now, simulated, spawn};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The turns of holders of type `K`. Clones share the turns.
+#[derive(Clone)]
+pub struct Turns<K>(Arc<Shared<K>>);
+
+struct Shared<K> {
+    length: Duration,
+    threads: usize,
+    rotation: Mutex<Rotation<K>>,
+}
+
+struct Rotation<K> {
+    /// Each holder that has a waiting request, once. The first gets the next turn.
+    order: VecDeque<K>,
+    waiting: BTreeMap<K, VecDeque<oneshot::Sender<()>>>,
+    /// The number of waiting requests.
+    requests: usize,
+    /// Each task that grants turns has a clone.
+    tasks: Arc<()>,
+}
+
+impl<K: Ord + Clone + Send + 'static> Turns<K> {
+    /// Turns of this length, on at most half of the cores.
+    #[must_use]
+    pub fn new(length: Duration) -> Self {
+        let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get() / 2);
+        let rotation = Rotation {
+            order: VecDeque::new(),
+            waiting: BTreeMap::new(),
+            requests: 0,
+            tasks: Arc::default(),
+        };
+        Self(Arc::new(Shared { length, threads: threads.max(1), rotation: Mutex::new(rotation) }))
+    }
+
+    /// The pace of one request. Its first step waits for a turn.
+    #[must_use]
+    pub fn pace(&self, holder: K) -> Pace<K> {
+        Pace { turns: self.clone(), holder, turn_ends: Instant(0) }
+    }
+
+    fn enqueue(&self, holder: &K) -> oneshot::Receiver<()> {
+        let (send, receive) = oneshot::channel();
+        let mut rotation = self.rotation();
+        rotation.push(holder, send);
+        let tasks = Arc::strong_count(&rotation.tasks) - 1;
+        if tasks < self.0.threads.min(rotation.requests) {
+            drop(spawn("turns", self.clone().grant(rotation.tasks.clone())));
+        }
+        receive
+    }
+
+    /// Grants turns until nobody waits. Tokio runs a task on the thread that has woken it.
+    async fn grant(self, running: Arc<()>) {
+        loop {
+            tokio::task::yield_now().await;
+            let mut rotation = self.rotation();
+            let Some(next) = rotation.pop() else {
+                // Under the lock, so that the next request starts a new task.
+                return drop(running);
+            };
+            // The request may have ended.
+            let _ = next.send(());
+        }
+    }
+
+    fn rotation(&self) -> MutexGuard<'_, Rotation<K>> {
+        self.0.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K: Ord + Clone> Rotation<K> {
+    fn push(&mut self, holder: &K, request: oneshot::Sender<()>) {
+        let requests = self.waiting.entry(holder.clone()).or_default();
+        if requests.is_empty() {
+            // A holder that has just had a turn returns here, behind those that have waited.
+            self.order.push_back(holder.clone());
+        }
+        requests.push_back(request);
+        self.requests += 1;
+    }
+
+    fn pop(&mut self) -> Option<oneshot::Sender<()>> {
+        let holder = self.order.pop_front()?;
+        let requests = self.waiting.get_mut(&holder)?;
+        let next = requests.pop_front();
+        if requests.is_empty() {
+            self.waiting.remove(&holder);
+        } else {
+            self.order.push_back(holder);
+        }
+        self.requests -= 1;
+        next
+    }
+}
+
+/// Divides the work of one request into turns.
+pub struct Pace<K> {
+    turns: Turns<K>,
+    holder: K,
+    turn_ends: Instant,
+}
+
+impl<K: Ord + Clone + Send + 'static> Pace<K> {
+    /// Returns at once during a turn, and otherwise when the next turn begins.
+    pub async fn step(&mut self) {
+        if now() < self.turn_ends || simulated() {
+            return;
+        }
+        // The sender is only dropped unused when the runtime stops.
+        let _ = self.turns.enqueue(&self.holder).await;
+        self.turn_ends = now().after(self.turns.0.length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn holders_alternate_whatever_the_number_of_their_requests() {
+        let turns = Turns::new(Duration::ZERO);
+        let order = Arc::new(Mutex::new(String::new()));
+        let start = |holder: char| {
+            let (mut pace, order) = (turns.pace(holder), order.clone());
+            spawn("request", async move {
+                for _ in 0..4 {
+                    pace.step().await;
+                    order.lock().expect("not poisoned").push(holder);
+                }
+            })
+        };
+        let requests: Vec<_> = "aaaaaaaaaaaaaaaaaaaab".chars().map(start).collect();
+        for request in requests {
+            request.await.expect("no panic");
+        }
+
+        // With one queue for all, the last turn of `b` would be the 84th.
+        let order = order.lock().expect("not poisoned");
+        let last = order.rfind('b').expect("b has had its turns");
+        assert!(order.len() == 84 && last < 12 * turns.0.threads, "{order}");
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_not_polled_delays_nobody() {
+        let turns = Turns::new(Duration::ZERO);
+        let mut stalled = turns.pace('a');
+        let mut stalled = std::pin::pin!(stalled.step());
+        crate::race(stalled.as_mut(), std::future::ready(())).await;
+        assert_eq!(turns.rotation().requests, 1);
+
+        turns.pace('b').step().await;
+        assert_eq!(turns.rotation().requests, 0);
+    }
+}

@@ -1,0 +1,216 @@
+#!/usr/bin/env python3
+"""bench-fairness.py RUTTER [ROUNDS]: measures one user's latency alone, and while another user of
+the same priority level floods the leader with lists or stalled requests. Prints a Markdown
+section."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import multiprocessing
+import os
+import resource
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
+import servers  # noqa: E402
+
+RUTTER = os.path.abspath(sys.argv[1])
+ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 3
+PORT, SECONDS, WARM_UP_SECONDS, PAUSE_SECONDS = 8543, 3.5, 1, 0.001
+OBJECTS = {"flood": 10_000, "user": 20}
+TLS = servers.unverified()
+PROTOBUF = "Accept: application/vnd.kubernetes.protobuf\r\nAccept-Encoding: gzip\r\n"
+TABLE = "Accept: application/json;as=Table;g=meta.k8s.io;v=v1\r\n"
+# The connections, method and headers of each flood. A POST never sends its body.
+FLOODS = {
+    "nothing": (0, "", ""),
+    "64 lists as JSON": (64, "GET", ""),
+    "64 lists as protobuf with gzip": (64, "GET", PROTOBUF),
+    "256 lists as tables": (256, "GET", TABLE),
+    "1,000 stalled writes": (1000, "POST", "Content-Length: 1000\r\n"),
+}
+
+
+def config_maps(namespace):
+    return f"/api/v1/namespaces/{namespace}/configmaps"
+
+
+def config_map(name, version=0):
+    return json.dumps({"metadata": {"name": name}, "data": {"k": f"{version:0700}"}})
+
+
+def create(server, path, body):
+    answer = server.send("POST", path, body=body if isinstance(body, str) else json.dumps(body))
+    assert answer["code"] == 201, answer
+    return answer["body"]
+
+
+def tenant(admin, address, name):
+    """Creates a namespace with its ConfigMaps, and returns the token of an account that may edit
+    them."""
+    create(admin, "/api/v1/namespaces", {"metadata": {"name": name}})
+    accounts = f"/api/v1/namespaces/{name}/serviceaccounts"
+    create(admin, accounts, {"metadata": {"name": name}})
+    binding = {
+        "metadata": {"name": name},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
+        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": name}],
+    }
+    create(admin, f"/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/rolebindings", binding)
+    token = create(admin, f"{accounts}/{name}/token", {"spec": {}})["status"]["token"]
+
+    def fill(first):
+        server = servers.Server(f"https://{address}", TLS, token)
+        while server.send("GET", config_maps(name) + "?limit=1")["code"] == 403:
+            time.sleep(0.1)
+        for number in range(first, OBJECTS[name], 32):
+            create(server, config_maps(name), config_map(f"c{number}"))
+
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        list(pool.map(fill, range(32)))
+    return token
+
+
+def connect(address):
+    connection = http.client.HTTPSConnection(address, context=TLS)
+    connection.connect()
+    return connection.sock
+
+
+def request(token, method, path, headers="", body=""):
+    length = f"Content-Length: {len(body)}\r\n" if body else ""
+    head = f"{method} {path} HTTP/1.1\r\nHost: rutter\r\nAuthorization: Bearer {token}\r\n"
+    return f"{head}{headers}{length}\r\n{body}".encode()
+
+
+def flood(address, token, kind, started, received):
+    """Repeats the flood's request on each connection, and ignores Retry-After."""
+    connections, method, headers = FLOODS[kind]
+    sockets, ready = [connect(address) for _ in range(connections)], threading.Event()
+
+    def repeat(socket):
+        buffer = bytearray(64 * 1024)
+        ready.wait()
+        # A real flood comes from another machine, so its client must not take the server's cores.
+        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+        while True:
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                socket = socket or connect(address)
+                socket.sendall(request(token, method, config_maps("flood"), headers))
+                response = http.client.HTTPResponse(socket)
+                response.begin()
+                while length := response.readinto(buffer):
+                    received.value += length
+                if method == "GET":
+                    continue
+            socket = None
+
+    for socket in sockets:
+        threading.Thread(target=repeat, args=(socket,)).start()
+    started.set()
+    ready.set()
+    signal.pause()
+
+
+def exchange(socket, data):
+    """The milliseconds of one request. http.client would take longer than the server."""
+    began = time.perf_counter()
+    socket.sendall(data)
+    head, _, body = socket.recv(65536).partition(b"\r\n\r\n")
+    assert head.startswith(b"HTTP/1.1 200"), (head, body)
+    missing = int(head.partition(b"content-length: ")[2].partition(b"\r")[0]) - len(body)
+    while missing:
+        missing -= len(socket.recv(missing))
+    return (time.perf_counter() - began) * 1000
+
+
+def user(address, token):
+    """The latencies of a get, a list and an update, which alternate for SECONDS."""
+    path, latencies, end = config_maps("user"), [], time.monotonic() + SECONDS
+    with connect(address) as socket:
+        while time.monotonic() < end:
+            update = request(token, "PUT", f"{path}/c0", body=config_map("c0", time.time_ns()))
+            requests = [request(token, "GET", f"{path}/c1"), request(token, "GET", path), update]
+            latencies.append([])
+            for data in requests:
+                time.sleep(PAUSE_SECONDS)
+                latencies[-1].append(exchange(socket, data))
+    return zip(*latencies)
+
+
+def cpu_seconds(pid):
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def measure(leader, tokens, kind):
+    """The user's three p99, the leader's cores, and the MB a second that the flood receives."""
+    started, received = multiprocessing.Event(), multiprocessing.RawValue("q")
+    arguments = (leader["api"], tokens["flood"], kind, started, received)
+    process = multiprocessing.Process(target=flood, args=arguments, daemon=True)
+    process.start()
+    try:
+        assert started.wait(120), "the flood does not start"
+        time.sleep(WARM_UP_SECONDS if FLOODS[kind][0] else 0.2)
+        cpu, before = cpu_seconds(leader["pid"]), received.value
+        p99 = [statistics.quantiles(one, n=100)[98] for one in user(leader["api"], tokens["user"])]
+        cores = (cpu_seconds(leader["pid"]) - cpu) / SECONDS
+        return [*p99, cores, (received.value - before) / SECONDS / 1e6]
+    finally:
+        process.kill()
+        process.join()
+
+
+@contextlib.contextmanager
+def cluster():
+    """Three members. Yields an administrator's connection, and the leader's status."""
+    with tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-") as directory:
+        line = [RUTTER, "up", "--dir", f"{directory}/home", "--nodes", "0", "--api-port", str(PORT)]
+        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True) as up:
+            try:
+                assert any("The cluster is up" in line for line in up.stdout), "rutter up failed"
+                kubeconfig = f"{directory}/home/kubeconfig"
+                line = [RUTTER, "status", "--kubeconfig", kubeconfig, "--output", "json"]
+                members = json.loads(subprocess.check_output(line))["members"]
+                leader = next(member for member in members if member["role"] == "leader")
+                yield servers.cluster(kubeconfig), leader
+            finally:
+                up.send_signal(signal.SIGINT)
+                up.communicate()
+
+
+def main():
+    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+    with cluster() as (admin, leader):
+        tokens = {name: tenant(admin, leader["api"], name) for name in reversed(OBJECTS)}
+        rounds = [[measure(leader, tokens, kind) for kind in FLOODS] for _ in range(ROUNDS)]
+    medians = [[statistics.median(one) for one in zip(*kind)] for kind in zip(*rounds)]
+
+    print(
+        "## One user's p99 while another floods the leader\n\n"
+        "Both are service accounts of one priority level. The user alternates between a get, a "
+        f"list of {OBJECTS['user']} objects and an update. The flood lists {OBJECTS['flood']:,} "
+        "objects of 1 KiB, or sends writes without their bodies. Its client runs with the lowest "
+        "CPU priority, in place of another machine. Times are milliseconds, with the ratio to the "
+        "first row.\n\n"
+        "| the other user sends | get | list | update | leader's cores | flood MB/s | aim |\n"
+        "| --- | --- | --- | --- | --- | --- | --- |"
+    )
+    for kind, (*p99, cores, rate) in zip(FLOODS, medians):
+        ratios = [time / alone for time, alone in zip(p99, medians[0])]
+        cells = " | ".join(f"{time:.2f} ({ratio:.1f})" for time, ratio in zip(p99, ratios))
+        verdict = f"at most twice: {'met' if max(ratios) <= 2 else 'missed'}"
+        print(f"| {kind} | {cells} | {cores:.2f} | {rate:.0f} | {verdict * bool(FLOODS[kind][0])} |")
+
+
+if __name__ == "__main__":
+    main()
