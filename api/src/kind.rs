@@ -2,6 +2,8 @@
 //! schema. The behavior of a kind is its `kinds::strategy::Strategy`.
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// One resource in one version, as discovery lists it and the API server serves it.
@@ -37,9 +39,23 @@ pub struct Kind {
     pub deprecated: Option<Box<str>>,
     /// The storage version of a custom kind, if that version is served.
     pub stored_in: Option<Box<str>>,
+    /// Set if a webhook converts between the versions of a custom kind.
+    pub conversion: Option<Arc<ConversionWebhook>>,
     /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have
     /// passed this schema.
     pub defined: u64,
+}
+
+/// The conversion webhook of a custom kind, and the versions that it converts.
+#[derive(Debug)]
+pub struct ConversionWebhook {
+    pub client_config: Value,
+    /// The API version of its ConversionReviews.
+    pub review_version: &'static str,
+    /// The API version in which objects are stored, such as `example.com/v1`.
+    pub storage_version: String,
+    /// By API version, including those that are not served.
+    pub schemas: BTreeMap<String, Arc<Structural>>,
 }
 
 /// A subresource such as `/status`, `/scale` or `/log`.

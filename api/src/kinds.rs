@@ -5,6 +5,7 @@
 //! `data/kinds.tsv`, and its messages in `data/fields.txt`. The test
 //! `every_builtin_kind_is_complete` names the missing parts. A kind's file never calls this file.
 pub mod conditions;
+pub mod conversion_review;
 pub mod custom;
 pub mod deletion;
 pub(crate) mod field_setters;

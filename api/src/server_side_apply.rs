@@ -11,6 +11,7 @@ pub mod managed_fields;
 mod merge;
 pub mod schema_path;
 mod unowned;
+pub mod versions;
 
 use crate::schema::zero_values;
 use crate::status::Status;
@@ -32,6 +33,25 @@ pub fn apply(
     config: &Value,
     writer: FieldManager<'_>,
 ) -> Result<Value, Status> {
+    apply_translated(schema, live, config, writer, &Translation::default())
+}
+
+/// What managers own in other versions, as fields of the applier's version.
+#[derive(Default)]
+struct Translation {
+    /// The applier's previous configuration; `None` for its entry in the managed fields.
+    last: Option<FieldSet>,
+    /// Fields of other managers.
+    owned: FieldSet,
+}
+
+fn apply_translated(
+    schema: SchemaPath<'_>,
+    live: Option<&Value>,
+    config: &Value,
+    writer: FieldManager<'_>,
+    translation: &Translation,
+) -> Result<Value, Status> {
     let unset = json!({});
     let live = live.unwrap_or(&unset);
     let mut managers = ManagedFields::of(live);
@@ -47,11 +67,12 @@ pub fn apply(
     strip(&mut wanted);
     let own = Manager::applier(writer);
     // There is nothing to prune if the configuration still has all fields of the previous one.
-    let last = managers.get(&own).filter(|last| !wanted.is_superset(last)).cloned();
+    let last = translation.last.as_ref().or_else(|| managers.get(&own));
+    let last = last.filter(|last| !wanted.is_superset(last)).cloned();
     managers.put(&own, wanted);
     let mut new = merge::merge(schema, live, config);
     if let Some(last) = last {
-        new = prune(schema, &new, config, &last, &managers);
+        new = prune(schema, &new, config, &last, managers.sets().chain([&translation.owned]));
     }
     let difference = without_unowned(merge::compare(schema, live, &new));
     let allowed = last_applied::allowed_conflicts(schema, live, writer.name);
@@ -108,12 +129,12 @@ pub fn merge_granular(
 }
 
 /// Removes the fields of the previous configuration that no manager owns now.
-fn prune(
+fn prune<'a>(
     schema: SchemaPath<'_>,
     merged: &Value,
     config: &Value,
     last: &FieldSet,
-    managers: &ManagedFields<'_>,
+    owned: impl Iterator<Item = &'a FieldSet>,
 ) -> Value {
     // Keep unowned fields: removing the last applied label must not remove `metadata`.
     let mut managed = FieldSet::default();
@@ -122,7 +143,7 @@ fn prune(
             .fold(&mut managed, |set, name| set.at(PathElement::Field((*name).to_owned())))
             .member = true;
     }
-    for set in managers.sets() {
+    for set in owned {
         managed = managed.union(set);
     }
     let mut present = FieldSet::default();

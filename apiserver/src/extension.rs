@@ -1,6 +1,7 @@
 //! Calls to other people's servers: webhooks, aggregated API servers and token issuers.
 pub mod aggregation;
 pub mod client;
+pub(crate) mod conversion;
 mod endpoints;
 pub mod https_client;
 pub(crate) mod outbound_https;

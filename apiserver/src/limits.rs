@@ -123,8 +123,8 @@ pub const EXTENSION_IDLE_CONNECTIONS_MAX: usize = 64;
 pub const EXTENSION_IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Endpoints of a Service that one call tries to connect to.
 pub const EXTENSION_ENDPOINTS_TRIED_MAX: usize = 3;
-/// Concurrent calls to one admission webhook, and to all. The first `WEBHOOK_CALLS_RESERVED` calls
-/// to a webhook do not count towards the second limit.
+/// Concurrent calls to one webhook, and to all admission webhooks. The first
+/// `WEBHOOK_CALLS_RESERVED` calls to a webhook do not count towards the second limit.
 pub const WEBHOOK_CALLS_MAX: usize = 64;
 pub const ALL_WEBHOOK_CALLS_MAX: usize = 256;
 pub const WEBHOOK_CALLS_RESERVED: usize = 8;
@@ -169,6 +169,13 @@ pub const REQUEST_SEATS_MAX: usize = 10;
 pub const UNSEATED_REQUESTS_MAX: usize = 400;
 /// How long a request that cannot be queued waits for its 429.
 pub const REJECTION_DELAY: Duration = Duration::from_millis(500);
+/// Timeout of a call to a conversion webhook, as in Kubernetes.
+pub const CONVERSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Objects in one ConversionReview, and the size after which it takes no further object.
+pub const CONVERSION_OBJECTS_MAX: usize = 500;
+pub const CONVERSION_BYTES_MAX: usize = 512 * 1024;
+/// Size of the cached results of all conversion webhooks.
+pub const CONVERTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Size of an `Audit-ID` supplied by the client.
 pub const AUDIT_ID_BYTES_MAX: usize = 64;
 /// Size of a body in an audit event. A larger body is omitted and the event is marked as truncated.

@@ -14,6 +14,7 @@ use crate::discovery::catalog::{Catalog, CatalogCache};
 use crate::extension::aggregation::identity::FrontProxy;
 use crate::extension::aggregation::routes::{RouteCache, Routes};
 use crate::extension::client::ExtensionClient;
+use crate::extension::conversion::cache::ConversionCache;
 use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
 use crate::filters::priority_and_fairness::FlowControl;
@@ -94,6 +95,7 @@ pub(crate) struct ServerState {
     pub admission: AdmissionCache,
     pub expressions: ExpressionThreads,
     pub flows: FlowControl,
+    pub conversions: ConversionCache,
     /// The resource of each open watch.
     watches: DashMap<u64, Arc<str>, WatchIdHasher>,
     watch_slots: Slots<Holder>,
@@ -122,6 +124,7 @@ impl ServerState {
             admission: AdmissionCache::default(),
             expressions: ExpressionThreads::default(),
             flows: FlowControl::default(),
+            conversions: ConversionCache::default(),
             watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
             encoded_events: EncodedEventCache::default(),
             watch_ids: AtomicU64::new(0),

@@ -20,6 +20,7 @@ use crate::authorization::rbac::escalation;
 use crate::authorization::{attributes, authorize};
 use crate::encoding::decode::{self, Decoded};
 use crate::encoding::negotiation::PatchType;
+use crate::extension::conversion;
 use crate::http::request::Response;
 use crate::limits::{DRAW_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::request::metadata;
@@ -101,7 +102,8 @@ async fn create_object(
     warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
     warnings.extend(unimplemented::warnings(kind, &object));
 
-    if admission.is_dynamic() && request.origin.admission.webhook_called() {
+    let storable = conversion::to_storage(request, &object).await?;
+    if storable.is_some() || admission.is_dynamic() && request.origin.admission.webhook_called() {
         // The namespace may have been deleted, or have got a quota, while the webhook answered.
         view = Box::pin(view_for_create(request, &object)).await?;
     }
@@ -112,7 +114,8 @@ async fn create_object(
         }
         return Ok((Written::NotStored(object), warnings));
     }
-    let stored = commit::create(request, &view, object).await?;
+    let stored = commit::create(request, &view, storable.unwrap_or(object)).await?;
+    let stored = conversion::written(request, stored).await?;
     Ok((
         Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }),
         warnings,
@@ -161,8 +164,8 @@ pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
 /// The read-modify-write loop of PUT, PATCH, apply and `/scale` (Kubernetes' `GuaranteedUpdate`).
 ///
 /// `change` gets the stored object and its decoded form, and returns the object that the client
-/// requests. After a conflict the loop starts again, unless the update is `conditional`: the client
-/// named a `resourceVersion`.
+/// requests, or for apply its configuration. After a conflict the loop starts again, unless the
+/// update is `conditional`: the client named a `resourceVersion`.
 ///
 /// # Errors
 /// 404, the error of `change`, 403 from admission, 422 from validation, 409 for a conflict.
@@ -177,11 +180,15 @@ pub async fn guaranteed_update(
         number += 1;
         admission::check_attempt(request, number)?;
         let (view, current) = read_current(request, number).await?;
+        let current = conversion::object(request, current).await?;
         let mut old = crate::encoding::object::value(request, &current);
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change.
         kinds::default(&request.kind, &mut old);
         let (mut new, mut warnings) = change(&current, &old)?;
+        if options.applies {
+            new = managed_fields::apply(request, Some(&old), new, options).await?;
+        }
         warnings.extend(before_update(request, &view, options, &old, &mut new).await?);
         if let Some(stored) = stored_template {
             kinds::keep_stored_template(&request.kind, stored, &old, &mut new);
@@ -234,6 +241,9 @@ async fn before_update(
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
     }
+    if kind.conversion.is_some() && !options.applies {
+        Box::pin(managed_fields::update_other_versions(request, old, new, options)).await;
+    }
     (strategy.update_unmanaged_fields)(old, new);
 
     let mut warnings = validation::validate(request, Some(old), new).await?;
@@ -267,9 +277,9 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
     let body_warnings = patch.check_configuration(request)?;
     let (configuration, options, conditional) =
         (&patch.document, &patch.options, patch.is_conditional());
-    let change = |current: &Object, old: &Value| {
+    let change = |current: &Object, _: &Value| {
         metadata::check_uid_unchanged(request, current, configuration)?;
-        Ok((managed_fields::apply(request, Some(old), configuration, options)?, Vec::new()))
+        Ok((configuration.clone(), Vec::new()))
     };
     for attempt in 1..=WRITE_ATTEMPTS {
         admission::check_attempt(request, attempt)?;
@@ -289,7 +299,7 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
             );
             return Err(request.conflict(&reason));
         }
-        let object = managed_fields::apply(request, None, configuration, options)?;
+        let object = managed_fields::apply(request, None, configuration.clone(), options).await?;
         match create_object(request, options, object).await {
             Ok((written, warnings)) => {
                 return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings));
@@ -330,13 +340,15 @@ async fn delete_object(
         let removed = matches!(outcome, DeleteOutcome::Removed(_));
         let writes = match outcome {
             DeleteOutcome::Marked(object) if options.dry_run => {
+                let version = request.kind.api_version();
+                let object = Box::pin(conversion::value(request, object, version)).await?;
                 return Written::NotStored(object)
                     .respond(request, deletion::pending_code(options));
             }
             outcome => outcome.into_writes(request, &current)?,
         };
         if writes.is_empty() || options.dry_run {
-            return deletion::respond(request, options, &current, removed);
+            return deletion::respond(request, options, &current, removed).await;
         }
         match submit::submit(request, view.revision(), writes).await? {
             Ok(objects) => {
@@ -345,7 +357,8 @@ async fn delete_object(
                     options,
                     objects.first().unwrap_or(&current),
                     removed,
-                );
+                )
+                .await;
             }
             Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
                 return Err(request.not_found());

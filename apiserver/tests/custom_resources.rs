@@ -198,7 +198,7 @@ async fn invalid_definitions_are_rejected() {
 }
 
 #[tokio::test]
-async fn conversion_by_webhook_is_rejected() {
+async fn a_conversion_webhook_needs_an_https_address() {
     check_rejected(&[
         (
             |d| d["spec"]["conversion"] = json!({"strategy": "Webhook"}),
@@ -211,11 +211,11 @@ async fn conversion_by_webhook_is_rejected() {
                     "strategy": "Webhook",
                     "webhook": {
                         "conversionReviewVersions": ["v1"],
-                        "clientConfig": {"url": "https://a.example/c"},
+                        "clientConfig": {"url": "http://a.example/c"},
                     },
                 })
             },
-            "spec.conversion.strategy: Forbidden: conversion by webhook is not supported",
+            "spec.conversion.webhookClientConfig.url: Invalid value: \"http\"",
         ),
     ])
     .await;

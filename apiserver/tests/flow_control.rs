@@ -209,11 +209,11 @@ async fn requests_wait_in_their_queue_until_their_level_has_seats() {
     let shares = r#"{"spec": {"limited": {"nominalConcurrencyShares": 1}}}"#;
     let level = format!("{GROUP}/prioritylevelconfigurations/jail");
     assert_eq!(ask(&api, "PATCH", &level, &[MERGE], shares).await.code, 200);
-    assert_eq!(get("crew", "/api").await.code, 200);
+    assert_eq!(metric(&api, r#"current_limit_seats{priority_level="jail"}"#).await, "3");
     let (first, second) = queued.await;
     assert_eq!((first.code, second.code), (200, 200));
     assert_eq!(metric(&api, &format!("current_executing_seats{{{LABELS}}}")).await, "0");
-    assert_eq!(metric(&api, &format!("dispatched_requests_total{{{LABELS}}}")).await, "4");
+    assert_eq!(metric(&api, &format!("dispatched_requests_total{{{LABELS}}}")).await, "3");
 }
 
 #[tokio::test]

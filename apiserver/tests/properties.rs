@@ -130,6 +130,13 @@ async fn watch_events(api: &ApiServer, path: &str) -> Vec<Value> {
         panic!("{path} is not a watch")
     };
     let mut text = Vec::new();
+    // The initial events wait for their turns.
+    while path.contains("sendInitialEvents") && !String::from_utf8_lossy(&text).contains("BOOKMARK")
+    {
+        text.extend_from_slice(
+            &chunks.next().await.expect("the initial events end with a bookmark"),
+        );
+    }
     while let Some(Some(chunk)) = chunks.next().now_or_never() {
         text.extend_from_slice(&chunk);
     }

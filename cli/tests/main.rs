@@ -8,6 +8,7 @@ mod client;
 mod cloud;
 mod cluster;
 mod command_line;
+mod conversion;
 mod crash;
 mod disk;
 #[path = "../src/escape.rs"]

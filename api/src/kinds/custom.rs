@@ -1,13 +1,16 @@
 //! Custom kinds: the strategy that they all share, and the `Kind` of each version that a
 //! CustomResourceDefinition serves.
 use crate::admission::request::AdmissionRequest;
-use crate::kind::{DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource};
+use crate::kind::{
+    ConversionWebhook, DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource,
+};
 use crate::kinds::apiextensions::custom_resource_definition::outline;
+use crate::kinds::conversion_review;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::kinds::version_order;
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
-use crate::validation::checks::text;
+use crate::validation::checks::{items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::metadata;
 use bytes::Bytes;
@@ -85,17 +88,43 @@ fn read_kinds<'a>(
     json: &'a Bytes,
 ) -> impl Iterator<Item = Kind> + 'a {
     let names = if text(accepted, "plural").is_empty() { &spec["names"] } else { accepted };
-    let served = versions(spec).enumerate().filter(|(_, version)| version["served"] == true);
-    served.map(move |(at, version)| {
-        read_kind(spec, names, version, Structural::new(json.clone(), at))
+    let schemas = (0..versions(spec).count()).map(|at| Arc::new(Structural::new(json.clone(), at)));
+    let schemas: Vec<_> = schemas.collect();
+    let conversion = read_conversion(spec, &schemas);
+    let served = versions(spec).zip(schemas).filter(|(version, _)| version["served"] == true);
+    served.map(move |(version, schema)| Kind {
+        conversion: conversion.clone(),
+        ..read_kind(spec, names, version, schema)
     })
+}
+
+/// `schemas` has one schema for each version.
+fn read_conversion(spec: &Value, schemas: &[Arc<Structural>]) -> Option<Arc<ConversionWebhook>> {
+    if spec["conversion"]["strategy"] != "Webhook" {
+        return None;
+    }
+    let webhook = &spec["conversion"]["webhook"];
+    let mut accepted = items(webhook, "conversionReviewVersions").iter();
+    let review_version = accepted.find_map(|version| match version.as_str()? {
+        "v1" => Some(conversion_review::V1),
+        "v1beta1" => Some(conversion_review::V1BETA1),
+        _ => None,
+    });
+    let api_version =
+        |version: &Value| format!("{}/{}", text(spec, "group"), text(version, "name"));
+    Some(Arc::new(ConversionWebhook {
+        client_config: webhook["clientConfig"].clone(),
+        review_version: review_version.unwrap_or(conversion_review::V1),
+        storage_version: api_version(versions(spec).find(|version| version["storage"] == true)?),
+        schemas: versions(spec).map(api_version).zip(schemas.iter().cloned()).collect(),
+    }))
 }
 
 fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
     spec["versions"].as_array().into_iter().flatten()
 }
 
-fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Structural) -> Kind {
+fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Arc<Structural>) -> Kind {
     let group = text(spec, "group");
     let (name, plural, kind) = (text(version, "name"), text(names, "plural"), text(names, "kind"));
     let strings = |list: &Value| {
@@ -117,7 +146,7 @@ fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Structural) -
         subresources,
         delete_returns: DeleteReturns::Status,
         resource: qualified(group, plural).into(),
-        schema: Schema::Custom(Arc::new(schema)),
+        schema: Schema::Custom(schema),
         columns: read_columns(&version["additionalPrinterColumns"]),
         selectable: version["selectableFields"]
             .as_array()
@@ -130,6 +159,7 @@ fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Structural) -
         stored_in: versions(spec)
             .find(|one| one["storage"] == true && one["served"] == true)
             .map(|one| text(one, "name").into()),
+        conversion: None,
         defined: 0,
     }
 }

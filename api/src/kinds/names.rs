@@ -55,6 +55,7 @@ fn parse_row(line: &str) -> Option<Kind> {
         scale: None,
         deprecated,
         stored_in: None,
+        conversion: None,
         defined: 0,
     })
 }

@@ -191,6 +191,28 @@ impl<'o> ManagedFields<'o> {
         self.owners.iter().find(|owner| owner.manager.is(manager)).map(|owner| &owner.set)
     }
 
+    /// Removes the entry of `manager`, and returns its API version and its fields.
+    pub(crate) fn remove(&mut self, manager: &Manager) -> Option<(String, FieldSet)> {
+        let at = self.owners.iter().position(|owner| owner.manager.is(manager))?;
+        let owner = self.owners.remove(at);
+        Some((owner.manager.api_version, owner.set))
+    }
+
+    /// Whether a manager wrote in this API version.
+    pub(crate) fn uses(&self, api_version: &str) -> bool {
+        self.owners.iter().any(|owner| owner.manager.api_version == api_version)
+    }
+
+    /// Removes and returns the managers that wrote in this API version.
+    pub(crate) fn split_off(&mut self, api_version: &str) -> Self {
+        let owners = self.owners.extract_if(.., |owner| owner.manager.api_version == api_version);
+        Self { owners: owners.collect(), sent: self.sent }
+    }
+
+    pub(crate) fn append(&mut self, other: Self) {
+        self.owners.extend(other.owners);
+    }
+
     /// Replaces the field set of `manager`.
     pub(crate) fn put(&mut self, manager: &Manager, set: FieldSet) {
         let known = self.owners.iter_mut().find(|owner| owner.manager.is(manager));

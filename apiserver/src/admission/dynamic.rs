@@ -7,6 +7,7 @@ use super::patch;
 use super::review::JSON_PATCH;
 use super::webhook::{CallContext, Verdict, WebhookCaller, internal_error};
 use crate::audit::PATCH_ANNOTATION_PREFIX;
+use crate::extension::conversion;
 use crate::request::resource::ResourceRequest;
 use api::admission::attributes::Attributes;
 use api::admission::policy::mutating::Invocations;
@@ -199,6 +200,9 @@ impl<'a> DynamicAdmission<'a> {
     ) -> Result<Value, Status> {
         if object.is_null() || is_same_version(from, to) || !attributes.has_parent_kind() {
             return Ok(object);
+        }
+        if to.conversion.is_some() {
+            return conversion::value(self.request, object, to.api_version()).await;
         }
         let mut object = kinds::from_storage(to, kinds::to_storage(from, &object).into_owned());
         object["apiVersion"] = to.api_version().into();

@@ -1,6 +1,7 @@
 //! Runs the admission chain for the writes of controllers and nodes, which are not requests.
 use super::AdmissionChain;
 use crate::encoding::negotiation::ResponseFormat;
+use crate::extension::conversion;
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::http::request::Request;
@@ -34,6 +35,14 @@ pub(crate) async fn review(
     let Some(request) = request(state, view, question, old.as_ref().unwrap_or(&object)) else {
         return Ok(Review::default());
     };
+    // The objects may be stored in a version that is not served.
+    let stored = AnyObject::new(old.as_ref().unwrap_or(&object)).api_version().to_owned();
+    let object = conversion::value(&request, object, request.kind.api_version()).await?;
+    let old = match old {
+        Some(old) => Some(conversion::value(&request, old, request.kind.api_version()).await?),
+        None => None,
+    };
+
     let operation = match question.action {
         Action::Create => Operation::Create,
         Action::Update | Action::Scale => Operation::Update,
@@ -44,7 +53,11 @@ pub(crate) async fn review(
         ..AdmissionChain::of(&request, view, operation, false, old.as_ref())
     };
     let reviewing = Box::pin(run(&chain, question, object));
-    crate::filters::timeout::within(REQUEST_MAX, reviewing).await
+    let mut review = crate::filters::timeout::within(REQUEST_MAX, reviewing).await?;
+    if let Some(object) = review.object.take() {
+        review.object = Some(conversion::value(&request, object, stored).await?);
+    }
+    Ok(review)
 }
 
 /// See `ApiServer::admit_create`.

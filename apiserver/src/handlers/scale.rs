@@ -2,13 +2,14 @@
 use crate::encoding::negotiation::{PatchType, ResponseFormat};
 use crate::encoding::scale::{paths, to_scale, with_replicas};
 use crate::encoding::{decode, object};
+use crate::extension::conversion;
 use crate::http::request::Response;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::write::commit::Written;
-use crate::write::{self, Warnings, managed_fields, patch};
+use crate::write::{self, Warnings, patch};
 use api::status::Status;
 use api::table::cells;
 use hyper::Method;
@@ -37,7 +38,7 @@ async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
     };
     let object =
         view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
-    let object = object::value(request, object);
+    let object = object::value(request, &*conversion::object(request, object.clone()).await?);
     if let Some(custom) = &request.kind.scale
         && object.pointer(&paths(request).0).is_none()
     {
@@ -80,12 +81,7 @@ async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), S
         let warnings = decode::apply_field_validation(&request.kind, options.validation, unknown)?;
         let new = if patch.patch_type == PatchType::Apply {
             // The field manager owns the object's replicas and no other field.
-            managed_fields::apply(
-                request,
-                Some(old),
-                &with_replicas(request, &json!({}), &scale)?,
-                options,
-            )?
+            with_replicas(request, &json!({}), &scale)?
         } else {
             with_replicas(request, old, &scale)?
         };

@@ -1,6 +1,7 @@
 //! GET of one object.
 use crate::authorization::history::SecretRedactor;
 use crate::encoding::object;
+use crate::extension::conversion::{self, Converter};
 use crate::http::request::Response;
 use crate::request::options::{ResourceVersionMatch, revision};
 use crate::request::resource::ResourceRequest;
@@ -9,7 +10,7 @@ use api::status::Status;
 use model::revision::Revision;
 
 /// # Errors
-/// 404, or as `consistency::view`.
+/// 404, or as `consistency::view` and `conversion::object`.
 pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
     let freshness = match request.query.get("resourceVersion").map(revision).transpose()? {
         None => ResourceVersionMatch::Newest,
@@ -22,5 +23,9 @@ pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
     };
     let object =
         view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
-    object::respond(request, 200, &SecretRedactor::of(request, &view).object(object)?)
+    let mut object = SecretRedactor::of(request, &view).object(object)?;
+    if Converter::is_needed_for(request.format) {
+        object = conversion::object(request, object).await?;
+    }
+    object::respond(request, 200, &object)
 }

@@ -2,9 +2,10 @@
 mod encoder;
 
 use crate::authorization::history::{self, SecretRedactor};
+use crate::extension::conversion::Converter;
 use crate::filters::holder::Holder;
 use crate::http::request::Response;
-use crate::limits::{CONTINUE_MILLIS_MAX, OBJECTS_PER_STEP};
+use crate::limits::{CONTINUE_MILLIS_MAX, CONVERSION_OBJECTS_MAX, OBJECTS_PER_STEP};
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
 use crate::request::resource::ResourceRequest;
@@ -59,7 +60,7 @@ pub async fn respond(
 /// The first `limit` selected objects of `view` that follow `after`, ordered by namespace and name.
 ///
 /// # Errors
-/// As `SecretRedactor::object`.
+/// As `SecretRedactor::object` and `Converter::objects`.
 pub(crate) async fn select(
     request: &ResourceRequest,
     view: &View,
@@ -67,9 +68,15 @@ pub(crate) async fn select(
     (after, limit): (Option<(&str, &str)>, usize),
     pace: &mut Pace<Holder>,
 ) -> Result<Vec<Arc<Object>>, Status> {
+    let candidates = candidates(request, view, selection, after);
+    if let Some(converter) = &selection.converter {
+        let selecting = select_converted(request, selection, converter, candidates, limit, pace);
+        return Box::pin(selecting).await;
+    }
+
     let redactor = SecretRedactor::of(request, view);
     let mut objects = Vec::new();
-    for (index, object) in candidates(request, view, selection, after).enumerate() {
+    for (index, object) in candidates.enumerate() {
         if index % OBJECTS_PER_STEP == 0 {
             pace.step().await;
         }
@@ -83,6 +90,45 @@ pub(crate) async fn select(
     Ok(objects)
 }
 
+/// As `select`, for a kind with a conversion webhook. The webhook gets only the objects that names
+/// and labels select.
+async fn select_converted(
+    request: &ResourceRequest,
+    selection: &Selection,
+    converter: &Converter,
+    mut candidates: Candidates<'_>,
+    limit: usize,
+    pace: &mut Pace<Holder>,
+) -> Result<Vec<Arc<Object>>, Status> {
+    let mut objects = Vec::new();
+    while objects.len() < limit {
+        let wanted = if selection.has_custom_fields() { usize::MAX } else { limit - objects.len() };
+        let mut batch = Vec::new();
+        while batch.len() < wanted.min(CONVERSION_OBJECTS_MAX)
+            && let Some(object) = candidates.next()
+        {
+            pace.step().await;
+            if selection.may_match(object) {
+                batch.push(object.clone());
+            }
+        }
+        if batch.is_empty() {
+            break;
+        }
+
+        converter.objects(&request.seat, &mut batch).await?;
+        for object in batch {
+            pace.step().await;
+            if objects.len() < limit && selection.matches(&object) {
+                objects.push(object);
+            }
+        }
+    }
+    Ok(objects)
+}
+
+type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a>;
+
 /// The objects that the indexes cannot exclude. The field index is also ordered by namespace and
 /// name, so a page may end anywhere.
 fn candidates<'a>(
@@ -90,7 +136,7 @@ fn candidates<'a>(
     view: &'a View,
     selection: &'a Selection,
     after: Option<(&str, &str)>,
-) -> Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a> {
+) -> Candidates<'a> {
     let resource = &*request.kind.resource;
     if let (Some(namespace), Some(name), None) = (
         selection.namespace().or((!request.kind.namespaced).then_some("")),

@@ -1,6 +1,7 @@
 //! Applies the label and field selectors of a list or watch. They are evaluated on the facet; only
 //! selectable fields of custom kinds require decoding the object.
 use crate::encoding::object::VersionEncoder;
+use crate::extension::conversion::Converter;
 use crate::request::options::ListOptions;
 use crate::request::resource::ResourceRequest;
 use api::selector::{FieldSelector, LabelSelector, Term};
@@ -19,6 +20,8 @@ pub struct Selection {
     fields: FieldSelector,
     custom: Option<CustomFields>,
     all: bool,
+    /// Set if selected objects must pass a webhook, before `matches` and before they are shown.
+    pub converter: Option<Arc<Converter>>,
 }
 
 /// Selector terms on fields of a custom kind, evaluated in the requested version.
@@ -82,7 +85,11 @@ impl Selection {
         }
         let custom = (!terms.is_empty())
             .then(|| CustomFields { version: VersionEncoder::of(request), terms });
-        Ok(Self { namespace, name, labels, fields, custom, all })
+        let mut converter = None;
+        if custom.is_some() || Converter::is_needed_for(request.format) {
+            converter = Converter::of(request).map(Arc::new);
+        }
+        Ok(Self { namespace, name, labels, fields, custom, all, converter })
     }
 
     /// Whether the whole collection is selected.
@@ -110,13 +117,24 @@ impl Selection {
 
     #[must_use]
     pub fn matches(&self, object: &Object) -> bool {
+        self.may_match(object) && self.custom.as_ref().is_none_or(|custom| custom.matches(object))
+    }
+
+    /// Whether the selection looks at fields of a custom kind, which depend on the version.
+    #[must_use]
+    pub fn has_custom_fields(&self) -> bool {
+        self.custom.is_some()
+    }
+
+    /// As `matches`, without those fields.
+    #[must_use]
+    pub fn may_match(&self, object: &Object) -> bool {
         let key = &object.key;
         self.all && self.namespace.is_none()
             || (self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
                 && self.name.as_ref().is_none_or(|name| *name == key.name)
                 && self.labels.matches(&object.facet)
-                && self.fields.matches(key, &object.facet)
-                && self.custom.as_ref().is_none_or(|custom| custom.matches(object)))
+                && self.fields.matches(key, &object.facet))
     }
 
     /// The part of the selection that the store applies to a watch.

@@ -10,6 +10,7 @@ mod encoder;
 use crate::authorization::history;
 use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
+use crate::filters::seat::Seat;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::{
@@ -76,6 +77,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
             ended(definition),
         ]),
         waiting: Vec::new().into_iter(),
+        unconverted: false,
         last: None,
         finished: false,
         state,
@@ -224,6 +226,8 @@ struct WatchStream {
     /// event.
     alarms: FuturesUnordered<BoxFuture<'static, WakeReason>>,
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
+    /// The objects of `waiting` have yet to pass the conversion webhook.
+    unconverted: bool,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
     finished: bool,
@@ -260,12 +264,20 @@ impl WatchStream {
             return Some(chunk.bytes());
         }
         loop {
+            if self.unconverted
+                && let Err(status) = Box::pin(self.convert_waiting()).await
+            {
+                self.finished = true;
+                self.encoder.error(chunk.buffer(), &status);
+                return Some(chunk.bytes());
+            }
             self.drain(&mut chunk);
             if !chunk.is_empty() {
                 return Some(chunk.bytes());
             }
             if let Some(last) = self.last {
-                self.waiting = Box::pin(self.rest(last)).await?.into_iter();
+                let events = Box::pin(self.rest(last)).await?;
+                self.receive(events);
                 continue;
             }
             match self.wake().await {
@@ -275,7 +287,7 @@ impl WatchStream {
                     return self.bookmark(chunk);
                 }
                 WakeReason::Ended(revision) => self.last = Some(revision),
-                WakeReason::Batch(Ok(batch)) => self.waiting = batch.events.into_iter(),
+                WakeReason::Batch(Ok(batch)) => self.receive(batch.events),
                 WakeReason::Batch(Err(too_old)) => {
                     self.finished = true;
                     self.encoder.error(chunk.buffer(), &expired(too_old));
@@ -290,6 +302,35 @@ impl WatchStream {
                 }
             }
         }
+    }
+
+    fn receive(&mut self, events: Vec<Arc<WatchEvent>>) {
+        self.waiting = events.into_iter();
+        self.unconverted = self.selection.converter.is_some();
+    }
+
+    /// Converts the objects of the waiting events that `write_waiting` may look at.
+    async fn convert_waiting(&mut self) -> Result<(), Status> {
+        self.unconverted = false;
+        let Some(converter) = &self.selection.converter else { return Ok(()) };
+        let mut events: Vec<WatchEvent> = self.waiting.by_ref().map(Arc::unwrap_or_clone).collect();
+        let mut places = Vec::new();
+        for WatchEvent { event_type, object, before, .. } in &mut events {
+            places.push(object);
+            if *event_type == EventType::Modified && !self.selection.is_all() {
+                places.extend(before.as_mut());
+            }
+        }
+        places.retain(|object| self.selection.may_match(object));
+
+        let mut objects: Vec<Arc<Object>> =
+            places.iter().map(|object| Arc::clone(object)).collect();
+        converter.objects(&Seat::default(), &mut objects).await?;
+        for (place, object) in places.into_iter().zip(objects) {
+            *place = object;
+        }
+        self.waiting = events.into_iter().map(Arc::new).collect::<Vec<_>>().into_iter();
+        Ok(())
     }
 
     /// Appends a bookmark; `None` if the client does not allow bookmarks.

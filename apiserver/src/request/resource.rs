@@ -41,7 +41,12 @@ impl ResourceRequest {
 
     /// Divides long work for this request into turns.
     pub(crate) fn pace(&self) -> Pace<Holder> {
-        self.state.turns.pace(Holder::of(Some(&self.user), self.http.from))
+        self.state.turns.pace(self.flow_holder())
+    }
+
+    /// As `RequestContext::flow_holder`.
+    pub(crate) fn flow_holder(&self) -> Holder {
+        Holder::of(Some(&self.user), self.http.from)
     }
 
     #[must_use]

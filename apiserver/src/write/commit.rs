@@ -2,6 +2,7 @@
 //! all are stored or none.
 use crate::admission::AdmissionChain;
 use crate::encoding::object;
+use crate::extension::conversion;
 use crate::http::request::Response;
 use crate::limits::{DRAW_ATTEMPTS, QUOTA_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::request::metadata;
@@ -170,6 +171,8 @@ pub(super) async fn update(
         Err(_) if number == 1 => return Ok(None),
         charges => charges?,
     };
+    let removes = metadata::can_be_removed(&request.kind, &new);
+    let mut storable = if removes { None } else { conversion::to_storage(request, &new).await? };
     if dry_run {
         allocate(&AdmissionChain::new(request, view, true, Some(old)), &mut new)?;
         return Ok(Some(Written::NotStored(new)));
@@ -180,11 +183,10 @@ pub(super) async fn update(
     } else {
         Condition::Revision(current.revision)
     };
-    let removes = metadata::can_be_removed(&request.kind, &new);
     let mut writes = if removes {
         remove(request, view, key, condition, old)
     } else {
-        replace(request, view, key, condition, old, &mut new)?
+        replace(request, view, key, condition, old, storable.as_mut().unwrap_or(&mut new))?
     };
     let first_charge = writes.len();
     if !removes {
@@ -195,7 +197,10 @@ pub(super) async fn update(
             new["metadata"]["resourceVersion"] = current.revision.to_string().into();
             Ok(Some(Written::NotStored(new)))
         }
-        Ok(objects) => Ok(Some(Written::Stored(objects.into_iter().next().unwrap_or(current)))),
+        Ok(objects) => {
+            let stored = objects.into_iter().next().unwrap_or(current);
+            Ok(Some(Written::Stored(conversion::written(request, stored).await?)))
+        }
         Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
             Err(request.not_found())
         }

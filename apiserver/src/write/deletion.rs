@@ -2,6 +2,7 @@
 //! `updateForGracefulDeletionAndFinalizers`). Delete, delete of a collection and eviction share it.
 use crate::admission::AdmissionChain;
 use crate::encoding::{decode, object};
+use crate::extension::conversion;
 use crate::http::request::Response;
 use crate::request::metadata;
 use crate::request::options::{
@@ -108,16 +109,26 @@ pub async fn plan(
     current: &Object,
 ) -> Result<DeleteOutcome, Status> {
     let strategy = &kinds::strategy(&request.kind).delete;
-    let old = object::value(request, current);
+    // Only metadata changes, so an object with a conversion webhook keeps its stored version.
+    let has_webhook = request.kind.conversion.is_some();
+    let old = if has_webhook { current.value() } else { object::value(request, current) };
     if request.target.subresource == "eviction" {
         // An eviction is the creation of an Eviction, which webhooks have seen already.
         AdmissionChain::of(request, view, Operation::Create, options.dry_run, Some(&old))
             .validate_with_plugins(&old)?;
     } else {
+        let mut converted = None;
+        if has_webhook
+            && AdmissionChain::of(request, view, Operation::Delete, false, None).is_dynamic()
+        {
+            let current = conversion::object(request, Arc::new(current.clone())).await?;
+            converted = Some(object::value(request, &current));
+        }
+        let shown = converted.as_ref().unwrap_or(&old);
         let admission =
-            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(&old));
+            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(shown));
         admission.mutate(&mut Value::Null).await?;
-        admission.validate(&old).await?;
+        admission.validate(shown).await?;
     }
 
     let mut new = old.clone();
@@ -195,14 +206,15 @@ pub(super) fn pending_code(options: &DeleteOptions) -> u16 {
 }
 
 /// Responds with a Status if the object was removed and its kind does not return the object.
-pub(super) fn respond(
+pub(super) async fn respond(
     request: &ResourceRequest,
     options: &DeleteOptions,
     object: &Arc<Object>,
     removed: bool,
 ) -> Result<Response, Status> {
     if !removed {
-        return object::respond(request, pending_code(options), object);
+        let object = conversion::written(request, object.clone()).await?;
+        return object::respond(request, pending_code(options), &object);
     }
     if request.kind.delete_returns == DeleteReturns::Object {
         return object::respond(request, 200, object);

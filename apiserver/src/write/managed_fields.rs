@@ -1,9 +1,11 @@
 //! Keeps `metadata.managedFields` for a request: calls `api::server_side_apply` with the request's
 //! field manager.
+use crate::extension::conversion::Converter;
 use crate::request::options::WriteOptions;
 use crate::request::resource::ResourceRequest;
 use api::server_side_apply::FieldManager;
 use api::server_side_apply::schema_path::SchemaPath;
+use api::server_side_apply::versions::Versions;
 use api::status::Status;
 use serde_json::Value;
 
@@ -11,14 +13,13 @@ use serde_json::Value;
 /// applies only the status; the main resource applies everything else.
 ///
 /// # Errors
-/// 409 that names the fields of other managers.
-pub fn apply(
+/// 409 that names the fields of other managers, or the failure of a conversion webhook.
+pub async fn apply(
     request: &ResourceRequest,
     old: Option<&Value>,
-    requested: &Value,
+    mut requested: Value,
     options: &WriteOptions,
 ) -> Result<Value, Status> {
-    let mut requested = requested.clone();
     let status = request.target.subresource == "status";
     if let Some(fields) = requested.as_object_mut() {
         fields.retain(|name, _| match name.as_str() {
@@ -33,12 +34,18 @@ pub fn apply(
     {
         meta.remove("labels");
     }
-    let mut merged = api::server_side_apply::apply(
-        SchemaPath::of(&request.kind),
-        old,
-        &requested,
-        field_manager(request, options, &request.kind.api_version(), &now()),
-    )?;
+    let (version, time) = (request.kind.api_version(), now());
+    let writer = field_manager(request, options, &version, &time);
+    let mut merged = match old.zip(Converter::of(request)) {
+        Some((old, converter)) => {
+            let convert = |objects, to| converter.values(&request.seat, objects, to);
+            let versions = Versions { webhook: &converter.webhook, convert };
+            Box::pin(versions.apply(old, &requested, writer)).await?
+        }
+        None => {
+            api::server_side_apply::apply(SchemaPath::of(&request.kind), old, &requested, writer)?
+        }
+    };
     api::schema::unknown_fields(&request.kind, &mut merged)?;
     Ok(merged)
 }
@@ -79,6 +86,27 @@ pub fn update_as_requested(
         Some(fields) => metadata.insert("managedFields".into(), fields.take()),
         None => metadata.remove("managedFields"),
     };
+}
+
+/// After `update`, takes the changed fields from the managers that wrote in other versions. If the
+/// conversion webhook fails, they keep their fields and the write goes on, as in Kubernetes.
+pub async fn update_other_versions(
+    request: &ResourceRequest,
+    old: &Value,
+    new: &mut Value,
+    options: &WriteOptions,
+) {
+    let Some(converter) = Converter::of(request) else { return };
+    let (version, time) = (request.kind.api_version(), now());
+    let writer = FieldManager { force: true, ..field_manager(request, options, &version, &time) };
+    let convert = |objects, to| converter.values(&request.seat, objects, to);
+    let versions = Versions { webhook: &converter.webhook, convert };
+    match versions.take_changed_fields(old, new.clone(), writer).await {
+        Ok(updated) => *new = updated,
+        Err(error) => {
+            tracing::warn!(%error, "a conversion failed; managed fields of other versions stay");
+        }
+    }
 }
 
 fn now() -> String {

@@ -52,7 +52,9 @@ impl<'a> Target<'a> {
             format!("{} is not a namespaced resource with a scale subresource", key.resource)
         })?;
         let object = view.get_key(&key).ok_or_else(|| kind.not_found(&key.name).message.clone())?;
-        let (value, path) = (object.value(), replicas_path(&kind));
+        let value = object.value();
+        let kind = if kind.conversion.is_some() { stored_kind(view, &key, &value)? } else { kind };
+        let path = replicas_path(&kind);
         let replicas = at(&value, &path.replace('.', "/"))
             .as_u64()
             .and_then(|replicas| u32::try_from(replicas).ok());
@@ -135,6 +137,15 @@ fn scalable_builtin(resource: &str) -> Option<&'static Kind> {
         .iter()
         .find(|kind| &*kind.resource == resource)
         .filter(|kind| is_scalable(kind))
+}
+
+/// Returns the version in which `object` is stored, because a controller calls no conversion webhook.
+fn stored_kind(view: &View, key: &Key, object: &Value) -> Result<Kind, String> {
+    let stored = text(object, "/apiVersion");
+    let kind = scalable_kind(view, &key.resource, stored);
+    kind.filter(|kind| kind.api_version() == stored).ok_or_else(|| {
+        format!("the object is stored as {stored}, which is not served with a scale subresource")
+    })
 }
 
 /// Returns a version of `resource` that has a scale, preferably `api_version`.

@@ -65,6 +65,9 @@ pub(super) fn collect(
 /// Decodes a stored object in the version of `kind`.
 pub(super) fn decode(kind: &Kind, object: &Object) -> Result<Value, String> {
     let mut value = crate::kinds::from_storage(kind, object.value());
+    if kind.conversion.is_some() && value["apiVersion"] != kind.api_version() {
+        return Err("paramKind must name the version in which its objects are stored".into());
+    }
     value["apiVersion"] = kind.api_version().into();
     if let Schema::Custom(schema) = &kind.schema {
         schema.prune(&mut value);

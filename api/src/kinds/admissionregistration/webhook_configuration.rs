@@ -135,7 +135,7 @@ fn validate_fully_qualified_name(name: &str, path: &str, errors: &mut FieldError
 }
 
 /// Validates a webhook's `clientConfig`.
-fn validate_client_config(client: &Value, path: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate_client_config(client: &Value, path: &str, errors: &mut FieldErrors) {
     let (url, service) = (&client["url"], &client["service"]);
     if url.is_string() == service.is_object() {
         errors.required(path, "exactly one of url or service is required");

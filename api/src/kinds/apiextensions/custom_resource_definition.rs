@@ -38,6 +38,9 @@ pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 fn default(spec: &mut Value) {
     set(object_mut(spec, "conversion"), "strategy", json!("None"));
+    if let Some(service) = spec.pointer_mut("/conversion/webhook/clientConfig/service") {
+        set(service, "port", json!(443));
+    }
     let kind = spec["names"]["kind"].as_str().unwrap_or_default().to_owned();
     if !kind.is_empty() {
         let names = object_mut(spec, "names");

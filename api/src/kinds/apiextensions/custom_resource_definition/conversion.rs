@@ -1,7 +1,10 @@
-//! Validates `spec.conversion` of a CRD. Only the strategy `None` is supported.
-use crate::validation::checks::{items, one_of, text};
+//! Validates `spec.conversion` of a CRD.
+use crate::kinds::admissionregistration::webhook_configuration::validate_client_config;
+use crate::validation::checks::{invalid_each, items, one_of, text};
 use crate::validation::errors::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 const WEBHOOK: &str = "required when strategy is set to Webhook";
 const PATH: &str = "spec.conversion";
@@ -14,7 +17,7 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
         "" => errors.required("spec.conversion.strategy", ""),
         strategy => one_of("spec.conversion.strategy", strategy, &["None", "Webhook"], errors),
     }
-    let (webhook, before) = (&conversion["webhook"], errors.causes.len());
+    let webhook = &conversion["webhook"];
     if text(conversion, "strategy") != "Webhook" {
         // The paths are those of Kubernetes' internal version, on which it validates.
         let detail = "should not be set when strategy is not set to Webhook";
@@ -29,24 +32,24 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     let client = &webhook["clientConfig"];
     if client.is_null() {
         errors.required(format!("{PATH}.webhookClientConfig"), WEBHOOK);
-    } else if client["url"].is_null() == client["service"].is_null() {
-        errors.required(
-            format!("{PATH}.webhookClientConfig"),
-            "exactly one of url or service is required",
-        );
+    } else {
+        validate_client_config(client, &format!("{PATH}.webhookClientConfig"), errors);
     }
+
     let versions = items(webhook, "conversionReviewVersions");
     let path = format!("{PATH}.conversionReviewVersions");
+    let mut seen = BTreeSet::new();
+    for (index, version) in versions.iter().enumerate() {
+        let (path, name) = (format!("{path}[{index}]"), version.as_str().unwrap_or_default());
+        if !seen.insert(name) {
+            errors.invalid_text(path.as_str(), name, "duplicate version");
+        } else {
+            invalid_each(&path, name, names::label_1035(name), errors);
+        }
+    }
     if versions.is_empty() {
         errors.required(path, "");
     } else if versions.iter().all(|version| version != "v1" && version != "v1beta1") {
         errors.invalid(path, &versions.to_vec().into(), "must include at least one of v1, v1beta1");
-    }
-    // Conversion webhooks are not implemented, so even a valid configuration is rejected.
-    if errors.causes.len() == before {
-        errors.forbidden(
-            format!("{PATH}.strategy"),
-            "conversion by webhook is not supported by this server yet",
-        );
     }
 }
