@@ -44,6 +44,8 @@ pub struct Kind {
     /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have
     /// passed this schema.
     pub defined: u64,
+    /// The generation of that definition. A write of its status does not change it.
+    pub generation: u64,
 }
 
 /// The conversion webhook of a custom kind, and the versions that it converts.

@@ -174,6 +174,9 @@ pub const CONVERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Objects in one ConversionReview, and the size after which it takes no further object.
 pub const CONVERSION_OBJECTS_MAX: usize = 500;
 pub const CONVERSION_BYTES_MAX: usize = 512 * 1024;
+/// Reviews of stored objects that are open or wait, for one conversion webhook. They outlive their
+/// requests.
+pub const CONVERSION_CALLS_MAX: usize = 256;
 /// Size of the cached results of all conversion webhooks.
 pub const CONVERTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Size of an `Audit-ID` supplied by the client.

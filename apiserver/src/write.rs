@@ -180,6 +180,7 @@ pub async fn guaranteed_update(
         number += 1;
         admission::check_attempt(request, number)?;
         let (view, current) = read_current(request, number).await?;
+        request.check_definition(&view)?;
         let current = conversion::object(request, current).await?;
         let mut old = crate::encoding::object::value(request, &current);
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();

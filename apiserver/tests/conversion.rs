@@ -29,6 +29,8 @@ struct Webhook {
     /// The number of objects in each review.
     reviews: Mutex<Vec<usize>>,
     admissions: Mutex<Vec<Value>>,
+    /// Answers wait while a test holds it.
+    gate: tokio::sync::Mutex<()>,
 }
 
 impl ExtensionClient for Webhook {
@@ -50,7 +52,7 @@ impl ExtensionClient for Webhook {
             Value::Null => Err(CallError::Connection("connection refused".into())),
             _ => Ok(ExtensionResponse::whole(hyper::StatusCode::OK, review.to_string().into())),
         };
-        std::future::ready(answer).boxed()
+        self.gate.lock().map(move |_| answer).boxed()
     }
 }
 
@@ -106,10 +108,11 @@ fn version(name: &str, fields: &[&str]) -> Value {
         spec["properties"][field] = json!({"type": "string"});
     }
     let status = json!({"type": "object", "properties": {"masts": {"type": "integer"}}});
+    let schema = json!({"type": "object", "properties": {"spec": spec, "status": status}});
     let path = format!(".spec.{}", fields[0]);
     json!({
         "name": name, "served": true, "storage": name == "v1",
-        "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec, "status": status}}},
+        "schema": {"openAPIV3Schema": schema},
         "subresources": {
             "status": {},
             "scale": {"specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts"},
@@ -125,11 +128,13 @@ async fn start() -> (ApiServer, Arc<Webhook>) {
     let api = ApiServer::new(ServerConfig { extensions: webhook.clone(), ..config });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
     let client = json!({"service": {"namespace": "default", "name": "hook"}});
+    let versions =
+        [version("v1", &["hostPort", "colour"]), version("v2", &["host", "port", "color"])];
     let definition = json!({
         "metadata": {"name": "boats.sea.dev"},
         "spec": {
             "group": "sea.dev", "scope": "Namespaced", "names": {"plural": "boats", "kind": "Boat"},
-            "versions": [version("v1", &["hostPort", "colour"]), version("v2", &["host", "port", "color"])],
+            "versions": versions,
             "conversion": {
                 "strategy": "Webhook",
                 "webhook": {"conversionReviewVersions": ["v9", "v1"], "clientConfig": client},
@@ -310,10 +315,12 @@ async fn managers_own_their_fields_across_versions() {
 async fn an_admission_webhook_sees_the_version_of_its_rule() {
     let (api, webhook) = start().await;
     let rule = json!({
-        "apiGroups": ["sea.dev"], "apiVersions": ["v2"], "resources": ["boats"], "operations": ["*"],
+        "apiGroups": ["sea.dev"], "apiVersions": ["v2"], "resources": ["boats"],
+        "operations": ["*"],
     });
     let hook = json!({
-        "name": "paint.sea.dev", "rules": [rule], "matchPolicy": "Equivalent", "sideEffects": "None",
+        "name": "paint.sea.dev", "rules": [rule], "matchPolicy": "Equivalent",
+        "sideEffects": "None",
         "admissionReviewVersions": ["v1"], "clientConfig": {"url": "https://hook.example/admit"},
     });
     let path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
@@ -365,8 +372,91 @@ async fn a_webhook_that_is_down_fails_only_what_needs_it() {
         let failed = ask(&api, method, V2, &[], body).await;
         assert!(failed.code == 500 && failed.body.contains("hook.default.svc"), "{}", failed.body);
     }
+
+    // The first does not select the objects, and the second gets them as they are stored.
+    let hook = |name: &str, version: &str, labels: Value| {
+        let rule = json!({
+            "apiGroups": ["sea.dev"], "apiVersions": [version], "resources": ["boats"],
+            "operations": ["DELETE"],
+        });
+        json!({
+            "name": name, "rules": [rule], "objectSelector": {"matchLabels": labels},
+            "failurePolicy": "Ignore", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+            "clientConfig": {"url": "https://hook.example/admit"},
+        })
+    };
+    let hooks = [hook("a.sea.dev", "v2", json!({"a": "b"})), hook("b.sea.dev", "v1", json!({}))];
+    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    send(&api, "POST", path, &json!({"metadata": {"name": "guard"}, "webhooks": hooks})).await;
+    create(&api, "b", "h:1").await;
     success(&ask(&api, "DELETE", &format!("{V2}/a"), &[], "").await);
+    assert_eq!(success(&ask(&api, "DELETE", V2, &[], "").await)["status"], "Success");
     assert_eq!(get(&api, V1).await["items"], json!([]));
+    assert_eq!(webhook.admissions.lock().expect("not poisoned").len(), 2);
+}
+
+/// Gives `spec.masts` a default in v1.
+async fn change_schema(api: &ApiServer) {
+    let path = format!("{DEFINITION}/boats.sea.dev");
+    let mut definition = get(api, &path).await;
+    let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    schema["properties"]["spec"]["properties"]["masts"]["default"] = 2.into();
+    send(api, "PUT", &path, &definition).await;
+}
+
+#[tokio::test]
+async fn a_write_is_not_repeated_with_an_outdated_definition() {
+    let (api, webhook) = start().await;
+    create(&api, "a", "h:1").await;
+    let (gate, path) = (webhook.gate.lock().await, format!("{V2}/a"));
+    let slow = ask(&api, "PATCH", &path, &[MERGE], r#"{"spec": {"port": "2"}}"#);
+    let meanwhile = async {
+        while webhook.take_reviews().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        change_schema(&api).await;
+        send(&api, "PATCH", &format!("{V1}/a"), &json!({"spec": {"masts": 3}})).await;
+        drop(gate);
+    };
+    let (reply, ()) = futures::future::join(slow, meanwhile).await;
+    assert!(reply.code == 409 && reply.body.contains("definition has changed"), "{}", reply.body);
+}
+
+#[tokio::test]
+async fn an_object_that_is_marked_for_deletion_keeps_a_new_default() {
+    let (api, _) = start().await;
+    let path = format!("{V1}/a");
+    create(&api, "a", "h:1").await;
+    send(&api, "PATCH", &path, &json!({"metadata": {"finalizers": ["sea.dev/moor"]}})).await;
+    change_schema(&api).await;
+    success(&ask(&api, "DELETE", &path, &[], "").await);
+    assert_eq!(get(&api, &path).await["spec"]["masts"], 2);
+}
+
+#[tokio::test]
+async fn a_converted_object_may_be_larger_than_a_stored_one() {
+    let (api, webhook) = start().await;
+    create(&api, "a", "h:1").await;
+    webhook.set_fault(Some(|answer| {
+        answer["response"]["convertedObjects"][0]["spec"]["color"] = "x".repeat(2 << 20).into();
+    }));
+    let list = get(&api, V2).await;
+    assert_eq!(list["items"][0]["spec"]["color"].as_str().map(str::len), Some(2 << 20));
+}
+
+#[tokio::test]
+async fn cancelled_reads_leave_a_limited_number_of_calls() {
+    let (api, webhook) = start().await;
+    let _gate = webhook.gate.lock().await;
+    for number in 0..=256 {
+        create(&api, &format!("b{number}"), "h:1").await;
+    }
+    for number in 0..=256 {
+        let path = format!("{V2}/b{number}?resourceVersion=0");
+        let reply = tokio::task::unconstrained(ask(&api, "GET", &path, &[], "")).now_or_never();
+        let is_refused = reply.is_some_and(|reply| reply.body.contains("too many requests"));
+        assert_eq!(is_refused, number == 256, "{number}");
+    }
 }
 
 #[tokio::test]

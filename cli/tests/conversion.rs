@@ -5,7 +5,10 @@ use serde_json::{Value, json};
 /// The version v2 is preferred, and cannot be read.
 fn definition() -> Value {
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
-    let version = |name: &str| json!({"name": name, "served": true, "storage": name == "v1", "schema": schema});
+    let version = |name: &str| {
+        let storage = name == "v1";
+        json!({"name": name, "served": true, "storage": storage, "schema": schema})
+    };
     let client = json!({"service": {"namespace": "default", "name": "missing"}});
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -209,7 +209,8 @@ def main():
         ratios = [time / alone for time, alone in zip(p99, medians[0])]
         cells = " | ".join(f"{time:.2f} ({ratio:.1f})" for time, ratio in zip(p99, ratios))
         verdict = f"at most twice: {'met' if max(ratios) <= 2 else 'missed'}"
-        print(f"| {kind} | {cells} | {cores:.2f} | {rate:.0f} | {verdict * bool(FLOODS[kind][0])} |")
+        aim = verdict if FLOODS[kind][0] else ""
+        print(f"| {kind} | {cells} | {cores:.2f} | {rate:.0f} | {aim} |")
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ const HELD_PER_FREE_SEAT: usize = 4;
 
 /// The seats that one request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct SeatClaim {
     /// The uid of the priority level.
     pub level: Uid,
     /// A hash of the flow schema and the flow distinguisher.
@@ -38,12 +38,12 @@ pub enum Rejection {
 /// not counted, because its level has just been deleted.
 #[derive(Debug)]
 pub struct Queues<W> {
-    levels: BTreeMap<Uid, Level<W>>,
+    levels: BTreeMap<Uid, LevelQueues<W>>,
     sequence: u64,
 }
 
 #[derive(Debug)]
-struct Level<W> {
+struct LevelQueues<W> {
     limits: Limits,
     /// Seats in use, and waiting requests.
     used: usize,
@@ -75,12 +75,12 @@ impl<W> Queues<W> {
     pub fn configure(&mut self, limits: &BTreeMap<Uid, Limits>) {
         self.levels.retain(|uid, _| limits.contains_key(uid));
         for (uid, limits) in limits {
-            self.levels.entry(*uid).or_insert_with(|| Level::new(*limits)).limits = *limits;
+            self.levels.entry(*uid).or_insert_with(|| LevelQueues::new(*limits)).limits = *limits;
         }
     }
 
     /// Takes the seats if they are free, and no waiting flow comes first.
-    pub fn try_start(&mut self, claim: Claim) -> bool {
+    pub fn try_start(&mut self, claim: SeatClaim) -> bool {
         let Some(level) = self.levels.get(&claim.level) else { return true };
         let held = level.flows.get(&claim.flow).map_or(0, |flow| flow.held);
         let is_first = level.ranking.first_key_value().is_none_or(|(first, _)| held < first.0);
@@ -95,7 +95,7 @@ impl<W> Queues<W> {
     ///
     /// # Errors
     /// If the level has no queues, or the queue is full.
-    pub fn enqueue(&mut self, claim: Claim, waiter: W) -> Result<Ticket, Rejection> {
+    pub fn enqueue(&mut self, claim: SeatClaim, waiter: W) -> Result<Ticket, Rejection> {
         let sequence = self.next_sequence();
         let Some(level) = self.levels.get_mut(&claim.level) else { return Ok(Ticket(sequence)) };
         let queued = level.flows.get(&claim.flow).map_or(0, |flow| flow.queue.len());
@@ -135,7 +135,7 @@ impl<W> Queues<W> {
     }
 
     /// Removes a request from its queue, or releases its seats if it has been dispatched.
-    pub fn cancel(&mut self, claim: Claim, ticket: Ticket) {
+    pub fn cancel(&mut self, claim: SeatClaim, ticket: Ticket) {
         self.change(claim, |flow| {
             if flow.queue.remove(&ticket).is_none() {
                 flow.held -= claim.seats;
@@ -144,12 +144,12 @@ impl<W> Queues<W> {
     }
 
     /// Frees the seats of a request.
-    pub fn release(&mut self, claim: Claim) {
+    pub fn release(&mut self, claim: SeatClaim) {
         self.change(claim, |flow| flow.held -= claim.seats);
     }
 
     /// Takes seats even beyond the limit, for a request that has begun and must not be refused.
-    pub fn resume(&mut self, claim: Claim) {
+    pub fn resume(&mut self, claim: SeatClaim) {
         self.change(claim, |flow| flow.held += claim.seats);
     }
 
@@ -160,15 +160,15 @@ impl<W> Queues<W> {
     }
 
     /// A level can always use its nominal seats, even while others have borrowed them.
-    fn limit(&self, level: &Level<W>) -> usize {
+    fn limit(&self, level: &LevelQueues<W>) -> usize {
         let lendable: usize = self.levels.values().map(|level| level.limits.lendable).sum();
-        let taken: usize = self.levels.values().map(Level::lendable_in_use).sum();
+        let taken: usize = self.levels.values().map(LevelQueues::lendable_in_use).sum();
         let spare = lendable.saturating_sub(taken - level.lendable_in_use());
         (level.limits.lower() + spare).clamp(level.limits.nominal, level.limits.upper)
     }
 
     /// Whether a flow that holds `held` seats may take `seats` more.
-    fn fits(&self, level: &Level<W>, held: usize, seats: usize) -> bool {
+    fn fits(&self, level: &LevelQueues<W>, held: usize, seats: usize) -> bool {
         let within = |limit: usize| match limit.checked_sub(level.used + seats) {
             Some(free) => held <= HELD_PER_FREE_SEAT * free,
             // A request that is wider than its level runs alone.
@@ -177,7 +177,7 @@ impl<W> Queues<W> {
         within(level.limits.nominal) || within(self.limit(level))
     }
 
-    fn change(&mut self, claim: Claim, change: impl FnOnce(&mut Flow<W>)) {
+    fn change(&mut self, claim: SeatClaim, change: impl FnOnce(&mut Flow<W>)) {
         if let Some(level) = self.levels.get_mut(&claim.level) {
             level.change(claim.flow, change);
         }
@@ -189,7 +189,7 @@ impl<W> Queues<W> {
     }
 }
 
-impl<W> Level<W> {
+impl<W> LevelQueues<W> {
     fn new(limits: Limits) -> Self {
         Self { limits, used: 0, queued: 0, flows: BTreeMap::new(), ranking: BTreeMap::new() }
     }

@@ -13,7 +13,7 @@ const KIND: &str = "ConversionReview";
 
 /// One question to a webhook.
 #[derive(Clone, Copy, Debug)]
-pub struct Review<'a> {
+pub struct ConversionReview<'a> {
     /// `V1` or `V1BETA1`.
     pub api_version: &'a str,
     pub uid: &'a str,
@@ -40,7 +40,7 @@ struct Response<'a> {
     converted_objects: Option<Vec<&'a RawValue>>,
 }
 
-impl Review<'_> {
+impl ConversionReview<'_> {
     /// The JSON of the review. `objects` are JSON too.
     #[must_use]
     pub fn encode(&self, objects: &[String]) -> String {

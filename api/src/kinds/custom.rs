@@ -71,7 +71,8 @@ pub fn from_object(definition: &Object) -> Vec<Kind> {
     let (spec, accepted) =
         (outline::field(definition, &["spec"]), outline::accepted_names(definition));
     let kinds = read_kinds(&spec, &accepted, &definition.bytes);
-    kinds.map(|kind| Kind { defined: definition.revision.0, ..kind }).collect()
+    let (defined, generation) = (definition.revision.0, definition.facet.generation);
+    kinds.map(|kind| Kind { defined, generation, ..kind }).collect()
 }
 
 /// Like `from_object`, for a definition that is not stored. It does not check that it is valid.
@@ -161,6 +162,7 @@ fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Arc<Structura
             .map(|one| text(one, "name").into()),
         conversion: None,
         defined: 0,
+        generation: 0,
     }
 }
 

@@ -57,6 +57,7 @@ fn parse_row(line: &str) -> Option<Kind> {
         stored_in: None,
         conversion: None,
         defined: 0,
+        generation: 0,
     })
 }
 

@@ -11,6 +11,7 @@ use crate::extension::conversion;
 use crate::request::resource::ResourceRequest;
 use api::admission::attributes::Attributes;
 use api::admission::policy::mutating::Invocations;
+use api::admission::request::Operation;
 use api::admission::webhook::Webhook;
 use api::kind::{Kind, Schema};
 use api::kinds;
@@ -179,7 +180,9 @@ impl<'a> DynamicAdmission<'a> {
         attributes: &'b Attributes,
         kind: Arc<Kind>,
     ) -> Result<Cow<'b, Attributes>, Status> {
-        if is_same_version(&kind, &attributes.kind) {
+        // The old object of a deletion is in the version in which it is stored.
+        let is_stored = kind.conversion.is_some() && attributes.operation == Operation::Delete;
+        if is_same_version(&kind, &attributes.kind) && !is_stored {
             return Ok(Cow::Borrowed(attributes));
         }
         let mut converted = Attributes { kind, ..attributes.clone() };
@@ -198,11 +201,14 @@ impl<'a> DynamicAdmission<'a> {
         from: &Arc<Kind>,
         to: &Arc<Kind>,
     ) -> Result<Value, Status> {
-        if object.is_null() || is_same_version(from, to) || !attributes.has_parent_kind() {
+        if object.is_null() || !attributes.has_parent_kind() {
             return Ok(object);
         }
         if to.conversion.is_some() {
             return conversion::value(self.request, object, to.api_version()).await;
+        }
+        if is_same_version(from, to) {
+            return Ok(object);
         }
         let mut object = kinds::from_storage(to, kinds::to_storage(from, &object).into_owned());
         object["apiVersion"] = to.api_version().into();

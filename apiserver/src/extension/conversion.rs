@@ -7,21 +7,23 @@ use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::limits::{
-    CONVERSION_BYTES_MAX, CONVERSION_OBJECTS_MAX, CONVERSION_TIMEOUT, WEBHOOK_MESSAGE_BYTES_MAX,
-    WEBHOOK_RESPONSE_BYTES_MAX,
+    CONVERSION_BYTES_MAX, CONVERSION_CALLS_MAX, CONVERSION_OBJECTS_MAX, CONVERSION_TIMEOUT,
+    WEBHOOK_MESSAGE_BYTES_MAX, WEBHOOK_RESPONSE_BYTES_MAX,
 };
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::kind::{ConversionWebhook, Kind};
-use api::kinds::conversion_review::Review;
+use api::kinds::conversion_review::ConversionReview;
 use api::status::Status;
 use cache::{Call, Key};
 use futures::FutureExt as _;
 use model::object::facet::Facet;
-use model::object::{Body, Object, Uid};
+use model::object::{Body, BodyError, Object, Uid};
 use rt::turns::Pace;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
+
+const OVERLOADED: &str = "too many requests are waiting for this webhook";
 
 /// A stored object in the version of the request.
 ///
@@ -147,7 +149,7 @@ impl Converter {
             }
 
             let stored: Vec<Arc<Object>> = batch.iter().map(|object| Arc::clone(object)).collect();
-            let converted = seat.wait_for(async { self.start(stored).await }).await??;
+            let converted = seat.wait_for(async { self.start(stored)?.await }).await??;
             for (object, converted) in batch.into_iter().zip(converted) {
                 *object = converted;
             }
@@ -167,19 +169,37 @@ impl Converter {
         seat.wait_for(self.call(objects, &to, &mut self.pace())).await?
     }
 
+    /// Decodes an object in its stored version, with the current schema of that version.
+    pub fn stored_value(&self, object: &Object) -> Value {
+        let (mut value, version) = (object.value(), self.version_of(object));
+        if let Some(schema) = self.webhook.schemas.get(&version) {
+            schema.prune(&mut value);
+            schema.default(&mut value);
+        }
+        value["apiVersion"] = version.into();
+        value
+    }
+
     /// Converts in a task, which a watcher that is not polled cannot hold up for the others.
-    fn start(&self, objects: Vec<Arc<Object>>) -> Call {
+    fn start(&self, objects: Vec<Arc<Object>>) -> Result<Call, Status> {
         let keys: Vec<Key> = objects.iter().map(|object| self.key(object)).collect();
         let mut cache = self.state.conversions.lock();
-        if let Some(call) = cache.open_calls.get(&keys) {
-            return call.clone();
+        let open = cache.open_calls.entry(self.kind.resource.clone()).or_default();
+        if let Some(call) = open.get(&keys) {
+            return Ok(call.clone());
+        }
+        if open.len() >= CONVERSION_CALLS_MAX {
+            return Err(self.error(&self.version_of(&objects[0]), &format!("failed: {OVERLOADED}")));
         }
 
         let (converter, own_keys) = (self.clone(), keys.clone());
         let task = rt::spawn("conversion", async move {
             let result = converter.convert_stored(&objects).await;
             let mut cache = converter.state.conversions.lock();
-            cache.open_calls.remove(&own_keys);
+            if let Some(open) = cache.open_calls.get_mut(&converter.kind.resource) {
+                open.remove(&own_keys);
+            }
+            cache.open_calls.retain(|_, open| !open.is_empty());
             for (key, object) in own_keys.into_iter().zip(result.iter().flatten()) {
                 cache.insert(key, object.clone());
             }
@@ -187,21 +207,15 @@ impl Converter {
         });
         let interrupted = |_| Err(Status::internal("a conversion was interrupted"));
         let call = task.map(move |result| result.unwrap_or_else(interrupted)).boxed().shared();
-        cache.open_calls.insert(keys, call.clone());
-        call
+        open.insert(keys, call.clone());
+        Ok(call)
     }
 
     async fn convert_stored(&self, objects: &[Arc<Object>]) -> Result<Vec<Arc<Object>>, Status> {
         let (mut values, mut pace) = (Vec::new(), self.pace());
         for object in objects {
             pace.step().await;
-            let (mut value, version) = (object.value(), self.version_of(object));
-            if let Some(schema) = self.webhook.schemas.get(&version) {
-                schema.prune(&mut value);
-                schema.default(&mut value);
-            }
-            value["apiVersion"] = version.into();
-            values.push(value);
+            values.push(self.stored_value(object));
         }
 
         let values = self.call(values, &self.version, &mut pace).await?;
@@ -209,7 +223,7 @@ impl Converter {
         for (object, mut value) in objects.iter().zip(values) {
             pace.step().await;
             api::kinds::default(&self.kind, &mut value);
-            let body = Body::new(&value, Facet::default()).map_err(|error| {
+            let body = unlimited_body(value).map_err(|error| {
                 self.error(&self.version_of(object), &format!("returned invalid object: {error}"))
             })?;
             // Label selectors see the stored labels, so they select the same in all versions.
@@ -233,8 +247,12 @@ impl Converter {
         let webhook = self.current_webhook().map_err(failed)?;
         let uid = Uid(rt::unique()).to_string();
         let api_version = webhook.review_version;
-        let review =
-            Review { api_version, uid: &uid, kind: &self.kind.kind, desired_api_version: to };
+        let review = ConversionReview {
+            api_version,
+            uid: &uid,
+            kind: &self.kind.kind,
+            desired_api_version: to,
+        };
         let (mut texts, mut metadata) = (Vec::new(), Vec::new());
         for mut object in objects {
             pace.step().await;
@@ -276,7 +294,7 @@ impl Converter {
         let deadline = rt::now().after(CONVERSION_TIMEOUT);
         let limit = self.state.conversions.lock().call_limit(&self.kind.resource);
         let permit = rt::timeout(CONVERSION_TIMEOUT, limit.acquire()).await;
-        let _permit = permit.ok_or("too many requests are waiting for this webhook")?;
+        let _permit = permit.ok_or(OVERLOADED)?;
 
         let bytes_max = question.len() + WEBHOOK_RESPONSE_BYTES_MAX;
         let (extensions, remaining) = (&*self.state.config.extensions, deadline.since(rt::now()));
@@ -319,4 +337,22 @@ impl Converter {
         let reason = &reason[..reason.floor_char_boundary(WEBHOOK_MESSAGE_BYTES_MAX)];
         Status::internal(format!("conversion webhook for {from}, Kind={} {reason}", self.kind.kind))
     }
+}
+
+/// As `Body::new`, but only the metadata counts for the size limit: an object that could be stored
+/// may be larger in another version, and must not fail every list.
+fn unlimited_body(mut value: Value) -> Result<Body, BodyError> {
+    let fields = value.as_object_mut().ok_or(BodyError::NotAnObject)?;
+    let mut head = json!({});
+    for name in ["apiVersion", "kind", "metadata"] {
+        head[name] = fields.remove(name).unwrap_or_default();
+    }
+    let body = Body::new(&head, Facet::default())?;
+    if fields.is_empty() {
+        return Ok(body);
+    }
+    // One closing and one opening brace become a comma.
+    let rest = value.to_string();
+    let text = [&body.text[..body.text.len() - 1], b",", &rest.as_bytes()[1..]].concat();
+    Ok(Body { text: text.into(), ..body })
 }

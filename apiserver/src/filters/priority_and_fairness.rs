@@ -6,7 +6,7 @@ use crate::limits::{LIST_OBJECTS_PER_SEAT, REQUEST_SEATS_MAX, SEATS, UNCLASSIFIE
 use crate::metrics::flow_control::FlowMetrics;
 use crate::request::context::RequestContext;
 use api::flow_control::priority_level::{Limits, shares};
-use api::flow_control::queues::Claim;
+use api::flow_control::queues::SeatClaim;
 use api::flow_control::{Distinguisher, FlowSchema, LEVELS, Requester, SCHEMAS};
 use api::typed::flowcontrol_v1::PriorityLevelConfiguration;
 use api::user::UserInfo;
@@ -108,7 +108,7 @@ impl FlowControl {
         Demand {
             dispatcher: self.dispatcher.clone(),
             metrics: schema.map_or_else(Arc::default, |schema| schema.metrics.clone()),
-            claim: (!exempt).then(|| Claim { level: level.uid, flow: flow.finish(), seats }),
+            claim: (!exempt).then(|| SeatClaim { level: level.uid, flow: flow.finish(), seats }),
             holder,
             mutating: context.mutating(),
         }

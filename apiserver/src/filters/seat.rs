@@ -3,7 +3,7 @@
 use crate::filters::holder::Holder;
 use crate::limits::{REJECTION_DELAY, UNSEATED_REQUESTS_MAX};
 use crate::metrics::flow_control::FlowMetrics;
-use api::flow_control::queues::{Claim, Queues, Rejection, Ticket};
+use api::flow_control::queues::{Queues, Rejection, SeatClaim, Ticket};
 use api::status::Status;
 use futures::FutureExt as _;
 use rt::fair::Slots;
@@ -26,7 +26,7 @@ pub struct Demand {
     pub dispatcher: Arc<Dispatcher>,
     pub metrics: Arc<FlowMetrics>,
     /// `None`: the request is exempt from the limits.
-    pub claim: Option<Claim>,
+    pub claim: Option<SeatClaim>,
     pub holder: Holder,
     pub mutating: bool,
 }
@@ -144,7 +144,11 @@ impl Drop for Seat {
 
 impl Demand {
     /// Returns how long the request has waited.
-    async fn wait_in_queue(&self, claim: Claim, patience: Duration) -> Result<Duration, Status> {
+    async fn wait_in_queue(
+        &self,
+        claim: SeatClaim,
+        patience: Duration,
+    ) -> Result<Duration, Status> {
         let (began, (send, dispatched)) = (rt::now(), oneshot::channel());
         let ticket = match self.dispatcher.change(|queues| queues.enqueue(claim, send)) {
             Ok(ticket) => ticket,
@@ -181,7 +185,7 @@ impl Demand {
 /// A request in a queue.
 struct Queued<'a> {
     demand: &'a Demand,
-    claim: Claim,
+    claim: SeatClaim,
     /// `None`: a `Seat` takes over.
     ticket: Option<Ticket>,
 }
@@ -198,7 +202,7 @@ impl Drop for Queued<'_> {
 /// Takes the seats again when it is dropped.
 struct Absence<'a> {
     demand: &'a Demand,
-    claim: Claim,
+    claim: SeatClaim,
     absences: &'a AtomicUsize,
 }
 
@@ -235,7 +239,7 @@ mod tests {
             let demand = Demand {
                 dispatcher: dispatcher.clone(),
                 metrics: Arc::default(),
-                claim: Some(Claim { level: Uid(1), flow: 0, seats: 1 }),
+                claim: Some(SeatClaim { level: Uid(1), flow: 0, seats: 1 }),
                 holder: Holder::User(user.into()),
                 mutating: true,
             };

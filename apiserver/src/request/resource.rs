@@ -8,6 +8,7 @@ use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
 use crate::state::ServerState;
 use api::kind::Kind;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::status::Status;
 use api::user::UserInfo;
 use model::object::key::Key;
@@ -62,6 +63,22 @@ impl ResourceRequest {
             ("", _) => "unknown",
             (requested, _) => requested,
         }
+    }
+
+    /// Checks that the definition in `view` is still that of the request's kind. Otherwise a write
+    /// could prune a stored object with an outdated schema.
+    ///
+    /// # Errors
+    /// 409 if the definition's spec has changed.
+    pub(crate) fn check_definition(&self, view: &View) -> Result<(), Status> {
+        if self.kind.custom()
+            && let Some(definition) = view.get(DEFINITIONS, "", &self.kind.resource)
+            && definition.revision.0 > self.kind.defined
+            && definition.facet.generation != self.kind.generation
+        {
+            return Err(self.conflict("its definition has changed; please try again"));
+        }
+        Ok(())
     }
 
     #[must_use]

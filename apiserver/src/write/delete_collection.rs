@@ -21,7 +21,9 @@ use std::sync::Arc;
 pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, Status> {
     let options = deletion::read_options(request)?;
     let list = list_options(&request.query, false)?;
-    let selection = Selection::new(request, &list)?;
+    let mut selection = Selection::new(request, &list)?;
+    // If only the response needs the conversion webhook, its failure must not prevent the deletion.
+    let converter = if selection.has_custom_fields() { None } else { selection.converter.take() };
     // With a limit, only the page that a list would return is deleted.
     let mut objects = page(request, &list, &selection, &mut request.pace()).await?.objects;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
@@ -36,6 +38,13 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     drop(view);
     for batch in batches {
         delete_batch(request, &options, batch).await?;
+    }
+    if let Some(converter) = converter
+        && let Err(status) = converter.objects(&request.seat, &mut objects).await
+    {
+        let success = json!({"kind": "Status", "apiVersion": "v1", "status": "Success"});
+        let warning = format!("the deleted objects cannot be shown: {}", status.message);
+        return Ok(Response::value(200, &success).warn(&[warning]));
     }
     let meta = json!({"resourceVersion": request.state.member().view().revision().to_string()});
     respond(request, meta, objects).await

@@ -2,7 +2,7 @@
 //! `updateForGracefulDeletionAndFinalizers`). Delete, delete of a collection and eviction share it.
 use crate::admission::AdmissionChain;
 use crate::encoding::{decode, object};
-use crate::extension::conversion;
+use crate::extension::conversion::{self, Converter};
 use crate::http::request::Response;
 use crate::request::metadata;
 use crate::request::options::{
@@ -109,26 +109,22 @@ pub async fn plan(
     current: &Object,
 ) -> Result<DeleteOutcome, Status> {
     let strategy = &kinds::strategy(&request.kind).delete;
+    request.check_definition(view)?;
     // Only metadata changes, so an object with a conversion webhook keeps its stored version.
-    let has_webhook = request.kind.conversion.is_some();
-    let old = if has_webhook { current.value() } else { object::value(request, current) };
+    // Admission converts it for the webhooks and policies that need another.
+    let old = match Converter::of(request) {
+        Some(converter) => converter.stored_value(current),
+        None => object::value(request, current),
+    };
     if request.target.subresource == "eviction" {
         // An eviction is the creation of an Eviction, which webhooks have seen already.
         AdmissionChain::of(request, view, Operation::Create, options.dry_run, Some(&old))
             .validate_with_plugins(&old)?;
     } else {
-        let mut converted = None;
-        if has_webhook
-            && AdmissionChain::of(request, view, Operation::Delete, false, None).is_dynamic()
-        {
-            let current = conversion::object(request, Arc::new(current.clone())).await?;
-            converted = Some(object::value(request, &current));
-        }
-        let shown = converted.as_ref().unwrap_or(&old);
         let admission =
-            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(shown));
+            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(&old));
         admission.mutate(&mut Value::Null).await?;
-        admission.validate(shown).await?;
+        admission.validate(&old).await?;
     }
 
     let mut new = old.clone();

@@ -139,7 +139,7 @@ fn scalable_builtin(resource: &str) -> Option<&'static Kind> {
         .filter(|kind| is_scalable(kind))
 }
 
-/// Returns the version in which `object` is stored, because a controller calls no conversion webhook.
+/// Returns the version in which `object` is stored: a controller calls no conversion webhook.
 fn stored_kind(view: &View, key: &Key, object: &Value) -> Result<Kind, String> {
     let stored = text(object, "/apiVersion");
     let kind = scalable_kind(view, &key.resource, stored);

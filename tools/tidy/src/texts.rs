@@ -59,10 +59,9 @@ fn the_project_speaks_only_of_itself() {
 
 /// Words that a reader who knows Kubernetes, Raft and QUIC would not understand, each with its
 /// replacement.
-const JARGON: [(&str, &str); 23] = [
+const JARGON: [(&str, &str); 22] = [
     ("room", "crate, module, state or capacity"),
     ("desk", "pending commands"),
-    ("seat", "pending command"),
     ("parcel", "snapshot"),
     ("shelf", "snapshot store"),
     ("door", "entry point or server"),

@@ -10,16 +10,16 @@ fn level(nominal: usize) -> Limits {
     Limits { nominal, lendable: 0, upper: nominal, flow_queue: 1_000, level_queue: 10_000 }
 }
 
-fn claim(level: Uid, flow: u64, seats: usize) -> Claim {
-    Claim { level, flow, seats }
+fn claim(level: Uid, flow: u64, seats: usize) -> SeatClaim {
+    SeatClaim { level, flow, seats }
 }
 
 /// The queues, and what their caller knows about its requests.
 struct Server {
     queues: Queues<usize>,
-    running: Vec<Claim>,
+    running: Vec<SeatClaim>,
     /// By the number of their arrival.
-    waiting: BTreeMap<usize, (Claim, Ticket)>,
+    waiting: BTreeMap<usize, (SeatClaim, Ticket)>,
     arrivals: usize,
 }
 
@@ -30,7 +30,7 @@ impl Server {
         Self { queues, running: Vec::new(), waiting: BTreeMap::new(), arrivals: 0 }
     }
 
-    fn arrive(&mut self, claim: Claim) -> Option<Rejection> {
+    fn arrive(&mut self, claim: SeatClaim) -> Option<Rejection> {
         self.arrivals += 1;
         if self.queues.try_start(claim) {
             self.running.push(claim);
@@ -42,7 +42,7 @@ impl Server {
         queued.err()
     }
 
-    fn finish(&mut self, index: usize) -> Claim {
+    fn finish(&mut self, index: usize) -> SeatClaim {
         let claim = self.running.remove(index % self.running.len());
         self.queues.release(claim);
         self.dispatch();
@@ -52,14 +52,15 @@ impl Server {
     fn dispatch(&mut self) {
         while let Some(number) = self.queues.dispatch() {
             let (claim, _) = self.waiting.remove(&number).expect("a request starts only once");
-            let same_flow = |other: &Claim| (other.level, other.flow) == (claim.level, claim.flow);
+            let same_flow =
+                |other: &SeatClaim| (other.level, other.flow) == (claim.level, claim.flow);
             let mut earlier = self.waiting.range(..number);
             assert!(!earlier.any(|(_, (other, _))| same_flow(other)), "a flow keeps its order");
             self.running.push(claim);
         }
     }
 
-    fn seats(&self, counted: impl Fn(&Claim) -> bool) -> usize {
+    fn seats(&self, counted: impl Fn(&SeatClaim) -> bool) -> usize {
         self.running.iter().filter(|claim| counted(claim)).map(|claim| claim.seats).sum()
     }
 }
@@ -96,7 +97,8 @@ proptest! {
             }
             for (uid, limits) in [FIRST, SECOND].into_iter().zip(&levels) {
                 let used = server.seats(|claim| claim.level == uid);
-                let queued = server.waiting.values().filter(|(claim, _)| claim.level == uid).count();
+                let waiting = server.waiting.values();
+                let queued = waiting.filter(|(claim, _)| claim.level == uid).count();
                 let lent = levels.iter().map(|other| other.lendable).sum::<usize>();
                 prop_assert!(used <= limits.upper.min(limits.lower() + lent));
                 prop_assert!(queued <= limits.level_queue + 3, "each other flow may add one");
@@ -110,7 +112,8 @@ proptest! {
             server.finish(0);
         }
         prop_assert!(server.waiting.is_empty());
-        let is_empty = |level: &Level<usize>| level.flows.is_empty() && level.ranking.is_empty();
+        let is_empty =
+            |level: &LevelQueues<usize>| level.flows.is_empty() && level.ranking.is_empty();
         prop_assert!(server.queues.levels.values().all(is_empty));
     }
 

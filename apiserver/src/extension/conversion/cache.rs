@@ -33,7 +33,8 @@ pub struct Entries {
     /// The keys of `objects`, oldest first.
     order: VecDeque<Key>,
     bytes: usize,
-    pub open_calls: BTreeMap<Vec<Key>, Call>,
+    /// By resource, and then by the objects of the call.
+    pub open_calls: BTreeMap<Box<str>, BTreeMap<Vec<Key>, Call>>,
     /// By resource, while a call is open or waits.
     call_limits: BTreeMap<Box<str>, Weak<Semaphore>>,
 }
