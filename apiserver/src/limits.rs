@@ -207,14 +207,16 @@ pub const EXPRESSION_THREADS_PER_QUEUE: usize = 2;
 /// Open requests of one member to one aggregated API server, shared fairly between clients. Each
 /// needs a stream of a node's session, which has 192.
 pub const AGGREGATED_REQUESTS_MAX: usize = 64;
-/// The same for watches and upgraded connections.
-pub const AGGREGATED_STREAMS_MAX: usize = 96;
+/// The same for watches and upgraded connections. Those of three members leave streams for calls.
+pub const AGGREGATED_STREAMS_MAX: usize = 48;
 /// The same for the calls of autoscalers and of terminating namespaces. Further ones wait.
 pub const AGGREGATED_OWN_CALLS_MAX: usize = 16;
 /// Timeout of a member's own call to such a server, as in Kubernetes' check of discovery.
 pub const AGGREGATED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the response to such a call.
 pub const AGGREGATED_DOCUMENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Values in a discovery or OpenAPI document of such a server.
+pub const AGGREGATED_DOCUMENT_VALUES_MAX: usize = 400_000;
 /// How much of such a server's error message a condition shows.
 pub const AGGREGATED_ERROR_BYTES_MAX: usize = 256;
 /// The pause between two checks of a server, or two attempts to empty a namespace. It doubles with

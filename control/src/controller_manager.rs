@@ -376,8 +376,8 @@ impl Manager<'_> {
         let Some((Decision { commands, wake_at }, questions)) = decision else {
             return self.finish(&item, None, SubmitResult::Panicked, now);
         };
-        // Commands that answers have completed do not wait for further questions.
-        if !questions.is_empty() && (commands.is_empty() || !self.reviews.has_asked(&item)) {
+        // Commands that are ready do not wait for the questions of others.
+        if !questions.is_empty() && commands.is_empty() {
             return self.ask(item, inputs, questions);
         }
         if inputs.is_behind || !questions.is_empty() {

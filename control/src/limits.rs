@@ -147,6 +147,7 @@ pub const WAITING_KEYS_MAX: usize = 1_024;
 pub const WAITING_KEYS_PER_NAMESPACE_MAX: usize = 64;
 /// Bytes of the objects that those keys ask about.
 pub const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const WAITING_BYTES_PER_NAMESPACE_MAX: usize = 8 * 1024 * 1024;
 /// Questions that one key asks in one round, and those of one resource that it asks at once.
 pub const QUESTIONS_PER_ROUND_MAX: usize = 256;
 pub const QUESTIONS_AT_ONCE_MAX: usize = 16;

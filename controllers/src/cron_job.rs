@@ -95,7 +95,7 @@ impl CronJobSync<'_> {
             self.cron_job.status().active().iter().map(|job| job.uid()).collect();
         let mut active = self.without_unexpected(active, &listed);
         self.report_ended_jobs(&done, &listed);
-        let spec = self.cron_job.spec();
+        let (spec, others) = (self.cron_job.spec(), self.writes.len());
         self.prune_history(
             spec.successful_jobs_history_limit().unwrap_or(3),
             done.iter().filter(|(_, job)| is_true(job, "Complete")),
@@ -104,12 +104,16 @@ impl CronJobSync<'_> {
             spec.failed_jobs_history_limit().unwrap_or(1),
             done.iter().filter(|(_, job)| is_true(job, "Failed")),
         )?;
+        // In a command of their own, so that a refused deletion stops no new Job.
+        let pruning = self.writes.split_off(others);
         if spec.suspend() != Some(true) {
             self.schedule(&mut active)?;
         }
         self.update_status(&done, &active);
         self.writes.extend(replace(self.object, &self.next)?);
-        Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") })
+        let mut decision = Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") };
+        decision.push(pruning, "prune the history");
+        Ok(decision)
     }
 
     /// Returns the unfinished Jobs that this controller created and has not replaced. Other Jobs,

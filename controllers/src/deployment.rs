@@ -89,6 +89,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         now,
         sets: Vec::new(),
         writes: Vec::new(),
+        pruning: Vec::new(),
         note: String::new(),
         refusal: None,
     };
@@ -107,6 +108,8 @@ struct DeploymentSync<'a> {
     /// Its ReplicaSets, the oldest first.
     sets: Vec<OwnedSet>,
     writes: Vec<Write>,
+    /// The deletions of old ReplicaSets. If one is refused, the rollout still ends.
+    pruning: Vec<Write>,
     note: String,
     /// Why admission has refused the new ReplicaSet.
     refusal: Option<String>,
@@ -192,7 +195,9 @@ impl DeploymentSync<'_> {
             self.mark_newest(new);
         }
         let wake_at = self.write_all(new, created, rescaled || paused)?;
-        Ok(Decision { wake_at, ..Decision::one(self.writes, self.note) })
+        let mut decision = Decision { wake_at, ..Decision::one(self.writes, self.note) };
+        decision.push(self.pruning, "prune the history");
+        Ok(decision)
     }
 
     /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if
@@ -390,7 +395,7 @@ impl DeploymentSync<'_> {
             // A command may write each key only once, so a later decision deletes a set that is
             // written now.
             if empty && observed && !written.contains(&set.object.key) {
-                self.writes.extend(begin_deletion(&set.object, "", self.now)?);
+                self.pruning.extend(begin_deletion(&set.object, "", self.now)?);
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It
 //! ignores slices of other managers.
 use crate::framework::controller::Controller;
+use crate::framework::fields;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
@@ -207,7 +208,7 @@ fn slice_value(
         let same = old.endpoints().as_slice() == endpoints && old.ports().as_slice() == ports;
         old.metadata().generation().unwrap_or(1) + i64::from(!same)
     });
-    json!({
+    let mut slice = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
         "metadata": {
             "name": name, "generateName": format!("{}-", object.key.name),
@@ -215,7 +216,14 @@ fn slice_value(
             "ownerReferences": [controller_reference(Service::API_VERSION, Service::KIND, object)],
         },
         "ports": ports, "endpoints": endpoints,
-    })
+    });
+    if let Some(old) = old {
+        // Webhooks and other controllers may have added these.
+        let metadata = EndpointSlice::FIELD.metadata();
+        fields::copy(metadata.annotations(), old.json(), &mut slice);
+        fields::copy(metadata.finalizers(), old.json(), &mut slice);
+    }
+    slice
 }
 
 /// Returns the pod's endpoint, or `None` if the pod has no IP address or has finished.

@@ -281,3 +281,51 @@ fn pods_that_no_longer_fit_into_the_quota_are_asked_about_again() {
         format!("pods \"web-\" is forbidden: exceeded quota: q, {usage}")
     );
 }
+
+#[test]
+fn a_replica_set_is_scaled_although_a_webhook_changes_its_template() {
+    let mut cluster = cluster(&["UPDATE"]);
+    cluster.create("deployments.apps", deployment("web", 1));
+    cluster.settle();
+    cluster.update("deployments.apps", "default", "web", |web| web["spec"]["replicas"] = 0.into());
+    let mut sync = Reconciliation::new("deployment", "deployments.apps", "default", "web");
+    let change = |set: &mut Value| set["spec"]["template"]["spec"]["hostPID"] = true.into();
+    sync.ask(&cluster, |question| changed(question, change));
+    sync.submit(&mut cluster);
+
+    let spec = &cluster.list(SETS, "")[0]["spec"];
+    assert_eq!(json!([spec["replicas"], spec["template"]["spec"]["hostPID"]]), json!([0, null]));
+}
+
+#[test]
+fn a_rollout_ends_although_its_history_may_not_be_deleted() {
+    let (mut cluster, mut web) = (cluster(&["DELETE"]), deployment("web", 0));
+    web["spec"]["revisionHistoryLimit"] = 0.into();
+    cluster.create("deployments.apps", web);
+    cluster.settle();
+    cluster.update("deployments.apps", "default", "web", |web| {
+        web["spec"]["template"]["spec"]["containers"][0]["image"] = "two".into();
+    });
+    cluster.settle();
+
+    let web = cluster.get("deployments.apps", "default", "web").expect("the Deployment");
+    assert_eq!(crate::cluster::condition(&web, "Progressing"), ("True", "NewReplicaSetAvailable"));
+    assert_eq!(cluster.list(SETS, "").len(), 2);
+}
+
+#[test]
+fn an_endpoint_slice_keeps_the_annotations_of_others() {
+    let mut cluster = Cluster::new(1);
+    let service = json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "default"},
+        "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]},
+    });
+    cluster.create("services", service);
+    cluster.settle();
+    let slices = "endpointslices.discovery.k8s.io";
+    let name = jobs::name(&cluster.list(slices, "default")[0]);
+    cluster
+        .update(slices, "default", &name, |one| one["metadata"]["annotations"]["a"] = "b".into());
+    cluster.settle();
+    assert_eq!(cluster.list(slices, "default")[0]["metadata"]["annotations"]["a"], "b");
+}

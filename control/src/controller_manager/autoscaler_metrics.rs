@@ -11,7 +11,6 @@ use apiserver::server::ApiServer;
 use apiserver::state::metrics_source::MetricsSource;
 use consensus::Member;
 use controllers::horizontal_pod_autoscaler::{MetricsRequest, Query, Readings};
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use model::command::{Command, CommandId, Outcome};
@@ -143,8 +142,14 @@ impl AutoscalerMetrics {
     /// Measures one autoscaler. Returns false if the next round should try again.
     async fn measure(self, measuring: Measuring) -> bool {
         let Measuring { key, term, view, query, usage, requests, .. } = measuring;
-        let responses = requests.iter().map(|request| async { self.read(request.as_ref()?).await });
-        let responses = join_all(responses).await;
+        // One at a time, so that an autoscaler with many metrics does not delay the others.
+        let mut responses = Vec::new();
+        for request in &requests {
+            responses.push(match request {
+                Ok(request) => self.read(request).await,
+                Err(error) => Err(error.clone()),
+            });
+        }
         let samples = match usage {
             UsageSource::NotNeeded => Ok(Vec::new()),
             UsageSource::Server(request) => {

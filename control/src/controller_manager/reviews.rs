@@ -8,10 +8,11 @@
 use super::work_queue::{ControllerKey, SubmitResult};
 use crate::limits::{
     QUESTIONS_AT_ONCE_MAX, QUESTIONS_PER_ROUND_MAX, REFUSAL_PAUSE_FIRST, REFUSAL_PAUSE_MAX,
-    REVIEW_ROUNDS_MAX, REVIEW_ROUNDS_ON_NEWEST_VIEW, WAITING_BYTES_MAX, WAITING_KEYS_MAX,
-    WAITING_KEYS_PER_NAMESPACE_MAX,
+    REVIEW_ROUNDS_MAX, REVIEW_ROUNDS_ON_NEWEST_VIEW, WAITING_BYTES_MAX,
+    WAITING_BYTES_PER_NAMESPACE_MAX, WAITING_KEYS_MAX, WAITING_KEYS_PER_NAMESPACE_MAX,
 };
-use api::admission::question::Review;
+use api::admission::question::{Question, Review};
+use api::typed::core_v1::Namespace;
 use apiserver::server::ApiServer;
 use controllers::framework::admission::{self, Admission, OpenQuestion};
 use futures::future::join_all;
@@ -113,11 +114,6 @@ impl Reviews {
         }
     }
 
-    /// Whether the key has asked since its last submitted decision.
-    pub(super) fn has_asked(&self, item: &ControllerKey) -> bool {
-        self.keys.get(item).is_some_and(|review| review.rounds > 0)
-    }
-
     /// Returns the future that asks, and yields all answers of the key. Returns `None` if too many
     /// keys wait, or this one has asked too often.
     pub(super) fn ask(
@@ -130,16 +126,19 @@ impl Reviews {
         questions.truncate(QUESTIONS_PER_ROUND_MAX);
         let bodies = questions.iter().filter_map(|open| open.question.new.as_ref());
         let bytes = bodies.map(|body| body.text.len()).sum::<usize>();
-        let in_namespace = self.waiting.get(&item.1.namespace).map_or(0, BTreeMap::len);
+        let tenant = tenant(item);
+        let own = self.waiting.get(tenant).into_iter().flat_map(BTreeMap::values);
+        let (own_keys, own_bytes) = own.fold((0, 0), |(keys, sum), one| (keys + 1, sum + one));
         let is_full = self.waiting_keys >= WAITING_KEYS_MAX
-            || in_namespace >= WAITING_KEYS_PER_NAMESPACE_MAX
-            || (self.waiting_keys > 0 && self.waiting_bytes + bytes > WAITING_BYTES_MAX);
+            || own_keys >= WAITING_KEYS_PER_NAMESPACE_MAX
+            || (own_keys > 0 && own_bytes + bytes > WAITING_BYTES_PER_NAMESPACE_MAX)
+            || self.waiting_bytes + bytes > WAITING_BYTES_MAX;
         if is_full || self.keys.get(item).is_some_and(|one| one.rounds >= REVIEW_ROUNDS_MAX) {
             self.keys.remove(item);
             return None;
         }
 
-        self.waiting.entry(item.1.namespace.clone()).or_default().insert(item.clone(), bytes);
+        self.waiting.entry(tenant.into()).or_default().insert(item.clone(), bytes);
         self.waiting_keys += 1;
         self.waiting_bytes += bytes;
         let review = self.keys.entry(item.clone()).or_default();
@@ -155,11 +154,11 @@ impl Reviews {
 
     /// Keeps the result of `ask`.
     pub(super) fn answered(&mut self, item: &ControllerKey, answers: Answers) {
-        let namespace = self.waiting.get_mut(&item.1.namespace).expect("the key waits");
+        let namespace = self.waiting.get_mut(tenant(item)).expect("the key waits");
         self.waiting_bytes -= namespace.remove(item).expect("the key waits");
         self.waiting_keys -= 1;
         if namespace.is_empty() {
-            self.waiting.remove(&item.1.namespace);
+            self.waiting.remove(tenant(item));
         }
         self.keys.entry(item.clone()).or_default().answers = Some(Arc::new(answers));
     }
@@ -198,11 +197,21 @@ impl Reviews {
     }
 }
 
+/// The namespace whose limits a key uses. Other cluster-scoped keys share those of their resource.
+fn tenant((_, key): &ControllerKey) -> &str {
+    match &*key.namespace {
+        "" if &*key.resource == Namespace::RESOURCE => &key.name,
+        "" => &key.resource,
+        namespace => namespace,
+    }
+}
+
 fn generation(view: &View, (_, key): &ControllerKey) -> Option<(Uid, u64)> {
     view.get_key(key).map(|object| (object.uid, object.facet.generation))
 }
 
-/// Questions about the same action and resource are alike. Their groups do not wait for each other.
+/// Questions are alike if rules and selectors cannot tell them apart, or if they create objects of
+/// one resource. Their groups do not wait for each other.
 async fn review_all(
     api: &ApiServer,
     view: &Arc<View>,
@@ -210,7 +219,9 @@ async fn review_all(
 ) -> Vec<(OpenQuestion, Result<Review, String>)> {
     let mut groups: BTreeMap<_, Vec<OpenQuestion>> = BTreeMap::new();
     for open in questions {
-        let group = (open.question.action, open.question.key.resource.clone());
+        let Question { action, key, old, .. } = &open.question;
+        let labels = old.as_ref().map(|old| old.facet.labels.clone());
+        let group = (*action, key.resource.clone(), key.namespace.clone(), labels);
         groups.entry(group).or_default().push(open);
     }
     let reviews = groups.into_values().map(|group| review_group(api, view, group));

@@ -156,6 +156,9 @@ fn pod_spec() -> Value {
 /// Raises the quota, removes the refused label and deletes the pod without an owner. The webhooks
 /// stay. Returns true when this is complete.
 pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
+    if !end_pauses(worker).await {
+        return false;
+    }
     let hard = json!({"spec": {"hard": {"requests.cpu": "100"}}});
     match worker.ask("PATCH", QUOTA, hard).await {
         Some((200, _)) => {}
@@ -164,4 +167,18 @@ pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
     let labels = json!({"spec": {"template": {"metadata": {"labels": {REFUSED_LABEL: null}}}}});
     matches!(worker.ask("PATCH", DEPLOYMENT, labels).await, Some((200 | 404, _)))
         && delete_bare_pods(worker, NAMESPACE_PATH).await
+}
+
+/// The check of convergence does not know every write that the third webhook may have refused, and
+/// that is repeated after a pause. A change of its configuration ends those pauses.
+async fn end_pauses(worker: &mut WorkloadClient) -> bool {
+    let path = format!("{CONFIGURATIONS}/validatingwebhookconfigurations/all");
+    match worker.ask("GET", &path, Value::Null).await {
+        Some((200, all)) if all["metadata"]["labels"].is_null() => {}
+        response => return matches!(response, Some((200 | 404, _))),
+    }
+    // Calls from the time of the faults end within their timeout.
+    rt::sleep(std::time::Duration::from_secs(5)).await;
+    let change = json!({"metadata": {"labels": {"phase": "recovery"}}});
+    matches!(worker.ask("PATCH", &path, change).await, Some((200, _)))
 }

@@ -4,8 +4,8 @@ use super::identity;
 use super::routes::RemoteApi;
 use crate::extension::client::{CallError, ExtensionRequest};
 use crate::limits::{
-    AGGREGATED_CALL_TIMEOUT, AGGREGATED_DOCUMENT_BYTES_MAX, AGGREGATED_ERROR_BYTES_MAX,
-    AGGREGATED_PAUSE_MIN,
+    AGGREGATED_CALL_TIMEOUT, AGGREGATED_DOCUMENT_BYTES_MAX, AGGREGATED_DOCUMENT_VALUES_MAX,
+    AGGREGATED_ERROR_BYTES_MAX, AGGREGATED_PAUSE_MIN,
 };
 use crate::state::ServerState;
 use api::kinds::conditions::{self, StatusCondition};
@@ -39,7 +39,14 @@ pub(super) async fn document(
     let request = ExtensionRequest { path, headers, ..ExtensionRequest::default() };
     let user = UserInfo::new(AGGREGATOR, &[MASTERS]);
     let sending = send(state, api, &user, request);
-    rt::timeout(AGGREGATED_CALL_TIMEOUT, sending).await.unwrap_or(Err(CallError::Timeout))
+    let reply = rt::timeout(AGGREGATED_CALL_TIMEOUT, sending).await.ok_or(CallError::Timeout)??;
+    // A decoded value takes a hundred times the bytes of the smallest encoded one.
+    let is_separator = |byte: &&u8| matches!(byte, b',' | b'{' | b'[');
+    if reply.body.iter().filter(is_separator).count() > AGGREGATED_DOCUMENT_VALUES_MAX {
+        let limit = AGGREGATED_DOCUMENT_VALUES_MAX;
+        return Err(CallError::Connection(format!("the document has more than {limit} values")));
+    }
+    Ok(reply)
 }
 
 /// Sends a request as a controller's service account. `path` starts below the group version.
@@ -64,10 +71,8 @@ pub(super) async fn as_controller(
         &["system:serviceaccounts", "system:serviceaccounts:kube-system"],
     );
     let path = format!("{}/{path}", api.root());
-    let sending = async {
-        let _permit = api.shared.own_calls.acquire().await.expect("the semaphore is never closed");
-        send(state, api, &user, ExtensionRequest { method, path, ..Default::default() }).await
-    };
+    let _permit = api.shared.own_calls.acquire().await.expect("the semaphore is never closed");
+    let sending = send(state, api, &user, ExtensionRequest { method, path, ..Default::default() });
     let reply = rt::timeout(AGGREGATED_CALL_TIMEOUT, sending).await;
     let Reply { code, body, .. } =
         reply.unwrap_or(Err(CallError::Timeout)).map_err(|error| api.failure(&error))?;

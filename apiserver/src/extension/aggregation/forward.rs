@@ -114,10 +114,18 @@ fn request(
     Ok(ExtensionRequest {
         repeatable: matches!(http.method, Method::GET | Method::HEAD),
         method: http.method,
-        path: context.uri().into(),
+        path: without_semicolons(context.uri()),
         headers,
         body: http.body,
     })
+}
+
+/// Go ignores a query parameter with a semicolon, such as the selector that was authorized.
+fn without_semicolons(uri: &str) -> String {
+    match uri.split_once('?') {
+        Some((path, query)) => format!("{path}?{}", query.replace(';', "%3B")),
+        None => uri.into(),
+    }
 }
 
 /// Keeps the slot until the response must end.
@@ -131,4 +139,13 @@ async fn end(state: Arc<ServerState>, slot: Slot<Holder>, deadline: Option<rt::I
 async fn relay(mut client: Box<dyn Duplex>, mut server: Box<dyn Duplex>) {
     // After the upgrade there is no way to report an error.
     let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_server_reads_the_query_that_was_authorized() {
+        let uri = super::without_semicolons("/a;b?fieldSelector=metadata.name=mine,;");
+        assert_eq!(uri, "/a;b?fieldSelector=metadata.name=mine,%3B");
+    }
 }

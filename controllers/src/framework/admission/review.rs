@@ -1,6 +1,6 @@
 //! Turns the API server's reviews into the answers of a decision.
 use super::questions::OpenQuestion;
-use crate::framework::{quota, selectors};
+use crate::framework::{fields, quota, selectors};
 use crate::limits::REFUSAL_BYTES_MAX;
 use api::admission::question::{Question, Review};
 use api::typed::AnyObject;
@@ -30,7 +30,8 @@ pub fn record(
         if action == Action::Create && stopped.contains(&key.resource) {
             continue;
         }
-        let admitted = review.and_then(|Review { object, changed_by }| {
+        let admitted = review.and_then(|Review { mut object, changed_by }| {
+            object.iter_mut().for_each(|object| keep_template(&question, object));
             let body = object.as_ref().map(|object| encode(view, &question, object, &changed_by));
             let body = body.transpose()?;
             if action == Action::Create {
@@ -49,6 +50,15 @@ pub fn record(
                 answers.refused.insert((key.clone(), action), stable(&question, message));
             }
         }
+    }
+}
+
+/// An existing ReplicaSet keeps the template by which its Deployment knows it. Its pods pass
+/// admission themselves.
+fn keep_template(question: &Question, admitted: &mut Value) {
+    let is_owned = question.old.as_ref().is_some_and(|old| old.facet.controller().is_some());
+    if is_owned && &*question.key.resource == ReplicaSet::RESOURCE {
+        fields::copy(ReplicaSet::FIELD.spec().template(), &question.new_value(), admitted);
     }
 }
 
