@@ -228,3 +228,5 @@ pub const AGGREGATED_CHECK_ATTEMPTS: u32 = 3;
 pub const AGGREGATED_CHECK_STAGGER: Duration = Duration::from_millis(250);
 /// Namespaces whose objects are deleted from aggregated API servers at the same time.
 pub const AGGREGATED_DELETIONS_MAX: usize = 8;
+/// In a webhook's patch with more operations, the one that fails is not searched for.
+pub const NAMED_OPERATIONS_MAX: usize = 256;

@@ -325,6 +325,8 @@ impl DeploymentSync<'_> {
         };
         let mut value = self.value.clone();
         let wake_at = put_status(&mut value, self.limits, counts, &newest, self.now);
+        let sets = new.into_iter().chain(0..self.sets.len()).map(|at| &self.sets[at].value);
+        status::put_replica_failure(&mut value, sets, self.now);
         self.writes.extend(replace(self.object, &value)?);
         Ok(wake_at)
     }

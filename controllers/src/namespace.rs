@@ -12,6 +12,7 @@ use api::kinds::conditions::{self, StatusCondition, put};
 use api::typed::apiregistration_v1::APIService;
 use api::typed::core_v1::{Namespace, Pod};
 use api::typed::{AnyObject, FromJson, List};
+use model::answers::Action;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -25,7 +26,8 @@ use store::context::Context;
 use store::view::View;
 
 const FINALIZER: &str = "kubernetes";
-/// These conditions report failed API calls. Only calls to aggregated API servers can fail.
+const CONTENT_FAILURE: &str = "NamespaceDeletionContentFailure";
+/// These conditions report failed calls to aggregated API servers, and refused deletions.
 const NO_FAILURES: [(&str, &str, &str); 3] = [
     (
         "NamespaceDeletionDiscoveryFailure",
@@ -38,7 +40,7 @@ const NO_FAILURES: [(&str, &str, &str); 3] = [
         "All legacy kube types successfully parsed",
     ),
     (
-        "NamespaceDeletionContentFailure",
+        CONTENT_FAILURE,
         "ContentDeleted",
         "All content successfully deleted, may be waiting on finalization",
     ),
@@ -81,7 +83,8 @@ fn all(view: &View) -> Vec<Key> {
     terminating(view).chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key) else { return Ok(delete_leftovers(view, &key.name, now)) };
     if object.facet.deleting.is_none() {
         return Ok(Decision::idle());
@@ -97,14 +100,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     if left.is_empty() && !aggregated {
         return finish(object);
     }
-    for (kind, reason, message) in NO_FAILURES {
-        if !aggregated || conditions::find(&value, kind).is_none() {
-            put(&mut value, StatusCondition { kind, status: "False", reason, message }, now, false);
-        }
-    }
-    set_conditions(view, &mut value, name, &left, now);
     let mut decision = Decision::default();
-    decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), "");
     // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count(Pod::RESOURCE, Some(name)) > 0;
     let resources = left
@@ -112,12 +108,43 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         .map(|(resource, _)| *resource)
         .filter(|resource| !pods || *resource == Pod::RESOURCE);
     let content = resources.flat_map(|resource| view.list(resource, Some(name)));
-    let mut writes =
-        content.filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
+    let mut writes = content
+        .filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)))
+        .peekable();
+
+    set_failures(context, &mut value, Waits { aggregated, deletions: writes.peek().is_some() });
+    set_conditions(view, &mut value, name, &left, now);
+    decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), "");
     for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), format!("content of {name}"));
     }
     Ok(decision)
+}
+
+/// What a terminating namespace waits for, apart from finalizers.
+struct Waits {
+    aggregated: bool,
+    deletions: bool,
+}
+
+/// Sets the conditions about failed calls. While aggregated API servers have content, the API
+/// server owns them. A refusal stays as long as there is something to delete, because it is known
+/// only between two attempts.
+fn set_failures(Context { now, answers, .. }: Context<'_>, namespace: &mut Value, waits: Waits) {
+    for (kind, reason, message) in NO_FAILURES {
+        let is_failure = kind == CONTENT_FAILURE && conditions::is_true(namespace, kind);
+        let is_kept = waits.aggregated || (is_failure && waits.deletions);
+        if !is_kept || conditions::find(namespace, kind).is_none() {
+            put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);
+        }
+    }
+
+    let refusal = answers.refused.iter().find(|((_, action), _)| *action == Action::Delete);
+    if let Some((_, error)) = refusal.filter(|_| waits.deletions && !waits.aggregated) {
+        let message = &format!("Failed to delete all resource types: {error}");
+        let (kind, reason) = (CONTENT_FAILURE, "ContentDeletionFailed");
+        put(namespace, StatusCondition { kind, status: "True", reason, message }, now, false);
+    }
 }
 
 fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {

@@ -258,6 +258,11 @@ fn a_refused_deletion_keeps_only_its_own_object_in_a_namespace() {
 
     assert_eq!(cluster.list("secrets", "old").iter().map(jobs::name).collect::<Vec<_>>(), ["kept"]);
     assert_eq!(cluster.list("events", "default")[0]["message"], "Error deleting secrets: no");
+    sync.answers = Answers::default();
+    assert_eq!(sync.decide(&cluster).0.commands, [], "the condition stays for the next attempt");
+    let old = cluster.get("namespaces", "", "old").expect("the namespace");
+    let failure = crate::cluster::condition(&old, "NamespaceDeletionContentFailure");
+    assert_eq!(failure, ("True", "ContentDeletionFailed"));
 }
 
 #[test]

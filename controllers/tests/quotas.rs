@@ -101,3 +101,16 @@ fn objects_that_controllers_create_are_charged_to_the_quota() {
     assert_eq!(cluster.list(SETS, "default").len(), 1);
     assert_eq!(used(&cluster), json!({"count/replicasets.apps": "1"}));
 }
+
+#[test]
+fn a_deployment_shows_the_failure_of_its_replica_set_while_it_lasts() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(QUOTAS, quota(json!({"pods": "1"})));
+    cluster.create("deployments.apps", deployment("web", 2));
+    for (pods, expected) in [("1", ("True", "FailedCreate")), ("2", ("", ""))] {
+        cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = pods.into());
+        cluster.settle();
+        let web = cluster.get("deployments.apps", "default", "web").expect("the Deployment");
+        assert_eq!(condition(&web, "ReplicaFailure"), expected);
+    }
+}

@@ -1,4 +1,6 @@
 //! Applies the patch of a mutating webhook, and decodes the result as a client's object would be.
+use super::review::shortened;
+use crate::limits::NAMED_OPERATIONS_MAX;
 use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
 use api::admission::attributes::Attributes;
@@ -22,9 +24,21 @@ pub(super) fn apply(
             "attempted to modify the object, which is not supported for this operation".into()
         );
     }
-    let patched = api::patch::json::apply(&attributes.object, patch)
-        .map_err(|status| format!("returned a patch that cannot be applied: {status}"))?;
+    let patched = api::patch::json::apply(&attributes.object, patch).map_err(|status| {
+        let reason = failed_operation(&attributes.object, patch).unwrap_or(status.to_string());
+        format!("returned a patch that cannot be applied: {reason}")
+    })?;
     accept(request, attributes, patched)
+}
+
+/// Names the first operation that fails. A client's patch gets no reason, as in Kubernetes.
+fn failed_operation(object: &Value, patch: &Value) -> Option<String> {
+    let operations = patch.as_array().filter(|list| list.len() <= NAMED_OPERATIONS_MAX)?;
+    let indices: Vec<usize> = (0..operations.len()).collect();
+    let applies =
+        |last: &usize| api::patch::json::apply(object, &operations[..=*last].into()).is_ok();
+    let operation = operations.get(indices.partition_point(applies))?;
+    Some(shortened(&format!("{} of {} fails", operation["op"], operation["path"])).to_string())
 }
 
 /// Prunes and defaults `patched`, which is to replace the object of `attributes`, and checks that

@@ -51,7 +51,7 @@ async fn a_bad_patch_is_refused_whatever_the_failure_policy() {
     configure(&cluster.api, MUTATING, "bad", json!({"failurePolicy": "Ignore"})).await;
     let many = vec![json!({"op": "test", "path": "/data/k", "value": "v"}); 10_001];
     let cases = [
-        ("PUT", add("/no/where", json!(1)), "returned a patch that cannot be applied"),
+        ("PUT", add("/no/where", json!(1)), r#"applied: "add" of "/no/where" fails"#),
         ("PUT", patch(many.into()), "The allowed maximum operations in a JSON patch is 10000"),
         ("PUT", add("/data", json!(1)), "returned a patch whose result cannot be decoded"),
         ("PUT", add("", json!([])), "changed the apiVersion"),

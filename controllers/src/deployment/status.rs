@@ -67,6 +67,23 @@ pub(crate) fn put_status(
     put_progress(deployment, limits, counts, old, newest, now)
 }
 
+/// Copies the condition `ReplicaFailure` from the first of `sets` that has it, or removes it.
+pub(crate) fn put_replica_failure<'a>(
+    deployment: &mut Value,
+    mut sets: impl Iterator<Item = &'a Value>,
+    now: Millis,
+) {
+    let kind = "ReplicaFailure";
+    if let Some(failure) = sets.find_map(|set| find(set, kind)).map(DeploymentCondition::new) {
+        let (reason, message) = (failure.reason(), failure.message());
+        put(deployment, StatusCondition { kind, status: "True", reason, message }, now, true);
+    } else if find(deployment, kind).is_some() {
+        let all = Deployment::new(deployment).status().conditions().iter();
+        let others = all.filter(|one| one.r#type() != kind).map(|one| one.json().clone()).collect();
+        Deployment::FIELD.status().conditions().set_items(deployment, others);
+    }
+}
+
 fn put_available(
     deployment: &mut Value,
     limits: RolloutLimits,

@@ -196,7 +196,7 @@ fn admitted_write(write: Write, action: Action, object: Option<&Body>) -> Write 
 }
 
 /// Returns the controller's note, with the record of the answers if the decision had any. Refused
-/// creates are in each record, because controllers act on them.
+/// creates and the first refused deletion are in each record, because controllers act on them.
 fn note(
     Context { now, answers, .. }: Context<'_>,
     note: String,
@@ -205,12 +205,13 @@ fn note(
 ) -> String {
     let has_answers = !answers.admitted.is_empty() || !answers.refused.is_empty();
     let Some(began) = answers.began.filter(|_| has_answers) else { return note };
-    let creates = answers.refused.iter().filter(|((_, action), _)| *action == Action::Create);
-    let creates = creates.map(|((key, action), message)| RefusedWrite::new(key, *action, message));
-    let other = refused.filter(|refused| refused.action != Action::Create);
-    let refused = creates.chain(other).collect();
+    let of = |wanted| answers.refused.iter().filter(move |((_, action), _)| *action == wanted);
+    let read = of(Action::Create).chain(of(Action::Delete).take(1));
+    let mut all: Vec<_> =
+        read.map(|((key, action), message)| RefusedWrite::new(key, *action, message)).collect();
+    all.extend(refused.filter(|refused| !all.contains(refused)));
 
-    let record = AdmissionNote { note, began: began.0, time: now.0, admitted, refused };
+    let record = AdmissionNote { note, began: began.0, time: now.0, admitted, refused: all };
     serde_json::to_string(&record).expect("a note has only strings and numbers")
 }
 

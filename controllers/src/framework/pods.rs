@@ -136,7 +136,7 @@ impl PodSummary {
 /// The alphabet of apimachinery's `rand.String`. It has no vowels, to avoid offensive words.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 /// The generated end of the name of a pod, and of its token volume.
-const SUFFIX_BYTES: usize = 5;
+pub(super) const SUFFIX_BYTES: usize = 5;
 
 /// Hashes `parts` to `length` characters. The result must stay the same in all versions.
 pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {

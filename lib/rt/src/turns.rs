@@ -36,7 +36,9 @@ impl<K: Ord + Clone + Send + 'static> Turns<K> {
     /// Turns of this length, on at most half of the cores.
     #[must_use]
     pub fn new(length: Duration) -> Self {
-        let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get() / 2);
+        // A simulation must not read the number of cores of its host.
+        let cores = (!simulated()).then(std::thread::available_parallelism).and_then(Result::ok);
+        let threads = cores.map_or(1, |cores| cores.get() / 2);
         let rotation = Rotation {
             order: VecDeque::new(),
             waiting: BTreeMap::new(),

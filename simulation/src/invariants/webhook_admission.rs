@@ -70,7 +70,8 @@ mod tests {
     fn replica(containers: &[&str]) -> Value {
         let mut pod = pod("p", "", 10);
         pod["metadata"]["namespace"] = SIDECARS.into();
-        pod["metadata"]["ownerReferences"] = owner("ReplicaSet", "web", &"1".repeat(32));
+        pod["metadata"]["ownerReferences"] =
+            owner("ReplicaSet", "web", &model::object::Uid(1).to_string());
         for name in containers {
             Pod::FIELD.spec().containers().push(&mut pod, json!({"name": name}));
         }

@@ -1,5 +1,6 @@
 //! Turns the API server's reviews into the answers of a decision.
 use super::questions::OpenQuestion;
+use crate::framework::pods::SUFFIX_BYTES;
 use crate::framework::{fields, quota, selectors};
 use crate::limits::REFUSAL_BYTES_MAX;
 use api::admission::question::{Question, Review};
@@ -67,7 +68,9 @@ fn stable(question: &Question, mut message: String) -> String {
     if question.action == Action::Create {
         let object = question.new_value();
         let prefix = AnyObject::new(&object).metadata().generate_name();
-        if !prefix.is_empty() {
+        // The name of a StatefulSet's pod ends with its ordinal.
+        let is_number = |end: &str| end.len() < SUFFIX_BYTES;
+        if !prefix.is_empty() && !question.key.name.strip_prefix(prefix).is_some_and(is_number) {
             message = message.replace(&*question.key.name, prefix);
         }
     }
