@@ -2,6 +2,7 @@
 use crate::escape::escape;
 use crate::output::field;
 use model::answers::AdmissionNote;
+use model::note::{Note, RequestNote};
 use serde_json::Value;
 
 /// One line for the entry, one for each command, and one for each changed object.
@@ -52,9 +53,11 @@ pub(crate) fn format_entry(entry: &Value) -> String {
             _ => {}
         }
         if let Some(note) = command["note"].as_str().filter(|note| !note.is_empty()) {
-            lines += &format_origin(note)
-                .or_else(|| format_admission(note))
-                .unwrap_or_else(|| format!("    note: {}\n", escape(note)));
+            lines += &match Note::parse(note) {
+                Note::Request(request) => format_origin(&request),
+                Note::Admission(admission) => format_admission(&admission),
+                Note::Scheduling { .. } | Note::Text(_) => format!("    note: {}\n", escape(note)),
+            };
         }
     }
     lines
@@ -62,26 +65,24 @@ pub(crate) fn format_entry(entry: &Value) -> String {
 
 /// Formats the API server's note: the authorizing rule, the source address, the impersonator,
 /// the audit id and the webhooks that changed the object.
-fn format_origin(note: &str) -> Option<String> {
-    let note: serde_json::Value = serde_json::from_str(note).ok()?;
-    let mut line = format!("    allowed: {}", note["rule"].as_str()?);
-    for (member, label) in [
-        ("from", ", from "),
-        ("by", ", impersonated by "),
-        ("audit", ", audit id "),
-        ("admission", "; "),
+fn format_origin(note: &RequestNote) -> String {
+    let mut line = format!("    allowed: {}", note.rule);
+    for (text, label) in [
+        (&note.from, ", from "),
+        (&note.by, ", impersonated by "),
+        (&note.audit, ", audit id "),
+        (&note.admission, "; "),
     ] {
-        if let Some(text) = note[member].as_str() {
+        if let Some(text) = text {
             line += label;
             line += text;
         }
     }
-    Some(escape(&line) + "\n")
+    escape(&line) + "\n"
 }
 
 /// Formats the note of a controller whose writes have passed webhooks or policies.
-fn format_admission(note: &str) -> Option<String> {
-    let note = AdmissionNote::parse(note)?;
+fn format_admission(note: &AdmissionNote) -> String {
     let mut lines = Vec::new();
     if !note.note.is_empty() {
         lines.push(format!("note: {}", note.note));
@@ -93,7 +94,7 @@ fn format_admission(note: &str) -> Option<String> {
         let (verb, key) = (refused.action.verb(), refused.key());
         lines.push(format!("not allowed to {verb} {key}: {}", refused.message));
     }
-    Some(lines.iter().map(|line| format!("    {}\n", escape(line))).collect())
+    lines.iter().map(|line| format!("    {}\n", escape(line))).collect()
 }
 
 #[cfg(test)]

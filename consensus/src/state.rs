@@ -9,6 +9,7 @@ use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
 use futures::FutureExt as _;
+use model::cluster::Format;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -135,6 +136,11 @@ impl MemberState {
     pub(crate) fn standalone(history: Option<History>) -> Self {
         let leadership = Leadership { term: 1, leader: Some(1), here: true };
         Self { leadership: watch_channel(leadership).0, history, ..Self::default() }
+    }
+
+    /// Returns the format in which this member may write records.
+    pub(crate) fn format(&self) -> Format {
+        self.published.view().cluster().format
     }
 
     pub(crate) fn history(&self) -> Option<&History> {

@@ -25,6 +25,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
+use store::splicing::as_stored;
 use tokio::sync::{mpsc, oneshot};
 
 /// The reason why a command has no outcome.
@@ -160,6 +161,8 @@ impl Submitter {
     ) -> Result<Outcome, SubmitError> {
         let commands = || earlier.iter().chain([command]);
         let bytes = commands().map(checked_size).sum::<Result<usize, _>>()?;
+        let stored = as_stored(commands(), &self.shared.published.view())
+            .map_err(|error| SubmitError::Unavailable(error.to_string()))?;
         let deadline = rt::now().after(SUBMIT_TIMEOUT);
         let mut waiter = self.shared.pending.wait(command.id);
         let mut leaderships = self.shared.leaderships();
@@ -174,7 +177,7 @@ impl Submitter {
                 return Err(give_up(unknown, "this member no longer leads in that term".into()));
             }
             if lead.leader.is_some() {
-                let result = self.enqueue(commands().cloned().collect(), bytes, epoch, false);
+                let result = self.enqueue(stored.clone(), bytes, epoch, false);
                 let outcome = (&mut waiter.outcome).map(Progress::Outcome);
                 let result = rt::race(outcome, result.map(Progress::Proposal));
                 match rt::timeout(deadline.since(rt::now()), result).await {
@@ -418,8 +421,8 @@ impl Batcher {
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
         self.stamped = self.stamped.max(self.shared.published.view().time()).max(rt::wall());
-        let entry = Entry { time: self.stamped, epoch: term, commands };
-        let bytes = match record::encode(&entry) {
+        let entry = Entry::new(self.stamped, term, commands);
+        let bytes = match record::encode(&entry, self.shared.format()) {
             Ok(bytes) => bytes,
             Err(error) => {
                 notify(callers, &ProposalResult::NotAccepted(error.to_string()));
@@ -465,8 +468,8 @@ impl Batcher {
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
-        let entry = Entry { time: Millis(0), epoch: 0, commands };
-        let record = match record::encode(&entry) {
+        let entry = Entry::new(Millis(0), 0, commands);
+        let record = match record::encode(&entry, self.shared.format()) {
             Ok(record) => record,
             Err(error) => {
                 notify(callers, &ProposalResult::NotAccepted(error.to_string()));

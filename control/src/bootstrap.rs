@@ -124,6 +124,7 @@ impl ClusterBootstrap {
             agent: "members".into(),
             cause: Revision(0),
             read: view.revision(),
+            read_index: view.index(),
             note: "update the API server endpoints".into(),
             writes,
         };

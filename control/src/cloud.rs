@@ -178,6 +178,7 @@ impl CloudManager {
                 agent: agent.into(),
                 cause: Revision(0),
                 read: view.revision(),
+                read_index: view.index(),
                 note: note.into(),
                 writes,
             };

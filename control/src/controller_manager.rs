@@ -239,8 +239,7 @@ async fn tick(member: &Member, term: u64) {
 }
 
 fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
-    let (id, none) = (CommandId(rt::unique()), Revision(0));
-    Command { id, actor, agent, cause: none, read: none, note: "".into(), writes: Vec::new() }
+    Command { id: CommandId(rt::unique()), actor, agent, ..Command::default() }
 }
 
 impl Manager<'_> {
@@ -386,10 +385,11 @@ impl Manager<'_> {
         if commands.is_empty() {
             return self.finish(&item, wake_at, SubmitResult::Applied, now);
         }
-        let read = inputs.view.revision();
+        let (read, read_index) = (inputs.view.revision(), inputs.view.index());
         let reconciler = &self.reconcilers[item.0];
         let agent = format!("{} {}", reconciler.name(), item.1).into();
-        let origin = Command { cause, read, ..empty_command(reconciler.actor(), agent) };
+        let origin =
+            Command { cause, read, read_index, ..empty_command(reconciler.actor(), agent) };
         let (member, term, completions) =
             (self.member.clone(), self.term, self.completions.clone());
         let submitting = async move {

@@ -64,6 +64,7 @@ impl CsrSigner {
                 agent: "certificates".into(),
                 cause: request.revision,
                 read: view.revision(),
+                read_index: view.index(),
                 note: note.into(),
                 writes: vec![Write { key, condition, change: Change::Put(body) }],
             };

@@ -49,7 +49,6 @@ pub(crate) async fn command(
 ) -> Result<Outcome, SubmitError> {
     let id = CommandId(rt::unique());
     let (actor, agent) = (by.actor.into(), by.agent.into());
-    member
-        .submit(Command { id, actor, agent, cause: Revision(0), read, note: note.into(), writes })
-        .await
+    let note = note.into();
+    member.submit(Command { id, actor, agent, read, note, writes, ..Command::default() }).await
 }

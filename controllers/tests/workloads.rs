@@ -343,7 +343,7 @@ fn no_command_exceeds_the_size_of_a_log_entry() {
     let bytes = |writes: &[model::command::Write]| -> usize {
         let body = |write: &model::command::Write| match &write.change {
             model::command::Change::Put(body) => body.text.len(),
-            model::command::Change::Delete => 0,
+            _ => 0,
         };
         writes.iter().map(body).sum()
     };
@@ -410,7 +410,7 @@ fn decided(
         model::command::Change::Put(body) => {
             Some(model::json::value(&body.text).expect("an object"))
         }
-        model::command::Change::Delete => None,
+        _ => None,
     });
     body.last().unwrap_or_else(|| cluster.get(SETS, "default", written).expect("the set"))
 }

@@ -493,6 +493,7 @@ mod tests {
                 agent: "b".into(),
                 cause: Revision(0),
                 read: Revision(0),
+                read_index: 0,
                 note: "".into(),
                 writes: writes.iter().map(write).collect(),
             }

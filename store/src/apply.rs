@@ -6,7 +6,7 @@ use crate::view::View;
 use bytes::Bytes;
 use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
-use model::object::{Object, Uid};
+use model::object::{Body, Object, Uid};
 use model::record::{self, RecordError};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
@@ -58,7 +58,12 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
         state.view.index
     );
     state.view.index = index;
+    if entry.sets_time {
+        state.view.time = entry.time;
+        state.outcomes.renew(entry.time);
+    }
     state.view.time = state.view.time.max(entry.time);
+    state.view.revision = state.view.revision.max(entry.floor);
     let revision_before = state.view.revision;
 
     let mut applied = Applied::default();
@@ -77,14 +82,8 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
 #[must_use]
 pub fn preview(view: &View, writes: Vec<Write>) -> View {
     let mut state = State { view: view.clone(), ..State::default() };
-    let (id, cause, read) = (CommandId(0), view.revision, view.revision);
-    let command =
-        Command { id, actor: "".into(), agent: "".into(), cause, read, note: "".into(), writes };
-    apply(
-        &mut state,
-        view.index + 1,
-        &Entry { time: view.time, epoch: 0, commands: vec![command] },
-    );
+    let command = Command { writes, ..Command::default() };
+    apply(&mut state, view.index + 1, &Entry::new(view.time, 0, vec![command]));
     state.view
 }
 
@@ -113,7 +112,7 @@ fn command_once(
     }
     let outcome = match check(state, command) {
         Err((write, refusal)) => Outcome::Refused { write, refusal },
-        Ok(befores) => perform(state, (index, number), command, befores, events),
+        Ok(checked) => perform(state, (index, number), command, checked, events),
     };
     let kept = match &outcome {
         Outcome::Done { first, last, .. } => StoredOutcome::Done { first: *first, last: *last },
@@ -125,11 +124,18 @@ fn command_once(
     outcome
 }
 
-/// Checks all conditions. Returns the current object of each write, or the first write whose
-/// condition fails.
-fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (u32, Refusal)> {
+/// A write whose condition holds.
+struct CheckedWrite {
+    /// The current object.
+    before: Option<Arc<Object>>,
+    /// The body that the write's splice yields.
+    spliced: Option<Body>,
+}
+
+/// Checks all conditions and applies the splices. Fails with the first write that is refused.
+fn check(state: &State, command: &Command) -> Result<Vec<CheckedWrite>, (u32, Refusal)> {
     let mut seen = BTreeSet::new();
-    let mut befores = Vec::with_capacity(command.writes.len());
+    let mut checked = Vec::with_capacity(command.writes.len());
     for (number, write) in (0..).zip(&command.writes) {
         if command.writes.len() > 1 && !seen.insert(&write.key) {
             return Err((number, Refusal::Malformed("one command writes one key twice".into())));
@@ -150,32 +156,45 @@ fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (
         if let Some(refusal) = refusal {
             return Err((number, refusal));
         }
-        befores.push(current.cloned());
+        let spliced = spliced(write, current).map_err(|refusal| (number, refusal))?;
+        checked.push(CheckedWrite { before: current.cloned(), spliced });
     }
-    Ok(befores)
+    Ok(checked)
 }
 
-/// Carries out the writes that `check` allowed. `befores` stays valid, because each write of a
+/// Returns the body that a splice yields, or `None` for any other change.
+fn spliced(write: &Write, current: Option<&Arc<Object>>) -> Result<Option<Body>, Refusal> {
+    let Change::Splice(splice) = &write.change else { return Ok(None) };
+    let (Condition::Revision(_), Some(current)) = (write.condition, current) else {
+        return Err(Refusal::Malformed("a splice does not name a revision".into()));
+    };
+    let body = splice.apply(&current.body());
+    body.map(Some).map_err(|error| Refusal::Malformed(error.to_string().into()))
+}
+
+/// Carries out the writes that `check` allowed. `checked` stays valid, because each write of a
 /// command has another key.
 fn perform(
     state: &mut State,
     (index, number): (u64, usize),
     command: &Command,
-    befores: Vec<Option<Arc<Object>>>,
+    checked: Vec<CheckedWrite>,
     events: &mut Vec<Arc<WatchEvent>>,
 ) -> Outcome {
     let first = state.view.revision.next();
     let mut objects = Vec::with_capacity(command.writes.len());
-    for ((position, write), before) in command.writes.iter().enumerate().zip(befores) {
+    for ((position, write), checked) in command.writes.iter().enumerate().zip(checked) {
+        let CheckedWrite { before, spliced } = checked;
+        let body = spliced.as_ref().or(write.change.body());
         if let Some(before) = &before
-            && unchanged(before, write)
+            && (write.change == Change::Check || body.is_some_and(|body| unchanged(before, body)))
         {
             objects.push(before.clone());
             continue;
         }
         let revision = state.view.revision.next();
-        let (event_type, object) = match &write.change {
-            Change::Put(body) => {
+        let (event_type, object) = match body {
+            Some(body) => {
                 let new_identity =
                     || (uid(state.view.time, index, number, position), state.view.time);
                 let (uid, created) = before
@@ -188,9 +207,8 @@ fn perform(
                 state.insert(object.clone(), before.as_ref());
                 (if before.is_some() { EventType::Modified } else { EventType::Added }, object)
             }
-            Change::Delete => {
-                // After `check`, only a deletion with the condition `Absent` has no object. It does
-                // nothing.
+            None => {
+                // A deletion or a check with the condition `Absent` has no object. It does nothing.
                 let Some(before) = &before else { continue };
                 state.remove(before);
                 (EventType::Deleted, Arc::new(before.at(revision)))
@@ -210,11 +228,8 @@ fn perform(
 }
 
 /// A write that changes nothing gets no new revision, as in Kubernetes.
-fn unchanged(before: &Object, write: &Write) -> bool {
-    matches!(
-        &write.change,
-        Change::Put(body) if body.hole == before.hole.0 && before.has_text(&body.text)
-    )
+fn unchanged(before: &Object, body: &Body) -> bool {
+    body.hole == before.hole.0 && before.has_text(&body.text)
 }
 
 /// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every

@@ -261,7 +261,10 @@ impl History {
             };
             let found =
                 entry.commands.into_iter().zip(&entry.outcomes).find(|(_, outcome)| made(outcome));
-            return Ok(found.map(|(command, _)| (event, command)));
+            return Ok(found.map(|(mut command, outcome)| {
+                command.expand_splices(outcome);
+                (event, command)
+            }));
         }
         Ok(None)
     }

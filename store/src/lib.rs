@@ -18,6 +18,7 @@ pub mod log_replay;
 pub mod publish;
 pub mod replay;
 pub mod snapshot;
+pub mod splicing;
 pub mod state;
 mod sync;
 pub mod testing;

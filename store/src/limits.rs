@@ -45,3 +45,6 @@ pub const CHECKPOINT_OPEN_BYTES: usize = 1024 * 1024;
 pub const CHECKPOINT_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// A batch's memory is kept for the next up to this size.
 pub const SPARE_BYTES_MAX: usize = 4 << 20;
+/// On average, one of this many updates is stored whole, so that a reader of one old version need
+/// not follow a long chain of splices.
+pub const SPLICE_CHAIN_LENGTH: u128 = 16;

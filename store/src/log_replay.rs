@@ -106,7 +106,7 @@ pub struct ReplayedEntry {
     pub frame: Frame,
     /// The log's hash up to and including it, as it was written.
     pub chain: ChainHash,
-    /// Empty for Raft's blank and membership entries.
+    /// As they are stored, with splices. Empty for Raft's blank and membership entries.
     pub commands: Vec<Command>,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,

@@ -60,6 +60,13 @@ impl Outcomes {
         }
     }
 
+    /// Gives all outcomes the time `now`, because their age is unknown after a jump of the clocks.
+    /// They count as dropped and stored again, so that the next checkpoint rewrites them.
+    pub(crate) fn renew(&mut self, now: Millis) {
+        self.dropped += self.order.len() as u64;
+        self.order = self.order.iter().map(|(id, _)| (*id, now)).collect();
+    }
+
     /// The revision after the last change before `time`; `None` if the outcomes that are kept begin
     /// later.
     pub(crate) fn revision_before(&self, time: Millis) -> Option<Revision> {

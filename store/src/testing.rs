@@ -14,6 +14,7 @@ pub fn command(id: u128, writes: Vec<Write>) -> Command {
         agent: "test".into(),
         cause: Revision(0),
         read: Revision(0),
+        read_index: 0,
         note: "".into(),
         writes,
     }
@@ -29,7 +30,7 @@ impl ViewBuilder {
     /// Applies `writes` as one command, in a new entry with the timestamp `time`.
     pub fn apply(&mut self, time: Millis, writes: Vec<Write>) -> Applied {
         let index = self.state.view.index + 1;
-        let entry = Entry { time, epoch: 1, commands: vec![command(index.into(), writes)] };
+        let entry = Entry::new(time, 1, vec![command(index.into(), writes)]);
         apply(&mut self.state, index, &entry)
     }
 

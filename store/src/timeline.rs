@@ -17,6 +17,10 @@ impl Timeline {
     /// Called with each new state.
     pub(crate) fn note(&mut self, state: &State) {
         let (minute, revision) = (state.view.time.0 / MINUTE_MS, state.view.revision);
+        if self.minutes.back().is_some_and(|(last, _)| *last > minute) {
+            // The log's time was set back.
+            self.minutes.clear();
+        }
         if self.minutes.is_empty() {
             self.recall(state, minute);
         }

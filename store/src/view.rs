@@ -2,6 +2,7 @@
 //! locks.
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use model::cluster::{self, Cluster};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
@@ -83,7 +84,7 @@ impl View {
         self.index
     }
 
-    /// The timestamp of the newest entry in it.
+    /// The log's time after the newest entry in it.
     #[must_use]
     pub fn time(&self) -> Millis {
         self.time
@@ -93,6 +94,18 @@ impl View {
     #[must_use]
     pub fn hash(&self) -> StateHash {
         self.hash
+    }
+
+    /// Returns the cluster's format, generation and floor.
+    #[must_use]
+    pub fn cluster(&self) -> Cluster {
+        Cluster::of(self.cluster_object(cluster::SELF))
+    }
+
+    /// Looks up an object of the reserved resource that holds the state of the whole cluster.
+    #[must_use]
+    pub fn cluster_object(&self, name: &str) -> Option<&Object> {
+        self.get(cluster::RESOURCE, "", name).map(AsRef::as_ref)
     }
 
     /// Looks up one object in O(log n). `namespace` is empty for a cluster-scoped resource.

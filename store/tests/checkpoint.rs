@@ -100,11 +100,7 @@ fn many(count: u64, index: u64) -> State {
     for (index, first) in (index..).zip((0..count).step_by(1_000)) {
         let command =
             store::testing::command(index.into(), writes(first..count.min(first + 1_000)));
-        let entry = model::command::Entry {
-            time: model::revision::Millis(1),
-            epoch: 1,
-            commands: vec![command],
-        };
+        let entry = model::command::Entry::new(model::revision::Millis(1), 1, vec![command]);
         let events = apply(&mut state, index, &entry).events;
         assert!(events.iter().all(|event| event.event_type == EventType::Added));
     }

@@ -1,11 +1,13 @@
 //! Logs written by earlier versions, kept for ever: each must replay to the revision, the state
 //! hash and the hash chain that it had when it was written. A file here is never written again; a
 //! new version of the record, the frame or the segment adds one.
+use model::cluster::Format;
 use model::command::{Change, Command, CommandId, Condition, Entry, Write};
 use model::object::Body;
 use model::object::key::Key;
 use model::record;
 use model::revision::{Millis, Revision};
+use model::splice::{FacetChange, Piece, Splice};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,9 +16,11 @@ use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
 use store::replay::replay;
 
-/// File, revision, state hash, hash chain of the last entry.
-const GOLDEN: &[(&str, u64, &str, &str)] =
-    &[("v1.log", 6, "d9fe1d8d4ecf796c420eb424ad02c4b8", "8a5effbaa1f4269bcdf7c708cfb3b228")];
+/// The format of each file, and the revision, state hash and hash chain after its last entry.
+const GOLDEN: &[(Format, u64, &str, &str)] = &[
+    (Format::V1, 6, "d9fe1d8d4ecf796c420eb424ad02c4b8", "8a5effbaa1f4269bcdf7c708cfb3b228"),
+    (Format::V2, 1_002, "1c834f461cc4fab6ce4ec1a6ebdc122e", "550a2f7afea88a85c3fea2dc6b17ef4b"),
+];
 
 /// The name of a log's first segment.
 const FIRST: &str = "segment-0000000000000001.log";
@@ -96,18 +100,49 @@ fn entries() -> Vec<Entry> {
         agent: "golden".into(),
         cause: Revision(number as u64),
         read: Revision(number as u64),
+        read_index: 0,
         note: if number == 0 { "why" } else { "" }.into(),
         writes,
     };
-    let entry = |(number, command): (usize, Command)| Entry {
-        time: Millis(1_000 + number as u64),
-        epoch: 1,
-        commands: vec![command],
+    let entry = |(number, command): (usize, Command)| {
+        Entry::new(Millis(1_000 + number as u64), 1, vec![command])
     };
     commands.into_iter().enumerate().map(command).enumerate().map(entry).collect()
 }
 
-fn frames() -> Vec<Frame> {
+/// What version 2 adds. The splice is made by hand, because the search for one may change.
+fn entries_v2() -> Vec<Entry> {
+    let whole = put(Condition::Revision(Revision(3)), "pods", &pod("a", "Unknown"));
+    let new = whole.change.body().expect("a put");
+    let keep = u32::try_from(new.text.len() - r#"Unknown"}}"#.len()).expect("a short text");
+    let splice = Splice {
+        pieces: vec![
+            Piece { from: 0, keep, insert: 7 },
+            Piece { from: keep + 7, keep: 3, insert: 0 },
+        ],
+        inserted: "Unknown".into(),
+        hole: new.hole,
+        checksum: crc32c::crc32c(&new.text),
+        facet: FacetChange { fields: Some(new.facet.fields.clone()), ..FacetChange::default() },
+    };
+    let damaged = Splice { checksum: 0, ..splice.clone() };
+    let with = |change| Write { change, ..whole.clone() };
+    let entry = |id: u64, writes| {
+        let command = Command { read_index: id, ..store::testing::command(id.into(), writes) };
+        Entry::new(Millis(2_000), 1, vec![command])
+    };
+    let create = |name| put(Condition::Absent, "pods", &pod(name, "Pending"));
+    vec![
+        entry(20, vec![with(Change::Check), create("c")]),
+        entry(21, vec![with(Change::Splice(damaged.into()))]),
+        entry(22, vec![with(Change::Splice(splice.into()))]),
+        entry(23, vec![with(Change::Check), create("refused")]),
+        Entry { floor: Revision(1_000), ..entry(24, vec![create("d")]) },
+        Entry { sets_time: true, time: Millis(500), ..entry(25, vec![create("e")]) },
+    ]
+}
+
+fn frames(format: Format) -> Vec<Frame> {
     let frame = |index, kind, time, payload| Frame {
         index,
         term: 1,
@@ -121,24 +156,27 @@ fn frames() -> Vec<Frame> {
         frame(0, Kind::Membership, Millis(0), bytes::Bytes::from_static(b"members")),
         frame(1, Kind::Blank, Millis(0), bytes::Bytes::new()),
     ];
-    for (index, entry) in (2..).zip(entries()) {
+    let added = if format == Format::V1 { Vec::new() } else { entries_v2() };
+    for (index, entry) in (2..).zip(entries().into_iter().chain(added)) {
+        // A log may hold both versions in any order.
+        let format = if index == 3 { Format::V1 } else { format };
         frames.push(frame(
             index,
             Kind::Normal,
             entry.time,
-            record::encode(&entry).expect("encodes"),
+            record::encode(&entry, format).expect("encodes"),
         ));
     }
     frames
 }
 
 /// The log as this binary writes it.
-fn written() -> Vec<u8> {
+fn written(format: Format) -> Vec<u8> {
     let disk = MemoryDisk::default();
     let log = Log::open(Arc::new(disk.clone()), Options { cluster: Some(7), ..Options::default() })
         .expect("opens");
     log.save_vote(b"a vote").expect("saves");
-    log.append(&frames()).expect("appends");
+    log.append(&frames(format)).expect("appends");
     log.save_committed(log.reader().last()).expect("saves");
     log.flush().expect("flushes");
     let mut files = disk.contents();
@@ -149,8 +187,9 @@ fn written() -> Vec<u8> {
 
 #[test]
 fn every_golden_log_replays_to_its_recorded_state() {
-    for (name, revision, hash, chain) in GOLDEN {
-        let bytes = std::fs::read(path_of(name)).expect("a golden log is there");
+    for (format, revision, hash, chain) in GOLDEN {
+        let name = format!("v{format}.log");
+        let bytes = std::fs::read(path_of(&name)).expect("a golden log is there");
         let disk = MemoryDisk::from(std::collections::BTreeMap::from([(FIRST.to_owned(), bytes)]));
         let log = Log::open(Arc::new(disk), Options { read_only: true, ..Options::default() })
             .expect("opens");
@@ -169,22 +208,19 @@ fn every_golden_log_replays_to_its_recorded_state() {
     }
 }
 
-/// The newest golden log is what this binary writes: a change of format is never made by accident.
+/// The golden logs are what this binary writes: a change of format is never made by accident.
 #[test]
-fn this_binary_writes_the_newest_version() {
-    let (name, ..) = GOLDEN.last().expect("there is one");
-    let bytes = written();
-    if !path_of(name).exists() {
-        std::fs::create_dir_all(path_of(""))
-            .and_then(|()| std::fs::write(path_of(name), &bytes))
-            .expect("writes");
-        panic!(
-            "{name} was not there and has been written: fill in what it replays to, and keep it"
+fn this_binary_writes_each_format_as_it_is_kept() {
+    assert_eq!(GOLDEN.last().map(|(format, ..)| *format), Some(Format::MAX));
+    for (format, ..) in GOLDEN {
+        let (path, bytes) = (path_of(&format!("v{format}.log")), written(*format));
+        if !path.exists() {
+            std::fs::write(&path, &bytes).expect("writes");
+            panic!("{} has been written: fill in what it replays to, and keep it", path.display());
+        }
+        assert!(
+            std::fs::read(path).expect("reads") == bytes,
+            "format {format} has changed: add a new one instead, with a golden log"
         );
     }
-    let kept = std::fs::read(path_of(name)).expect("reads");
-    assert!(
-        kept == bytes,
-        "the format has changed: give it a new version, and add a golden log of it"
-    );
 }

@@ -351,7 +351,7 @@ fn history_before_the_retained_log_is_reported_as_not_retained() {
             };
             let command =
                 store::testing::command(n, vec![model::command::Write { key, condition, change }]);
-            Entry { time: Millis(1_000), epoch: 1, commands: vec![command] }
+            Entry::new(Millis(1_000), 1, vec![command])
         })
         .collect();
     let (_disk, log) = log_of(&entries, 8_192);

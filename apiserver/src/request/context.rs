@@ -12,7 +12,7 @@ use api::user::{MASTERS, UserInfo};
 use bytes::Bytes;
 use hyper::Uri;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
-use serde_json::json;
+use model::note::{Note, RequestNote};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tracing::Span;
@@ -34,21 +34,17 @@ pub struct RequestOrigin {
 }
 
 impl RequestOrigin {
-    /// The note of a command: `{"audit": id, "by": impersonator, "from": address, "rule":
-    /// authorizing rule, "admission": "changed by webhook NAME, NAME"}`.
+    /// Returns the note of the request's commands.
     #[must_use]
     pub fn note(&self) -> Box<str> {
-        let mut note = json!({"audit": &*self.audit_id, "rule": &*self.rule});
-        if let Some(from) = self.from {
-            note["from"] = from.to_string().into();
-        }
-        if let Some(by) = &self.impersonator {
-            note["by"] = (&**by).into();
-        }
-        if let Some(changes) = self.admission.changes() {
-            note["admission"] = changes.into();
-        }
-        note.to_string().into()
+        let note = RequestNote {
+            admission: self.admission.changes(),
+            audit: Some(self.audit_id.to_string()),
+            by: self.impersonator.as_deref().map(Into::into),
+            from: self.from.map(|from| from.to_string()),
+            rule: self.rule.to_string(),
+        };
+        Note::Request(note).encode().into()
     }
 }
 

@@ -34,6 +34,7 @@ pub async fn submit(
         agent: request.agent().into(),
         cause: Revision(0),
         read,
+        read_index: 0,
         note: request.origin.note(),
         writes,
     };
@@ -56,6 +57,7 @@ pub async fn as_cluster(
         agent: "founding".into(),
         cause: Revision(0),
         read,
+        read_index: 0,
         note: note.into(),
         writes,
     };

@@ -11,6 +11,7 @@ use store::disk::memory::MemoryDisk;
 use store::history::History;
 use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
+use store::splicing::as_stored;
 use store::state::State;
 
 pub(crate) struct StandaloneMember {
@@ -39,9 +40,10 @@ impl StandaloneMember {
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = rt::wall().max(state.view().time());
-        let entry = Entry { time, epoch: 1, commands: vec![command] };
-        let payload =
-            record::encode(&entry).map_err(|error| SubmitError::TooLarge(error.to_string()))?;
+        let commands = as_stored([&command], &state.view())
+            .map_err(|error| SubmitError::Unavailable(error.to_string()))?;
+        let payload = record::encode(&Entry::new(time, 1, commands), state.view().cluster().format)
+            .map_err(|error| SubmitError::TooLarge(error.to_string()))?;
         let frame = |index, kind, payload| Frame {
             index,
             term: 1,

@@ -175,6 +175,7 @@ impl AutoscalerMetrics {
             agent: "autoscaler-metrics".into(),
             cause: Revision(0),
             read: view.revision(),
+            read_index: view.index(),
             note: proposed.note.into(),
             writes: proposed.writes,
         };

@@ -6,13 +6,13 @@ use api::status::Status;
 use api::typed::core_v1::{Event, Pod};
 use consensus::{Member, Unavailable};
 use model::command::Command;
+use model::note::Note;
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Revision;
 use model::watch_event::WatchEvent;
 pub use scheduler::explanation::{Explanation, NodeExplanation};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -161,8 +161,10 @@ fn unavailable(error: Unavailable) -> Status {
 fn rules_version(command: &Command) -> Option<u64> {
     // A client's request has no cause.
     let built_in = &*command.actor == SCHEDULER_ACTOR && command.cause != Revision(0);
-    let note: Value = serde_json::from_str(&command.note).unwrap_or_default();
-    built_in.then(|| note["rules"].as_u64().unwrap_or(0))
+    built_in.then(|| match Note::parse(&command.note) {
+        Note::Scheduling { rules, .. } => rules,
+        _ => 0,
+    })
 }
 
 /// Describes the preemption of the last pod that had this name, as far as the Events tell.

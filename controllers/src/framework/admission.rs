@@ -169,7 +169,8 @@ impl Sorted {
 
 fn only_deletes(view: &View, write: &Write) -> bool {
     match &write.change {
-        Change::Delete => true,
+        Change::Delete | Change::Check => true,
+        Change::Splice(_) => false,
         Change::Put(body) => view
             .get_key(&write.key)
             .is_some_and(|old| old.facet.deleting.is_none() && body.facet.deleting.is_some()),

@@ -195,10 +195,11 @@ impl Cluster {
             agent: "test".into(),
             cause: Revision(0),
             read,
+            read_index: 0,
             note: note.into(),
             writes,
         };
-        let entry = Entry { time: self.now, epoch: 1, commands: vec![command] };
+        let entry = Entry::new(self.now, 1, vec![command]);
         let index = self.state.view().index() + 1;
         let mut applied = apply(&mut self.state, index, &entry);
         let view = self.view();

@@ -3,7 +3,7 @@
 //!
 //! An answer is an input of the decision, like the view and the time. A command's note holds enough
 //! to build that input again, so a replay calls no webhook.
-use crate::command::{Change, Command};
+use crate::command::Command;
 use crate::object::Body;
 use crate::object::key::Key;
 use crate::revision::{Millis, Revision};
@@ -118,6 +118,7 @@ impl Answers {
     }
 
     /// The answers and the time with which `command` was decided; `None` if it had no answers.
+    /// The command's splices must be expanded.
     #[must_use]
     pub fn of_command(command: &Command) -> Option<(Self, Millis)> {
         let note = AdmissionNote::parse(&command.note)?;
@@ -126,10 +127,7 @@ impl Answers {
         let admitted = note.admitted.into_iter().filter_map(|admitted| {
             let AdmittedWrite { key, digest, changed_by } = admitted;
             let write = writes.get(&key)?;
-            let object = match &write.change {
-                Change::Put(body) => Some(body.clone()),
-                Change::Delete => None,
-            };
+            let object = write.change.body().cloned();
             Some((write.key.clone(), Admitted { digest, object, changed_by }))
         });
         let refused = note.refused.into_iter().map(|one| ((one.key(), one.action), one.message));

@@ -1,8 +1,9 @@
-//! The commands in the log and their outcomes. A command holds whole objects and preconditions, so
+//! The commands in the log and their outcomes. A command holds objects and preconditions, so
 //! replaying it runs no API logic.
 use crate::object::key::Key;
 use crate::object::{Body, Object};
 use crate::revision::{Millis, Revision};
+use crate::splice::Splice;
 use std::sync::Arc;
 
 /// Chosen by the author, so that a retry after a lost reply returns the first outcome.
@@ -10,7 +11,7 @@ use std::sync::Arc;
 pub struct CommandId(pub u128);
 
 /// One atomic change of any number of objects: all its writes happen, or none.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Command {
     /// A second command with the same id is not applied again.
     pub id: CommandId,
@@ -22,7 +23,9 @@ pub struct Command {
     pub cause: Revision,
     /// The revision of the view its author had read; 0 if none.
     pub read: Revision,
-    /// The author's reason, such as the scheduler's explanation; may be empty.
+    /// The log index of that view, which also gives the time of a decision; 0 if it is unknown.
+    pub read_index: u64,
+    /// An encoded [`Note`](crate::note::Note); may be empty.
     pub note: Box<str>,
     /// Applied in order. Each sees the effect of those before it.
     pub writes: Vec<Write>,
@@ -57,13 +60,23 @@ pub enum Change {
     Put(Body),
     /// Removes the object at once. Finalizers are checked before the log.
     Delete,
+    /// Only tests the condition. It needs format 2.
+    Check,
+    /// A `Put` that is stored as a difference. Its condition must be `Revision`. Authors write
+    /// whole objects: only consensus makes splices, as a command enters the log.
+    Splice(Arc<Splice>),
 }
 
 /// One log entry: a batch of commands with the leader's timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Never earlier than the time of the previous entry.
+    /// The log's time rises to this.
     pub time: Millis,
+    /// The clocks have jumped: the log's time becomes `time`, even if that is earlier, and the
+    /// stored outcomes count as new. It needs format 2.
+    pub sets_time: bool,
+    /// The revision rises to this before the commands. Only a recovery sets it, with format 2.
+    pub floor: Revision,
     /// The leader's term.
     pub epoch: u64,
     /// Applied in order. Each succeeds or is refused on its own.
@@ -104,6 +117,39 @@ pub enum Refusal {
         /// The revision that the object has.
         current: Revision,
     },
-    /// The command was made by a deposed leader's clock or is malformed.
+    /// The command writes one key twice, or has a splice that cannot be applied.
     Malformed(Box<str>),
+}
+
+impl Entry {
+    /// An entry that neither sets the time nor has a floor.
+    #[must_use]
+    pub fn new(time: Millis, epoch: u64, commands: Vec<Command>) -> Self {
+        Self { time, sets_time: false, floor: Revision(0), epoch, commands }
+    }
+}
+
+impl Command {
+    /// Replaces each splice with the `Put` that its author wrote, if `outcome` has the object.
+    pub fn expand_splices(&mut self, outcome: &Outcome) {
+        let Outcome::Done { objects, .. } = outcome else { return };
+        let mut objects = objects.iter().peekable();
+        for write in &mut self.writes {
+            let object = objects.next_if(|object| object.key == write.key);
+            if let (Some(object), Change::Splice(_)) = (object, &write.change) {
+                write.change = Change::Put(object.body());
+            }
+        }
+    }
+}
+
+impl Change {
+    /// Returns the body of a `Put`.
+    #[must_use]
+    pub fn body(&self) -> Option<&Body> {
+        match self {
+            Self::Put(body) => Some(body),
+            Self::Delete | Self::Check | Self::Splice(_) => None,
+        }
+    }
 }

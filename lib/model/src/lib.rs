@@ -4,6 +4,7 @@
 #![warn(missing_docs)]
 pub mod answers;
 pub mod backoff;
+pub mod cluster;
 pub mod command;
 pub mod decision;
 pub mod duration;
@@ -11,9 +12,11 @@ pub mod field_path;
 pub mod injected_bugs;
 pub mod json;
 pub mod limits;
+pub mod note;
 pub mod object;
 pub mod record;
 pub mod reserved_names;
 pub mod revision;
+pub mod splice;
 pub mod usage;
 pub mod watch_event;

@@ -1,100 +1,12 @@
-//! The binary format of a log entry. Changing this file changes the format, and every existing log
-//! must remain readable.
-//!
-//! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`.
-//! Decoding validates the archive before use. The structs borrow from the commands, so encoding
-//! copies a text once.
-use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
-use crate::object::Body;
-use crate::object::facet::{Facet, Owner};
-use crate::object::key::Key;
-use crate::revision::{Millis, Revision};
+//! The binary format of a log entry. A record's first byte is its version. Every existing log must
+//! remain readable, and one log may hold all versions in any order.
+mod v1;
+mod v2;
+
+use crate::cluster::Format;
+use crate::command::Entry;
 use bytes::Bytes;
-use rkyv::rancor;
-use rkyv::with::{AsVec, InlineAsBox};
-use rkyv::{Archive, Archived, Serialize};
-
-/// The format's version, the first byte of every record.
-pub const VERSION: u8 = 1;
-/// Bytes of a record without its commands.
-const ENTRY_HEAD_BYTES: usize = 1 + size_of::<ArchivedEntryV1<'_>>();
-
-#[derive(Archive, Serialize)]
-struct EntryV1<'a> {
-    time: u64,
-    epoch: u64,
-    commands: Vec<CommandV1<'a>>,
-}
-
-#[derive(Archive, Serialize)]
-struct CommandV1<'a> {
-    id: u128,
-    #[rkyv(with = InlineAsBox)]
-    actor: &'a str,
-    #[rkyv(with = InlineAsBox)]
-    agent: &'a str,
-    cause: u64,
-    read: u64,
-    #[rkyv(with = InlineAsBox)]
-    note: &'a str,
-    writes: Vec<WriteV1<'a>>,
-}
-
-#[derive(Archive, Serialize)]
-struct WriteV1<'a> {
-    #[rkyv(with = InlineAsBox)]
-    resource: &'a str,
-    #[rkyv(with = InlineAsBox)]
-    namespace: &'a str,
-    #[rkyv(with = InlineAsBox)]
-    name: &'a str,
-    condition: ConditionV1,
-    change: ChangeV1<'a>,
-}
-
-#[derive(Archive, Serialize)]
-enum ConditionV1 {
-    Absent,
-    Exists,
-    Revision(u64),
-}
-
-#[derive(Archive, Serialize)]
-enum ChangeV1<'a> {
-    Put {
-        #[rkyv(with = AsVec)]
-        text: &'a [u8],
-        hole: u32,
-        facet: FacetV1<'a>,
-    },
-    Delete,
-}
-
-/// The fields of `Facet` in version 1. Later fields need a new version.
-#[derive(Archive, Serialize)]
-struct FacetV1<'a> {
-    #[rkyv(with = AsVec)]
-    labels: &'a [(Box<str>, Box<str>)],
-    owners: Vec<OwnerV1<'a>>,
-    #[rkyv(with = AsVec)]
-    fields: &'a [(Box<str>, Box<str>)],
-    #[rkyv(with = AsVec)]
-    amounts: &'a [(Box<str>, i64)],
-    deleting: Option<u64>,
-    finalizers: bool,
-    generation: u64,
-}
-
-#[derive(Archive, Serialize)]
-struct OwnerV1<'a> {
-    uid: u128,
-    controller: bool,
-    block: bool,
-    #[rkyv(with = InlineAsBox)]
-    kind: &'a str,
-    #[rkyv(with = InlineAsBox)]
-    name: &'a str,
-}
+pub use v1::{command_size, decode_facet, encode_facet, facet_size, write_size};
 
 /// Why a record cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,219 +15,60 @@ pub enum RecordError {
     #[error("the record is empty")]
     Empty,
     /// Written by a later Rutter.
-    #[error("the record has version {0}, this binary reads up to {VERSION}")]
+    #[error(
+        "the record needs a version of Rutter that reads format {0}, and this program reads only \
+         earlier formats: run the version that the other members run"
+    )]
     Version(u8),
-    /// The archive is invalid or too large.
+    /// The entry holds something that the requested format cannot express.
+    #[error("this needs the cluster's format {0}: run `rutter member upgrade`")]
+    NeedsFormat(Format),
+    /// The bytes are invalid or too many.
     #[error("the record is damaged: {0}")]
     Damaged(String),
 }
 
-/// Encodes an entry.
+/// Encodes an entry for a cluster that has `format`. Format 1 drops `Command::read_index`.
 ///
 /// # Errors
-/// If it exceeds rkyv's offset range (2 GiB). Submitted entries are limited to a much smaller size.
-pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
-    let v1 = EntryV1 {
-        time: entry.time.0,
-        epoch: entry.epoch,
-        commands: entry.commands.iter().map(command_v1).collect(),
-    };
-    let mut bytes = Vec::with_capacity(
-        ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>(),
-    );
-    bytes.push(VERSION);
-    let bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, bytes);
-    bytes.map(Bytes::from).map_err(|error| RecordError::Damaged(error.to_string()))
+/// If the format is 1, and the entry has a splice, a check, a floor or `sets_time`.
+pub fn encode(entry: &Entry, format: Format) -> Result<Bytes, RecordError> {
+    let capacity = v1::ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>();
+    if format < Format::V2 {
+        return v1::encode(entry, capacity).map(Bytes::from);
+    }
+    // The log's cache counts a record's length, so the record must not hold more memory.
+    Ok(v2::encode(entry, capacity).into_boxed_slice().into())
 }
 
 /// Decodes an entry. The texts of its bodies share the memory of `bytes`.
 ///
 /// # Errors
-/// If the version is unknown or the archive fails rkyv's validation.
+/// If the version is unknown or the bytes are invalid.
 pub fn decode(bytes: &Bytes) -> Result<Entry, RecordError> {
-    let (version, archive) = bytes.split_first().ok_or(RecordError::Empty)?;
-    if *version != VERSION {
-        return Err(RecordError::Version(*version));
+    match Format(*bytes.first().ok_or(RecordError::Empty)?) {
+        Format::V1 => v1::decode(bytes),
+        Format::V2 => v2::decode(bytes),
+        Format(0) => Err(RecordError::Damaged("it has version 0".into())),
+        Format(version) => Err(RecordError::Version(version)),
     }
-    let damaged = |error: rancor::Error| RecordError::Damaged(error.to_string());
-    let v1 = rkyv::access::<ArchivedEntryV1<'_>, rancor::Error>(archive).map_err(damaged)?;
-    let commands = v1.commands.iter().map(|v1| command(v1, bytes)).collect::<Result<_, _>>()?;
-    Ok(Entry { time: Millis(v1.time.into()), epoch: v1.epoch.into(), commands })
 }
 
-/// Returns the bytes that a command takes in a record.
+/// Returns `Entry::sets_time` without decoding the record.
 #[must_use]
-pub fn command_size(command: &Command) -> usize {
-    let texts = command.actor.len() + command.agent.len() + command.note.len();
-    size_of::<ArchivedCommandV1<'_>>()
-        + texts
-        + command.writes.iter().map(write_size).sum::<usize>()
-}
-
-/// Returns the bytes that a write takes in a record.
-#[must_use]
-pub fn write_size(Write { key, change, .. }: &Write) -> usize {
-    let body = match change {
-        Change::Put(body) => body.text.len() + facet_size(&body.facet),
-        Change::Delete => 0,
-    };
-    size_of::<ArchivedWriteV1<'_>>()
-        + key.resource.len()
-        + key.namespace.len()
-        + key.name.len()
-        + body
-}
-
-/// Returns the bytes that a facet adds to a write. With many short labels, they exceed the bytes of
-/// the JSON.
-#[must_use]
-pub fn facet_size(facet: &Facet) -> usize {
-    const TEXT: usize = size_of::<Archived<Box<str>>>();
-    let pairs = facet
-        .labels
-        .iter()
-        .chain(&facet.fields)
-        .map(|(key, value)| 2 * TEXT + key.len() + value.len());
-    let owners = facet
-        .owners
-        .iter()
-        .map(|owner| size_of::<ArchivedOwnerV1<'_>>() + owner.kind.len() + owner.name.len());
-    let amounts =
-        facet.amounts.iter().map(|(name, amount)| TEXT + name.len() + size_of_val(amount));
-    pairs.chain(owners).chain(amounts).sum()
-}
-
-/// Encodes a facet for snapshots and checkpoints.
-///
-/// # Errors
-/// If it exceeds rkyv's offset range.
-pub fn encode_facet(facet: &Facet) -> Result<Vec<u8>, RecordError> {
-    let archive = rkyv::to_bytes::<rancor::Error>(&facet_v1(facet));
-    archive.map(|bytes| bytes.to_vec()).map_err(|error| RecordError::Damaged(error.to_string()))
-}
-
-/// The inverse of [`encode_facet`].
-///
-/// # Errors
-/// If the bytes fail rkyv's check.
-pub fn decode_facet(bytes: &[u8]) -> Result<Facet, RecordError> {
-    let v1 = rkyv::access::<ArchivedFacetV1<'_>, rancor::Error>(bytes);
-    v1.map(facet).map_err(|error| RecordError::Damaged(error.to_string()))
-}
-
-fn command_v1(command: &Command) -> CommandV1<'_> {
-    CommandV1 {
-        id: command.id.0,
-        actor: &command.actor,
-        agent: &command.agent,
-        cause: command.cause.0,
-        read: command.read.0,
-        note: &command.note,
-        writes: command.writes.iter().map(write_v1).collect(),
-    }
-}
-
-fn write_v1(write: &Write) -> WriteV1<'_> {
-    WriteV1 {
-        resource: &write.key.resource,
-        namespace: &write.key.namespace,
-        name: &write.key.name,
-        condition: match write.condition {
-            Condition::Absent => ConditionV1::Absent,
-            Condition::Exists => ConditionV1::Exists,
-            Condition::Revision(revision) => ConditionV1::Revision(revision.0),
-        },
-        change: match &write.change {
-            Change::Put(body) => {
-                ChangeV1::Put { text: &body.text, hole: body.hole, facet: facet_v1(&body.facet) }
-            }
-            Change::Delete => ChangeV1::Delete,
-        },
-    }
-}
-
-fn facet_v1(facet: &Facet) -> FacetV1<'_> {
-    let owners = facet.owners.iter().map(|owner| OwnerV1 {
-        uid: owner.uid,
-        controller: owner.controller,
-        block: owner.block,
-        kind: &owner.kind,
-        name: &owner.name,
-    });
-    FacetV1 {
-        labels: &facet.labels,
-        owners: owners.collect(),
-        fields: &facet.fields,
-        amounts: &facet.amounts,
-        deleting: facet.deleting,
-        finalizers: facet.finalizers,
-        generation: facet.generation,
-    }
-}
-
-fn facet(v1: &ArchivedFacetV1<'_>) -> Facet {
-    let pair = |pair: &Archived<(Box<str>, Box<str>)>| (pair.0.get().into(), pair.1.get().into());
-    let owners = v1.owners.iter().map(|v1| Owner {
-        uid: v1.uid.into(),
-        controller: v1.controller,
-        block: v1.block,
-        kind: v1.kind.get().into(),
-        name: v1.name.get().into(),
-    });
-    Facet {
-        labels: v1.labels.iter().map(pair).collect(),
-        owners: owners.collect(),
-        fields: v1.fields.iter().map(pair).collect(),
-        amounts: v1.amounts.iter().map(|amount| (amount.0.get().into(), amount.1.into())).collect(),
-        deleting: v1.deleting.as_ref().map(u64::from),
-        finalizers: v1.finalizers,
-        generation: v1.generation.into(),
-    }
-}
-
-fn command(v1: &ArchivedCommandV1<'_>, record: &Bytes) -> Result<Command, RecordError> {
-    Ok(Command {
-        id: CommandId(v1.id.into()),
-        actor: v1.actor.get().into(),
-        agent: v1.agent.get().into(),
-        cause: Revision(v1.cause.into()),
-        read: Revision(v1.read.into()),
-        note: v1.note.get().into(),
-        writes: v1.writes.iter().map(|v1| write(v1, record)).collect::<Result<_, _>>()?,
-    })
-}
-
-fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError> {
-    let change = match &v1.change {
-        ArchivedChangeV1::Put { text, hole, .. } if hole.to_native() as usize > text.len() => {
-            return Err(RecordError::Damaged(format!(
-                "metadata offset {hole} is outside the object's {} bytes",
-                text.len()
-            )));
-        }
-        ArchivedChangeV1::Put { text, hole, facet: facet_of } => Change::Put(Body {
-            text: record.slice_ref(text),
-            hole: hole.into(),
-            facet: facet(facet_of).into(),
-        }),
-        ArchivedChangeV1::Delete => Change::Delete,
-    };
-    Ok(Write {
-        key: Key::new(&v1.resource, &v1.namespace, &v1.name),
-        condition: match v1.condition {
-            ArchivedConditionV1::Absent => Condition::Absent,
-            ArchivedConditionV1::Exists => Condition::Exists,
-            ArchivedConditionV1::Revision(revision) => {
-                Condition::Revision(Revision(revision.into()))
-            }
-        },
-        change,
-    })
+pub fn sets_time(bytes: &[u8]) -> bool {
+    matches!(bytes, [version, flags, ..] if Format(*version) == Format::V2 && flags & 1 == 1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::{Change, Command, CommandId, Condition, Write};
+    use crate::object::Body;
+    use crate::object::facet::{Facet, Owner};
+    use crate::object::key::Key;
+    use crate::revision::{Millis, Revision};
+    use crate::splice::Splice;
     use serde_json::json;
 
     fn entry() -> Entry {
@@ -345,29 +98,74 @@ mod tests {
             agent: "kubectl".into(),
             cause: Revision(1),
             read: Revision(2),
+            read_index: 0,
             note: "".into(),
             writes,
         };
-        Entry { time: Millis(1), epoch: 2, commands: vec![command] }
+        Entry::new(Millis(1), 2, vec![command])
+    }
+
+    /// An entry with all that version 2 adds.
+    fn entry_v2() -> Entry {
+        let mut entry = Entry { floor: Revision(u64::MAX), sets_time: true, ..entry() };
+        let command = &mut entry.commands[0];
+        let put = command.writes[0].clone();
+        let old = put.change.body().expect("a put");
+        let facet = Facet {
+            amounts: vec![("cpu".into(), -1)],
+            deleting: Some(0),
+            finalizers: true,
+            generation: 300,
+            ..Facet::default()
+        };
+        let splice = Splice::between(old, &Body { facet: facet.into(), ..old.clone() });
+        for change in [Change::Check, Change::Splice(splice.into())] {
+            command.writes.push(Write { change, condition: Condition::Exists, ..put.clone() });
+        }
+        command.read_index = 7;
+        entry
     }
 
     #[test]
-    fn a_record_reads_back_and_has_the_computed_size() {
-        let bytes = encode(&entry()).expect("encodes");
-        assert_eq!(decode(&bytes), Ok(entry()));
-        assert_eq!(bytes.len(), ENTRY_HEAD_BYTES + command_size(&entry().commands[0]));
+    fn a_record_reads_back_and_has_at_most_the_computed_size() {
+        let size = v1::ENTRY_HEAD_BYTES + command_size(&entry().commands[0]);
+        let [v1, v2] = [Format::V1, Format::V2].map(|v| encode(&entry(), v).expect("encodes"));
+        assert_eq!((decode(&v1), v1.len()), (Ok(entry()), size));
+        assert_eq!(decode(&v2), Ok(entry()));
+        assert!(v2.len() < size);
+        assert_eq!(encode(&entry_v2(), Format::V2).and_then(|v2| decode(&v2)), Ok(entry_v2()));
+    }
+
+    #[test]
+    fn format_1_refuses_what_it_cannot_express() {
+        let entries = [
+            Entry { floor: Revision(1), ..entry() },
+            Entry { sets_time: true, ..entry() },
+            Entry { commands: entry_v2().commands, ..entry() },
+        ];
+        for entry in entries {
+            assert_eq!(encode(&entry, Format::V1), Err(RecordError::NeedsFormat(Format::V2)));
+        }
+    }
+
+    #[test]
+    fn a_later_record_names_the_format_that_it_needs() {
+        let error = decode(&vec![9].into()).expect_err("an unknown version");
+        assert!(error.to_string().contains("a version of Rutter that reads format 9"), "{error}");
     }
 
     #[test]
     fn damage_is_an_error_and_never_a_panic() {
-        let bytes = encode(&entry()).expect("encodes");
         assert_eq!(decode(&Bytes::new()), Err(RecordError::Empty));
-        assert_eq!(decode(&vec![9].into()), Err(RecordError::Version(9)));
-        for at in 0..bytes.len() {
-            let mut bad = bytes.to_vec();
-            bad[at] ^= 0x81;
-            let _ = decode(&bad.into());
-            let _ = decode(&bytes.slice(..at));
+        for (entry, format) in [(entry(), Format::V1), (entry_v2(), Format::V2)] {
+            let bytes = encode(&entry, format).expect("encodes");
+            for at in 0..bytes.len() {
+                let mut bad = bytes.to_vec();
+                bad[at] ^= 0x81;
+                let _ = decode(&bad.into());
+                let shortened = decode(&bytes.slice(..at));
+                assert!(format == Format::V1 || shortened.is_err(), "{at} bytes");
+            }
         }
     }
 }

@@ -25,7 +25,8 @@ number! {
     Revision
 }
 number! {
-    /// Milliseconds since the Unix epoch. In the log, the leader sets them and they never decrease.
+    /// Milliseconds since the Unix epoch. In the log, the leader sets them, and only an entry with
+    /// `sets_time` lowers them.
     Millis
 }
 

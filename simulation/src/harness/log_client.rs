@@ -169,6 +169,7 @@ pub(crate) fn command(client: Node, id: CommandId, writes: Vec<Write>) -> Comman
         agent: "simulation".into(),
         cause: Revision(0),
         read: Revision(0),
+        read_index: 0,
         note: "".into(),
         writes,
     }

@@ -65,11 +65,12 @@ impl LogBuilder {
             agent: actor.into(),
             cause: Revision(0),
             read: Revision(self.revision - behind),
+            read_index: 0,
             note: "".into(),
             writes,
         };
         self.revision += command.writes.len() as u64;
-        let entry = Entry { time: Millis(index * 1_000), epoch: 1, commands: vec![command] };
+        let entry = Entry::new(Millis(index * 1_000), 1, vec![command]);
         self.records.push(Record { index, term: 1, entry: Some(entry) });
     }
 

@@ -3,14 +3,15 @@
 //!
 //! The answers of webhooks and policies come from the command's note and writes.
 //!
-//! A command records only the revision that it read. Entries without writes advance the time but
-//! not the revision, so the check tries each view of that revision.
+//! A command of format 2 names the view that it read. One of format 1 records only the revision.
+//! Entries without writes advance the time but not the revision, so the check then tries each view
+//! of that revision.
 use crate::evidence::Evidence;
 use control::controller_manager::reconciler::Reconciler;
 use model::answers::Answers;
-use model::command::{Command, Write};
+use model::command::{Change, Command, Write};
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Millis;
 use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
@@ -24,7 +25,7 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
         return Ok(());
     };
     let views = &evidence.members.reference.views;
-    let mut known: BTreeMap<(u64, String), Vec<Vec<Write>>> = BTreeMap::new();
+    let mut known: BTreeMap<(u64, u64, String), Vec<Vec<Write>>> = BTreeMap::new();
     for record in &log.records {
         let Some(entry) = &record.entry else { continue };
         for command in &entry.commands {
@@ -33,9 +34,11 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
             if command.read.0 < evidence.members.reference.begun.1 {
                 continue;
             }
-            let asked = (command.read.0, command.agent.to_string());
+            let command =
+                &with_whole_objects(command, &evidence.members.reference.at(command.read_index));
+            let asked = (command.read.0, command.read_index, command.agent.to_string());
             let mut again =
-                |answers| reproduce(reconciler, &key, views, (command.read, answers), record.index);
+                |answers| reproduce(reconciler, &key, views, (command, answers), record.index);
             let drafts = match Answers::of_command(command) {
                 Some(answers) => &again(Some(answers)),
                 None => &*known.entry(asked).or_insert_with(|| again(None)),
@@ -74,15 +77,31 @@ fn origin<'a>(
     ))
 }
 
-/// Repeats a decision on each view with the revision `read` below the index `before`, and returns
-/// all commands' writes.
+/// Expands the splices of a controller's command. `read` is the view that it read, so this also
+/// works for a command that was refused.
+fn with_whole_objects(command: &Command, read: &View) -> Command {
+    let mut command = command.clone();
+    for write in &mut command.writes {
+        if let (Change::Splice(splice), Some(old)) = (&write.change, read.get_key(&write.key))
+            && let Ok(body) = splice.apply(&old.body())
+        {
+            write.change = Change::Put(body);
+        }
+    }
+    command
+}
+
+/// Repeats a decision on each view below the index `before` that `command` may have read, and
+/// returns all commands' writes.
 fn reproduce(
     reconciler: &mut Reconciler,
     key: &Key,
     views: &BTreeMap<u64, View>,
-    (read, answers): (Revision, Option<(Answers, Millis)>),
+    (command, answers): (&Command, Option<(Answers, Millis)>),
     before: u64,
 ) -> Vec<Vec<Write>> {
+    let (read, is_exact) = (command.read, command.read_index > 0);
+    let before = if is_exact { command.read_index + 1 } else { before };
     let mut all = Vec::new();
     for view in
         views.range(..before).rev().map(|(_, view)| view).skip_while(|view| view.revision() > read)
@@ -100,6 +119,9 @@ fn reproduce(
             _ => reconciler.decide(Context::of(view), key),
         };
         all.extend(decision.commands.into_iter().map(|draft| draft.writes));
+        if is_exact {
+            break;
+        }
     }
     all
 }

@@ -19,7 +19,7 @@ pub(crate) fn evidence() -> LogEvidence {
         let id = CommandId(u128::from(number));
         let write = Write { key: key.clone(), condition, change: Change::Put(body(&key, id)) };
         let commands = vec![command(Node(101), id, vec![write])];
-        let entry = Entry { time: Millis(1_000 + number), epoch: 1, commands };
+        let entry = Entry::new(Millis(1_000 + number), 1, commands);
         records.push(Record { index: number, term: 1, entry: Some(entry) });
     }
     let logs = (1..=3)

@@ -1,6 +1,7 @@
 //! Generates random logs over a few keys, so that conditions hold and fail, objects are created,
 //! changed and deleted, and commands are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
+use model::cluster::Format;
 use model::command::{Change, Condition, Entry, Write};
 use model::object::Body;
 use model::object::facet::{Facet, Owner};
@@ -69,7 +70,7 @@ pub(crate) fn entries(most: usize) -> impl Strategy<Value = Vec<Entry>> {
         let mut time = 1_000;
         let stamped = entries.into_iter().map(|(commands, later)| {
             time += later;
-            Entry { time: Millis(time), epoch: 1, commands }
+            Entry::new(Millis(time), 1, commands)
         });
         stamped.collect()
     })
@@ -93,7 +94,7 @@ pub(crate) fn frames(entries: &[Entry]) -> Vec<Frame> {
             index,
             Kind::Normal,
             entry.time,
-            record::encode(entry).expect("encodes"),
+            record::encode(entry, Format::MAX).expect("encodes"),
         ));
     }
     frames

@@ -37,7 +37,7 @@ const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thise
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
 const PURE_CRATES: [(&str, &[&str]); 6] = [
-    ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "jiff"]),
+    ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
     ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata"]),
     (
         "api",

@@ -125,6 +125,7 @@ pub(super) async fn set_conditions(
         agent: "aggregator".into(),
         cause: Revision(0),
         read: state.member().view().revision(),
+        read_index: 0,
         note: "".into(),
         writes: vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }],
     };

@@ -30,6 +30,7 @@ fn text(write: Option<Write>) -> Value {
     match write.expect("a write").change {
         Change::Put(body) => serde_json::from_slice(&body.text).expect("JSON"),
         Change::Delete => json!("deleted"),
+        other => panic!("a report puts or deletes, but got {other:?}"),
     }
 }
 

@@ -164,7 +164,7 @@ fn action<'a>(
     let is_autoscaler = author.controller == "horizontal_pod_autoscaler";
     Some(match (&write.change, old) {
         (Change::Put(new), None) => (Action::Create, Some(new)),
-        (Change::Delete, None) => return None,
+        (Change::Delete, None) | (Change::Check | Change::Splice(_), _) => return None,
         (Change::Delete, Some(_)) if is_deleting => return None,
         (Change::Delete, Some(_)) => (Action::Delete, None),
         (Change::Put(new), _) if new.facet.deleting.is_some() && !is_deleting => {

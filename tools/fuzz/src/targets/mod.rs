@@ -3,12 +3,13 @@
 mod body;
 mod expression;
 mod patch;
+mod record;
 mod request;
 mod selector;
 mod short_strings;
 
 /// Each target's name, as used by `tools/scripts/fuzz` and the corpus folders, and its function.
-pub const TARGETS: [(&str, fn(&[u8])); 8] = [
+pub const TARGETS: [(&str, fn(&[u8])); 9] = [
     ("json", body::json),
     ("yaml", body::yaml),
     ("protobuf", body::protobuf),
@@ -17,4 +18,5 @@ pub const TARGETS: [(&str, fn(&[u8])); 8] = [
     ("request", request::run),
     ("short_strings", short_strings::run),
     ("expression", expression::run),
+    ("record", record::run),
 ];
