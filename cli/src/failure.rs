@@ -10,6 +10,8 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 pub(crate) const EXIT_REMOVED: u8 = 3;
 /// The exit code of a member whose data is lost or corrupt. It must be replaced.
 pub(crate) const EXIT_DATA_LOST: u8 = 4;
+/// The exit code of `rutter status` for a cluster that answers, but has a problem.
+pub(crate) const EXIT_DEGRADED: u8 = 5;
 
 /// How results and failures are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

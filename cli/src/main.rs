@@ -46,6 +46,8 @@ enum Command {
     #[command(subcommand)]
     Image(image::Image),
     /// Shows the leader, the health and state hash of each member, and the nodes.
+    ///
+    /// If the cluster is degraded, it says what to do and exits with 5.
     Status(cluster::ClusterFlags),
     /// Prints the cluster's log: who changed what, and why.
     Log(log::Log),

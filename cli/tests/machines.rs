@@ -59,7 +59,8 @@ impl Machines {
             .current_dir(self.dir.path());
         let output = command.output().expect("rutter runs");
         assert!(
-            output.status.success(),
+            // `rutter status` fails until a new node is Ready.
+            output.status.success() || output.status.code() == Some(5),
             "{line}: {}{}",
             text(&output.stdout),
             text(&output.stderr)

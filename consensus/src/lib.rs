@@ -10,6 +10,7 @@ mod import;
 mod limits;
 mod member;
 mod membership;
+mod metrics;
 mod raft;
 mod read_index;
 mod retention;

@@ -40,6 +40,10 @@ pub(crate) const ELECTION_MS: (u64, u64) = (100, 180);
 /// that, except after a failed leadership transfer; such an election waits too.
 pub(crate) const SILENCE_BEFORE_TICKS: Duration =
     Duration::from_millis(ELECTION_MS.1 + ELECTION_MS.0);
+/// How long a member's requests fail, or a leader is not heard, before it counts as down.
+pub(crate) const PEER_SILENCE: Duration = Duration::from_secs(2);
+/// How long one sync of the log takes before it is reported as a problem.
+pub(crate) const SYNC_STALL: Duration = Duration::from_secs(10);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
 /// Appends in flight to one follower.

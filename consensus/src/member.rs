@@ -185,6 +185,12 @@ impl Member {
         }
     }
 
+    /// The metrics and problems of this member, to which each of its parts adds its own.
+    #[must_use]
+    pub fn monitor(&self) -> &rt::monitor::Monitor {
+        &self.shared.metrics.monitor
+    }
+
     /// The newest view on this member; it may lag behind the leader's.
     #[must_use]
     pub fn view(&self) -> Arc<View> {

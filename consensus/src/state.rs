@@ -5,6 +5,7 @@ pub(crate) mod watermark;
 use crate::divergence::marker;
 use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
+use crate::metrics::Metrics;
 use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
@@ -82,6 +83,7 @@ pub(crate) struct MemberState {
     pub(crate) revision: Watermark,
     pub(crate) pending: PendingCommands,
     pub(crate) hashes: Mutex<StateHashes>,
+    pub(crate) metrics: Metrics,
     pub(crate) leadership: WatchSender<Leadership>,
     /// This member's id, or 0 for a standalone member.
     me: u64,
@@ -105,6 +107,7 @@ impl Default for MemberState {
             revision: Watermark::default(),
             pending: PendingCommands::default(),
             hashes: Mutex::default(),
+            metrics: Metrics::default(),
             leadership: watch_channel(Leadership::default()).0,
             me: 0,
             ids: Mutex::default(),

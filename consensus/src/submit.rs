@@ -111,7 +111,10 @@ impl Submitter {
         command: Command,
         epoch: Option<u64>,
     ) -> Result<Outcome, SubmitError> {
-        self.submit_after(&[], &command, epoch).await
+        let began = rt::now();
+        let result = self.submit_after(&[], &command, epoch).await;
+        self.shared.metrics.submitted(began, &result);
+        result
     }
 
     /// Submits independent commands in groups that each fit into one entry. Returns their results
@@ -136,7 +139,9 @@ impl Submitter {
         let Some((last, earlier)) = group.split_last() else { return Vec::new() };
         let waiters: Vec<_> =
             earlier.iter().map(|command| self.shared.pending.wait(command.id)).collect();
+        let began = rt::now();
         let last = self.submit_after(earlier, last, epoch).await;
+        self.shared.metrics.submitted(began, &last);
         // Outcomes arrive in the order of the entry, unless a snapshot has replaced the entry.
         let missing = |_| {
             last.as_ref()

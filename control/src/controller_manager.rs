@@ -37,7 +37,7 @@ use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
 use tokio::sync::mpsc;
 use tracing::Instrument as _;
-use work_queue::{ControllerKey, SubmitResult, WorkQueue};
+use work_queue::{ControllerKey, QueueMetrics, SubmitResult, WorkQueue};
 
 /// The actor of the member's own commands: ticks, node liveness and tokens.
 pub const MEMBER_ACTOR: &str = "system:rutter:control";
@@ -76,6 +76,7 @@ async fn run_group(
     stop: Stop,
 ) {
     let mut leadership = member.leadership();
+    let metrics = QueueMetrics::new(member.monitor(), name);
     while !stop.stopping() {
         if let Some(term) = member.leading() {
             tracing::info!(term, "this member is the leader; starting the {name}");
@@ -83,8 +84,15 @@ async fn run_group(
             // cache.
             match stop
                 .unless(
-                    AssertUnwindSafe(run_term(&member, &api, reconcilers.clone(), &timings, term))
-                        .catch_unwind(),
+                    AssertUnwindSafe(run_term(
+                        &member,
+                        &api,
+                        reconcilers.clone(),
+                        &timings,
+                        &metrics,
+                        term,
+                    ))
+                    .catch_unwind(),
                 )
                 .await
             {
@@ -100,6 +108,7 @@ async fn run_group(
                 }
                 None => tracing::info!(term, "stopped the {name} for shutdown"),
             }
+            metrics.depth.set(0);
             stop.unless(rt::sleep(RESTART_PAUSE)).await;
         } else {
             stop.unless(leadership.changed()).await;
@@ -168,6 +177,7 @@ async fn run_term(
     api: &ApiServer,
     reconcilers: Vec<Reconciler>,
     timings: &SchedulerTimings,
+    metrics: &QueueMetrics,
     term: u64,
 ) -> &'static str {
     // The timestamp of the newest entry is the controllers' clock, so a new leader first advances
@@ -181,7 +191,8 @@ async fn run_term(
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
-    let Ok((reconcilers, queue, reviews)) = prepared else { return "the member is stopping" };
+    let Ok((reconcilers, mut queue, reviews)) = prepared else { return "the member is stopping" };
+    queue.metrics = metrics.clone();
     let mut manager =
         Manager { member, api, term, reconcilers, timings, queue, reviews, completions };
     let mut leadership = member.leadership();

@@ -159,3 +159,5 @@ pub const REVIEW_ROUNDS_MAX: u32 = 16;
 /// The first and the longest pause before a refused write is asked about again.
 pub const REFUSAL_PAUSE_FIRST: Duration = Duration::from_secs(1);
 pub const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Names that one problem lists.
+pub(crate) const NAMES_SHOWN_MAX: usize = 5;

@@ -2,7 +2,7 @@
 //! with a token.
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
-    MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt,
+    MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
 use crate::nodes::Nodes;
 use crate::operator::join_tokens;
@@ -20,6 +20,7 @@ use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
 use link::token::{Role, Token};
 use rt::fair::{Slots, address_holder};
+use rt::monitor::Problem;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use store::view::View;
@@ -251,6 +252,8 @@ impl LinkServer {
     #[must_use]
     pub fn status(&self) -> MemberStatus {
         let status = self.member.status();
+        let report = self.member.monitor().report();
+        let line = |problem: Problem| ProblemLine::new(problem.name, problem.text, problem.remedy);
 
         MemberStatus {
             id: status.id,
@@ -266,6 +269,8 @@ impl LinkServer {
             pid: std::process::id(),
             nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
                 as u64,
+            problems: report.problems.into_iter().map(line).collect(),
+            notices: report.notices,
         }
     }
 

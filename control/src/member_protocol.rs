@@ -76,6 +76,26 @@ pub struct MemberStatus {
     pub pid: u32,
     /// How many nodes have a session with it.
     pub nodes: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<ProblemLine>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
+}
+
+/// A state in which an operator must act. See `rt::monitor::Problem`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProblemLine {
+    pub name: String,
+    pub text: String,
+    pub remedy: String,
+    /// The members that report it. Empty if it follows from the answers of all.
+    pub members: Vec<String>,
+}
+
+impl ProblemLine {
+    pub fn new(name: &str, text: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { name: name.into(), text: text.into(), remedy: remedy.into(), members: Vec::new() }
+    }
 }
 
 /// Whether a member serves requests. In JSON it is `healthy`, or the reason why it is not.
@@ -137,6 +157,12 @@ pub struct ClusterStatus {
     /// The implementation of each part: `builtin`, `off` or another name.
     #[serde(default)]
     pub parts: std::collections::BTreeMap<String, String>,
+    /// The cluster is degraded if there is one.
+    #[serde(default)]
+    pub problems: Vec<ProblemLine>,
+    /// What an operator should know, but need not act on.
+    #[serde(default)]
+    pub notices: Vec<String>,
 }
 
 /// A member's own status (absent if it did not respond), and its state hash at the newest entry

@@ -1,5 +1,6 @@
 //! Implements the API server's administrative operations: status, join tokens, membership and the
 //! log. It queries other members over link.
+pub(crate) mod health;
 pub(crate) mod join_tokens;
 pub(crate) mod load_generator;
 pub(crate) mod member_changes;
@@ -107,7 +108,7 @@ impl Operator {
 
     /// The status of all members and nodes. An unreachable member is listed with the error.
     async fn status(&self) -> ClusterStatus {
-        let own = self.link_server.status();
+        let own = self.link_server.member.status();
         let membership = self.link_server.member.members();
         let response = join_all(membership.iter().map(|entry| self.status_of(entry))).await;
         // Compare state hashes at the newest entry that all have applied.
@@ -117,15 +118,19 @@ impl Operator {
                 if response.is_ok() { self.state_of(entry, index).await } else { None }
             }));
         let states = states.await;
+        let answers: Vec<_> = membership.iter().zip(&response).collect();
+        let leader = health::leader(&answers).map(|leader| leader.name.clone());
+        let (problems, notices) = (health::problems(&answers), health::notices(&answers));
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
         let sessions = self.sessions(&membership).await;
-        let leader = membership.iter().find(|entry| Some(entry.info.id) == own.leader);
         let parts = view.get_key(&api::parts::key());
         ClusterStatus {
             cluster: self.link_server.cluster.to_string(),
             asked: own.name,
-            leader: leader.map(|entry| entry.info.name.clone()),
+            leader,
+            problems,
+            notices,
             term: own.term,
             revision: view.revision().0,
             time: view.time().rfc3339(),

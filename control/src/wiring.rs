@@ -73,6 +73,8 @@ pub struct WiredMember {
     cloud: Option<(Arc<dyn CloudProvider>, Arc<str>)>,
     pub stop: Stop,
     pub tasks: Vec<rt::JoinHandle<()>>,
+    /// The sources of metrics and problems that last as long as the member.
+    pub registrations: Vec<rt::monitor::Registration>,
 }
 
 /// Assembles a member and waits until it has joined the cluster.
@@ -81,21 +83,8 @@ pub struct WiredMember {
 /// If its log is unusable or the join fails.
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let MemberParts {
-            info,
-            identity,
-            authority,
-            log,
-            disk,
-            checkpoints,
-            sessions,
-            tuning,
-            audit,
-            others,
-            cloud,
-            extensions,
-            load_generator,
-        } = parts;
+        let MemberParts { info, identity, authority, sessions, tuning, .. } = parts;
+        let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
         let member = Member::start(Options {
@@ -134,7 +123,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             peers,
             timings: Default::default(),
             explainer: Explainer::new(member.clone()),
-            serves_load_generator: load_generator,
+            serves_load_generator: parts.load_generator,
         };
         let (node_streams, operations) =
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
@@ -154,7 +143,18 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let api = ApiServer::new(parts);
         nodes.review_with(NodeAccess::new(&api));
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
-        Ok(WiredMember { member, api, operator, authority, metrics, cloud, stop, tasks })
+        let registrations = Vec::new();
+        Ok(WiredMember {
+            member,
+            api,
+            operator,
+            authority,
+            metrics,
+            cloud,
+            stop,
+            tasks,
+            registrations,
+        })
     })
 }
 
@@ -166,6 +166,7 @@ impl WiredMember {
         if let Ok(node_services) = link_server.node_services() {
             self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
         }
+        self.registrations.push(crate::operator::health::register_nodes(member));
         let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
             member: member.clone(),
             api: self.api.clone(),

@@ -64,7 +64,7 @@ pub fn render(state: &ServerState) -> String {
     if let Some(usage) = rt::process::usage() {
         page.process(&usage);
     }
-    page.print()
+    page.print() + &state.member().monitor().report().text()
 }
 
 fn load(counter: &AtomicU64) -> u64 {

@@ -1,15 +1,24 @@
 //! `rutter status`: the leader, the health and state hash of each member, the sessions of the
-//! nodes, and the parts.
-use crate::failure::{Failure, Output};
+//! nodes, the parts, and the problems. It fails if there is a problem.
+use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::{operator, output};
-use control::member_protocol::ClusterStatus;
+use control::member_protocol::{ClusterStatus, ProblemLine};
 use serde_json::json;
 
 pub(crate) async fn run(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
     let status = operator::status(&cluster.target()?).await?;
     output::print(output, &json!(status), |_| status_text(&status));
-    Ok(())
+    let Some(first) = status.problems.first() else { return Ok(()) };
+    let what = format!("the cluster is degraded: {}", problem_text(first));
+    Err(Failure::new(what, &first.remedy).with_code(EXIT_DEGRADED))
+}
+
+fn problem_text(problem: &ProblemLine) -> String {
+    match &*problem.members {
+        [] => problem.text.clone(),
+        members => format!("{}: {}", members.join(", "), problem.text),
+    }
 }
 
 fn status_text(status: &ClusterStatus) -> String {
@@ -47,5 +56,10 @@ fn status_text(status: &ClusterStatus) -> String {
     parts.extend(status.parts.iter().map(|(part, choice)| vec![part.clone(), choice.clone()]));
     let leader = status.leader.as_deref().unwrap_or("none");
     let head = format!("cluster {}, leader {leader}, revision {}", status.cluster, status.revision);
-    format!("{head}\n\n{}", [rows, nodes, parts].map(|table| output::columns(&table)).join("\n"))
+    let tables = [rows, nodes, parts].map(|table| output::columns(&table)).join("\n");
+    let notices = status.notices.iter().map(|notice| format!("\nNote: {notice}\n"));
+    let problems = status.problems.iter().map(|problem| {
+        format!("\nProblem: {}\n  What to do: {}\n", problem_text(problem), problem.remedy)
+    });
+    format!("{head}\n\n{tables}{}", notices.chain(problems).collect::<String>())
 }

@@ -199,17 +199,17 @@ impl Cluster {
         })
     }
 
-    /// `rutter status` as JSON.
+    /// `rutter status` as JSON, also of a degraded cluster.
     pub(crate) fn status(&self) -> Value {
-        self.rutter(&["status", "--kubeconfig", &self.kubeconfig().display().to_string()])
+        serde_json::from_slice(&self.try_status().expect("a member answers")).expect("JSON")
     }
 
-    /// The output of `rutter status --output json`, if it succeeds.
+    /// The output of `rutter status --output json`, if a member answers.
     pub(crate) fn try_status(&self) -> Option<Vec<u8>> {
         let mut command = Command::new(rutter());
         command.args(["status", "--output", "json", "--kubeconfig"]).arg(self.kubeconfig());
         let output = command.output().expect("rutter runs");
-        output.status.success().then_some(output.stdout)
+        (!output.stdout.is_empty()).then_some(output.stdout)
     }
 
     /// (name, pid, leads) of each member.

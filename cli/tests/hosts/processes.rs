@@ -133,7 +133,8 @@ impl<'a> Processes<'a> {
             command.arg("10").arg(rutter()).args(verb).args(["--output", "json", "--kubeconfig"]);
             command.arg(self.kubeconfig(name)).current_dir(self.dir.path());
             let output = self.topology.run(CLIENTS, move || command.output()).expect("rutter runs");
-            output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
+            // The status of a degraded cluster is printed, although the command fails.
+            serde_json::from_slice(&output.stdout).ok()
         };
         MEMBERS.iter().filter(|name| self.kubeconfig(name).exists()).find_map(of)
     }

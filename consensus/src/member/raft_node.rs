@@ -69,6 +69,7 @@ pub(crate) struct RaftNode {
     pub(super) submitter: Submitter,
     pub(super) reader: ReadIndexClient,
     pub(super) server: RpcServer,
+    pub(super) _metrics: rt::monitor::Registration,
 }
 
 impl RaftNode {

@@ -128,6 +128,7 @@ impl RaftNode {
             "compare states",
             divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()),
         );
+        let _metrics = crate::metrics::gauges::register(info.id, &shared, &raft, &inner);
         let retention = RetentionTask {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -147,7 +148,7 @@ impl RaftNode {
             incoming: Arc::default(),
             tick_pause,
         };
-        Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server })
+        Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server, _metrics })
     }
 }
 
@@ -178,6 +179,7 @@ async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: 
         if now.leader != shared.leadership().leader {
             match now.leader {
                 Some(leader_id) => {
+                    shared.metrics.leader_changes.add(1);
                     tracing::info!(leader_id, term = now.term, "the cluster has a new leader")
                 }
                 None => tracing::info!(

@@ -1,6 +1,7 @@
 //! Group commit. One thread flushes all appended entries and notifies their callers; entries that
 //! arrive meanwhile form the next batch. It uses no timer, and a slow disk blocks only this thread.
 use crate::raft::types::Types;
+use crate::state::{Health, MemberState};
 use openraft::storage::IOFlushed;
 use std::io;
 use std::sync::Arc;
@@ -46,22 +47,24 @@ pub(crate) async fn until_durable(queue: &FlushQueue) -> io::Result<()> {
     receiver.await.map_err(|_| io::Error::other("the log's flush thread has stopped"))?
 }
 
-/// Flushes until the queue is closed. `broken` is called once if the disk fails; after that
-/// everything fails.
-pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, broken: Box<dyn Fn(&str) + Send>) {
+/// Flushes until the queue is closed. If the disk fails, the member becomes unhealthy and all later
+/// flushes fail.
+pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, shared: Arc<MemberState>) {
     loop {
         let waiting = queue.next().await;
         let last = waiting.is_empty();
+        shared.metrics.begin_sync();
         let result = log.flush();
         let latency = log.simulated_latency();
         if !latency.is_zero() {
             rt::sleep(latency).await;
         }
+        shared.metrics.end_sync();
         match result {
             Ok(()) => waiting.into_iter().for_each(|waiting| waiting.complete(Ok(()))),
             Err(error) => {
                 let error = error.to_string();
-                broken(&error);
+                shared.mark_unhealthy(Health::Disk(error.clone()));
                 let more = queue.fail(&error);
                 waiting.into_iter().chain(more).for_each(|waiting| waiting.complete(Err(&error)));
             }

@@ -9,7 +9,7 @@ use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
 use crate::raft::state_machine::SnapshotStore;
 use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use crate::raft::vote;
-use crate::state::{Health, MemberState};
+use crate::state::MemberState;
 use futures::Stream;
 use model::injected_bugs::Bug;
 use openraft::OptionalSend;
@@ -51,12 +51,8 @@ impl LogStorage {
         tuning: Tuning,
         shared: Arc<MemberState>,
     ) -> Self {
-        let broken = {
-            let shared = shared.clone();
-            move |error: &str| shared.mark_unhealthy(Health::Disk(error.to_owned()))
-        };
         let queue = snapshots.flush_queue.clone();
-        rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), Box::new(broken)));
+        rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), shared.clone()));
         Self { inner, snapshots, queue: Arc::new(FlushQueueGuard(queue)), tuning, shared }
     }
 

@@ -133,7 +133,15 @@ type RpcError = RPCError<Types>;
 
 impl Peer {
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
-        match self.peers.call(&self.info, request, limit).await {
+        let (contacts, began) = (&self.peers.shared.metrics.contacts, rt::now());
+        let response = self.peers.call(&self.info, request, limit).await;
+        match &response {
+            Ok(Response::Refused(error)) => contacts.failed(&self.info, error),
+            Ok(_) => contacts.answered(self.info.id, rt::now().since(began)),
+            Err(error) => contacts.failed(&self.info, error),
+        }
+
+        match response {
             Ok(Response::Refused(error)) => {
                 Err(RPCError::Unreachable(Unreachable::from_string(error)))
             }

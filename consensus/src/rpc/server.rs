@@ -172,6 +172,7 @@ impl RpcServer {
         };
         if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
             self.tick_pause.heard_leader(arrived);
+            self.shared.metrics.contacts.heard_leader(arrived);
         }
         match appended {
             Ok(AppendEntriesResponse::Success) => Response::Appended,

@@ -11,6 +11,7 @@ use crate::limits::{
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
+use rt::monitor::{Metric, Monitor, Series};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -30,6 +31,26 @@ pub(crate) struct WorkQueue {
     window: Millis,
     /// A key that waits here counts as queued.
     pub(super) slow: SlowLanes,
+    pub(super) metrics: QueueMetrics,
+}
+
+/// The metrics of a queue, with the names of client-go's.
+#[derive(Clone, Debug, Default)]
+pub(super) struct QueueMetrics {
+    pub(super) depth: Series,
+    adds: Series,
+    retries: Series,
+}
+
+impl QueueMetrics {
+    pub(super) fn new(monitor: &Monitor, name: &str) -> Self {
+        let series = |metric: Metric| monitor.series(&metric, &[("name", name)]);
+        Self {
+            depth: series(Metric::gauge("workqueue_depth", "Keys that wait for a decision.")),
+            adds: series(Metric::counter("workqueue_adds_total", "Keys that were queued.")),
+            retries: series(Metric::counter("workqueue_retries_total", "Decisions that failed.")),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +96,8 @@ impl WorkQueue {
         } else if !state.queued && !state.backing_off {
             state.queued = true;
             self.ready.push_back(item);
+            self.metrics.adds.add(1);
+            self.metrics.depth.set(self.ready.len() as u64);
         }
     }
 
@@ -86,6 +109,7 @@ impl WorkQueue {
             self.rates.clear();
         }
         while let Some(item) = self.ready.pop_front() {
+            self.metrics.depth.set(self.ready.len() as u64);
             let Some(state) = self.items.get_mut(&item) else { continue };
             state.queued = false;
             let rate = self.rates.entry(item.clone()).or_default();
@@ -167,6 +191,9 @@ impl WorkQueue {
         let dirty = std::mem::take(&mut state.dirty);
         let mut wake = wake_at;
         let result = if injected(Bug::DecisionNotRetried) { SubmitResult::Applied } else { result };
+        if matches!(result, SubmitResult::Failed | SubmitResult::Panicked) {
+            self.metrics.retries.add(1);
+        }
         match result {
             SubmitResult::Applied => state.failures = 0,
             SubmitResult::Conflict | SubmitResult::Failed => {

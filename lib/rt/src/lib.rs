@@ -1,9 +1,10 @@
 //! Clock, random numbers and task spawning. In production they come from tokio and the operating
 //! system; in a simulation, from the current thread's `World`. Other crates must use these
 //! functions, so that simulations are deterministic. `fair` shares limits between the tasks of
-//! different clients, and `turns` shares CPU time.
+//! different clients, and `turns` shares CPU time. `monitor` holds metrics and problems.
 #![warn(missing_docs)]
 pub mod fair;
+pub mod monitor;
 pub mod process;
 mod race;
 mod runtime;

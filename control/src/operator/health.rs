@@ -1,0 +1,180 @@
+//! Decides from the members' answers who leads, and whether the cluster is degraded.
+use crate::limits::NAMES_SHOWN_MAX;
+use crate::member_protocol::{MemberHealth, MemberStatus, ProblemLine};
+use api::typed::core_v1::Node;
+use consensus::{Member, MembershipEntry};
+use rt::monitor::{Metric, Registration};
+
+const NODES: Metric = Metric::gauge("rutter_nodes", "Nodes, by whether they are Ready.");
+
+/// A member's status, or the reason why it sent none.
+pub(super) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, String>);
+
+/// Returns the member that answered as the leader, if a majority of the voters follows it. A member
+/// remembers a leader that has died, and a leader that is cut off still calls itself one.
+pub(super) fn leader<'a>(answers: &[Answer<'a>]) -> Option<&'a MemberStatus> {
+    let voters = answers.iter().filter(|(entry, _)| entry.voter);
+    let healthy = || voters.clone().filter_map(healthy);
+    healthy().filter(|status| status.role == "leader").find(|leader| {
+        let follows =
+            |status: &&MemberStatus| (status.term, status.leader) == (leader.term, Some(leader.id));
+        healthy().filter(follows).count() > voters.clone().count() / 2
+    })
+}
+
+/// The problems of the quorum, followed by those that the members report.
+pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
+    let voters = answers.iter().filter(|(entry, _)| entry.voter);
+    let (up, all) = (voters.clone().filter_map(healthy).count(), voters.count());
+    let mut problems = Vec::new();
+    if up <= all / 2 {
+        problems.push(ProblemLine::new(
+            "no-quorum",
+            format!("only {up} of {all} voters are healthy, so the cluster accepts no writes"),
+            "start the other members, or mend the network to them; if their disks are lost, run \
+             `rutter recover` on a member that is left",
+        ));
+    } else if leader(answers).is_none() {
+        problems.push(ProblemLine::new(
+            "no-leader",
+            "the members have no leader, so writes wait",
+            "if this lasts, look for slow disks and lost packets in the members' logs",
+        ));
+    }
+    problems.extend(answers.iter().filter_map(member_problem));
+
+    let is_any_down = answers.iter().any(|answer| healthy(answer).is_none());
+    for status in answers.iter().filter_map(|(_, status)| status.as_ref().ok()) {
+        // The leader's complaint repeats the line about that member.
+        let reported = status.problems.iter();
+        for problem in reported.filter(|problem| !is_any_down || problem.name != "peer-down") {
+            let known = problems.iter().position(|known| known.text == problem.text);
+            let index = known.unwrap_or_else(|| {
+                problems.push(problem.clone());
+                problems.len() - 1
+            });
+            problems[index].members.push(status.name.clone());
+        }
+    }
+    problems
+}
+
+/// The members' notices, each one once.
+pub(super) fn notices(answers: &[Answer<'_>]) -> Vec<String> {
+    let mut notices = Vec::new();
+    for notice in answers.iter().filter_map(healthy).flat_map(|status| &status.notices) {
+        if !notices.contains(notice) {
+            notices.push(notice.clone());
+        }
+    }
+    notices
+}
+
+/// Makes the leader report the nodes. A cordoned node may be switched off on purpose, so it is no
+/// problem.
+pub(crate) fn register_nodes(member: &Member) -> Registration {
+    let leader = member.clone();
+    member.monitor().register(move |report| {
+        report.declare(&NODES);
+        if leader.leading().is_none() {
+            return;
+        }
+
+        let (view, mut ready, mut failed) = (leader.view(), 0, Vec::new());
+        for object in view.list(Node::RESOURCE, None) {
+            let value = object.value();
+            let node = Node::new(&value);
+            let mut conditions = node.status().conditions().iter();
+            if conditions.any(|one| one.r#type() == "Ready" && one.status().is_true()) {
+                ready += 1;
+            } else if !node.spec().unschedulable() {
+                failed.push(&*object.key.name);
+            }
+        }
+        report.count(&NODES, &[("ready", "true")], ready);
+        report.count(
+            &NODES,
+            &[("ready", "false")],
+            view.count(Node::RESOURCE, None) as u64 - ready,
+        );
+        if let Some(first) = failed.first() {
+            let more = if failed.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
+            let names = failed[..failed.len().min(NAMES_SHOWN_MAX)].join(", ");
+            report.problem(
+                "node-not-ready",
+                format!("nodes are not Ready: {names}{more}"),
+                format!(
+                    "see `kubectl describe node {first}`; cordon a node that is off on purpose"
+                ),
+            );
+        }
+    })
+}
+
+fn healthy<'a>((_, status): &Answer<'a>) -> Option<&'a MemberStatus> {
+    status.as_ref().ok().filter(|status| status.health == MemberHealth::Healthy)
+}
+
+fn member_problem((entry, status): &Answer<'_>) -> Option<ProblemLine> {
+    let (name, link) = (&entry.info.name, &entry.info.link);
+    let replace = format!("if its disk is lost, run `rutter member replace {name}`");
+    Some(match status.as_ref().map(|status| &status.health) {
+        Err(_) => ProblemLine::new(
+            "member-down",
+            format!("member {name} does not answer"),
+            format!("start it, and check that UDP reaches {link}; {replace}"),
+        ),
+        Ok(MemberHealth::Unhealthy(reason)) => ProblemLine::new(
+            "member-failed",
+            format!("member {name} serves no requests: {reason}"),
+            format!("mend the cause and start it again; {replace}"),
+        ),
+        Ok(MemberHealth::Healthy) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::MemberInfo;
+    use serde_json::json;
+
+    /// Each member is given by its term and its leader, or does not answer.
+    fn judge(members: [Option<(u64, u64)>; 3]) -> (Option<u64>, Vec<String>) {
+        let member = |(id, state): (u64, Option<(u64, u64)>)| {
+            let name = format!("m{id}");
+            let status = state.map(|(term, leader)| {
+                let role = if leader == id { "leader" } else { "follower" };
+                let status = json!({
+                    "id": id, "name": name, "role": role, "term": term, "leader": leader,
+                    "lastIndex": 1, "appliedIndex": 1, "revision": 1, "health": "healthy",
+                    "version": "", "pid": 1, "nodes": 0,
+                });
+                serde_json::from_value(status).expect("a status")
+            });
+            let info = MemberInfo { id, name, link: String::new(), api: String::new() };
+            (MembershipEntry { info, voter: true }, status.ok_or_else(String::new))
+        };
+        let members: Vec<_> = (1..).zip(members).map(member).collect();
+        let answers: Vec<_> = members.iter().map(|(entry, status)| (entry, status)).collect();
+        let names = problems(&answers).into_iter().map(|problem| problem.name);
+        (leader(&answers).map(|status| status.id), names.collect())
+    }
+
+    #[test]
+    fn a_leader_is_named_only_if_it_answers_and_a_majority_follows_it() {
+        let down = "member-down";
+        for (members, leader, problems) in [
+            ([Some((1, 1)); 3], Some(1), &[][..]),
+            ([Some((1, 1)), Some((1, 1)), None], Some(1), &[down]),
+            ([None, Some((1, 1)), Some((1, 1))], None, &["no-leader", down]),
+            ([Some((1, 1)), None, None], None, &["no-quorum", down, down]),
+            ([None, Some((1, 1)), None], None, &["no-quorum", down, down]),
+            ([Some((1, 1)), Some((2, 2)), Some((2, 2))], Some(2), &[]),
+        ] {
+            let found = judge(members);
+            assert_eq!(found.0, leader, "{members:?}");
+            assert_eq!(found.1, problems, "{members:?}");
+        }
+    }
+}
