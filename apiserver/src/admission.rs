@@ -321,7 +321,7 @@ impl<'a> AdmissionChain<'a> {
             name,
             user: &request.user,
             from_loopback: request.http.from.is_some_and(|from| from.to_canonical().is_loopback()),
-            now: rt::wall(),
+            now: request.state.member().now(),
             dry_run: self.dry_run,
             old: self.old,
             cluster: self.view,

@@ -35,5 +35,6 @@ mod readme_tour;
 mod real_faults;
 mod runtime_classes;
 mod tokens;
+mod upgrade;
 mod volumes;
 mod why;

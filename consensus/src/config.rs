@@ -4,6 +4,7 @@ use crate::limits::{
     ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL,
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES,
 };
+use model::cluster::Format;
 use model::injected_bugs::{self, Bug};
 use std::time::Duration;
 
@@ -39,6 +40,8 @@ pub struct Tuning {
     pub snapshot_part_bytes: usize,
     /// How much of the log is kept as history.
     pub keep: RetentionPolicy,
+    /// The highest format that the member reads. A lower one stands for an earlier version.
+    pub format_max: Format,
     /// Injects a bug into this member alone. Has no effect in a release.
     pub bug: Option<Bug>,
 }
@@ -58,6 +61,7 @@ impl Default for Tuning {
             ring_events: store::limits::RING_EVENTS_MAX,
             snapshot_part_bytes: SNAPSHOT_CHUNK_BYTES,
             keep: RetentionPolicy::default(),
+            format_max: Format::MAX,
             bug: None,
         }
     }

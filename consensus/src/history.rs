@@ -80,7 +80,7 @@ pub(crate) async fn view_at_time(
     time: Millis,
 ) -> Result<Option<Arc<View>>, Unavailable> {
     let now = shared.published.view();
-    // Timestamps never decrease, so no future entry can change the view of an earlier time.
+    // Only a jump lowers the time, so no ordinary entry can change the view of an earlier time.
     if time >= now.time() {
         return Ok(Some(now));
     }

@@ -28,6 +28,7 @@ pub use member::start::{Options, StartError};
 pub use member::{LeadershipWatch, Member};
 pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
+pub use state::clock::ClockReading;
 
 pub use read_index::Unavailable;
 pub use rpc::server::wrong_member_response;

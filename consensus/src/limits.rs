@@ -1,4 +1,5 @@
 //! Limits of queues, batches and timeouts in this crate.
+use model::revision::Millis;
 use std::time::Duration;
 
 /// Commands that wait for the submit task; more are refused as unavailable.
@@ -79,6 +80,12 @@ pub(crate) const RETENTION_AGE: Duration = Duration::from_secs(30 * 24 * 3_600);
 pub(crate) const RETENTION_BYTES: u64 = 32 * 1024 * 1024 * 1024;
 /// How often a member applies the retention policy.
 pub(crate) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a jump forward of the log's time must last before retention follows it.
+pub(crate) const RETENTION_JUMP_DELAY: Duration = Duration::from_secs(24 * 3_600);
+/// How long a jump of the members' clocks must last before the cluster's time follows it.
+pub(crate) const JUMP_DELAY: Duration = Duration::from_secs(10);
+/// A clock that shows a time before this, the start of 2020, has not been set.
+pub(crate) const EARLIEST_TIME: Millis = Millis(1_577_836_800_000);
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;
 /// How often the leader compares state hashes with the other members.

@@ -13,16 +13,19 @@ use crate::raft::runtime::WatchReceiver;
 use crate::raft::types::MemberInfo;
 use crate::read_index::Unavailable;
 use crate::rpc::codec::MembershipChange;
+use crate::state::clock::ClockReading;
 use crate::state::{Health, Leadership, MemberState};
-use crate::submit::SubmitError;
+use crate::submit::{SubmitError, timestamps};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use model::cluster::Format;
 use model::command::{Command, Outcome};
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
 use store::replay::Line;
+use store::time_jumps::TimeJump;
 use store::view::{StateHash, View};
 use store::watch::{RevisionTooOld, WatchFilter};
 
@@ -236,6 +239,31 @@ impl Member {
         wanted: impl Fn(&WatchEvent) -> bool + Send + 'static,
     ) -> Result<Option<(Arc<WatchEvent>, Command)>, Unavailable> {
         find_change(&self.shared, since, wanted).await
+    }
+
+    /// Returns the cluster's time, which the leader gives to its entries: the median of the
+    /// members' clocks. It is right even if this machine's clock is wrong.
+    #[must_use]
+    pub fn now(&self) -> Millis {
+        self.shared.now()
+    }
+
+    /// Replaces the readings of the other voters' clocks.
+    pub fn set_peer_clocks(&self, readings: Vec<ClockReading>) {
+        self.shared.clock().peers = readings;
+    }
+
+    /// Whether the log's time is ahead, and this member's next entry would set it back.
+    #[must_use]
+    pub fn must_set_time_back(&self) -> bool {
+        let jump = TimeJump { from: self.view().time(), to: self.now() };
+        jump.to < jump.from && timestamps::is_due(&self.shared, jump)
+    }
+
+    /// Returns the highest format that this member reads.
+    #[must_use]
+    pub fn format_max(&self) -> Format {
+        self.node().map_or(Format::MAX, |node| node.snapshots.format_max())
     }
 
     /// Returns the first retained revision. Reads and watches cannot start before it.

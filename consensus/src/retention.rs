@@ -1,10 +1,15 @@
 //! Log retention. A background task writes a base snapshot and then deletes the log segments before
 //! it. It never deletes entries that Raft, a live follower or a restart still needs.
+mod elapsed_time;
+
 use crate::config::RetentionPolicy;
+use crate::limits::RETENTION_JUMP_DELAY;
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::rebuild::{io_error, save_base, state_at};
 use crate::state::MemberState;
+use crate::state::clock::ClockReading;
+use elapsed_time::ElapsedTime;
 use model::revision::Millis;
 use openraft_rt::WatchReceiver as _;
 use std::io;
@@ -27,9 +32,10 @@ pub(crate) struct RetentionTask {
 impl RetentionTask {
     /// Applies the retention policy periodically while this member is healthy.
     pub(crate) async fn run(self) {
+        let mut elapsed = ElapsedTime::default();
         while self.shared.unhealthy_reason().is_none() {
             rt::sleep(self.keep.every).await;
-            if let Err(error) = self.round().await {
+            if let Err(error) = self.round(self.since(&mut elapsed)).await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
                 if let Some(error) =
                     error.get_ref().and_then(|error| error.downcast_ref::<LogError>())
@@ -40,10 +46,14 @@ impl RetentionTask {
         }
     }
 
-    async fn round(&self) -> io::Result<()> {
-        let now = self.shared.published.view().time().0;
-        let age = self.keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let since = age.map(|age| Millis(now.saturating_sub(age)));
+    /// Returns the time before which entries are too old, if that is known.
+    fn since(&self, elapsed: &mut ElapsedTime) -> Option<Millis> {
+        let age = self.keep.age?;
+        let log = ClockReading { time: self.shared.published.view().time(), at: rt::now() };
+        Some(elapsed.confirmed(log, age.min(RETENTION_JUMP_DELAY))? - age)
+    }
+
+    async fn round(&self, since: Option<Millis>) -> io::Result<()> {
         let wish = Retention { needed_from: u64::MAX, bytes_max: self.keep.bytes, since };
         let Some((end, _)) = self.log.surplus(&wish) else { return Ok(()) };
         let free = self.log.purged().map_or(0, |purged| purged.index + 1);

@@ -1,5 +1,6 @@
 //! The state that all tasks of a member share: the newest view, the waiting callers, the leader and
 //! the member's health.
+pub(crate) mod clock;
 pub(crate) mod watermark;
 
 use crate::divergence::marker;
@@ -7,10 +8,12 @@ use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
 use crate::metrics::Metrics;
 use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
+use crate::state::clock::{Clock, ClockReading};
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
 use futures::FutureExt as _;
 use model::cluster::Format;
+use model::revision::Millis;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,6 +49,8 @@ pub enum Health {
         /// The hashes that differ, for the operator.
         reason: String,
     },
+    /// The cluster has a format that this program cannot read. A later version can go on.
+    Outdated(String),
     /// The member was removed from the cluster, and cannot join again with the same id.
     Removed,
     /// The member was asked to stop, or Raft had a fatal error.
@@ -89,6 +94,7 @@ pub(crate) struct MemberState {
     me: u64,
     ids: Mutex<MemberIds>,
     health: WatchSender<Health>,
+    clock: Mutex<Clock>,
     /// The past, for a member with a log.
     history: Option<History>,
     /// Permits for rebuilding a past state from the log.
@@ -112,6 +118,7 @@ impl Default for MemberState {
             me: 0,
             ids: Mutex::default(),
             health: watch_channel(Health::default()).0,
+            clock: Mutex::default(),
             history: None,
             rebuilding: Arc::new(Semaphore::new(REBUILDS_MAX)),
             disk: None,
@@ -144,6 +151,15 @@ impl MemberState {
     /// Returns the format in which this member may write records.
     pub(crate) fn format(&self) -> Format {
         self.published.view().cluster().format
+    }
+
+    pub(crate) fn clock(&self) -> MutexGuard<'_, Clock> {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the cluster's time.
+    pub(crate) fn now(&self) -> Millis {
+        self.clock().now(ClockReading::here(), || self.published.view().time())
     }
 
     pub(crate) fn history(&self) -> Option<&History> {
@@ -216,6 +232,7 @@ impl MemberState {
             Health::Disputed { index, reason: error } => Some(format!(
                 "the members' states differ at log index {index} and no majority agrees ({error})"
             )),
+            Health::Outdated(error) => Some(error.clone()),
             Health::Removed => Some("this member was removed from the cluster".into()),
             Health::Stopped(error) => Some(format!("this member has stopped: {error}")),
         }

@@ -2,6 +2,7 @@
 //! batch, and a follower forwards it. While an outcome is unknown, the command is retried with the
 //! same id. A command that may have been applied is never reported as refused.
 pub(crate) mod pending;
+pub(crate) mod timestamps;
 
 use crate::limits::{
     BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX,
@@ -12,6 +13,7 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::{Record, Term, Types};
 use crate::rpc::codec::{Request, Response};
 use crate::state::{Leadership, MemberState};
+use crate::submit::timestamps::Timestamps;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
@@ -99,7 +101,7 @@ impl Submitter {
             peers,
             queue: receiver,
             deferred: None,
-            stamped: Millis(0),
+            timestamps: Timestamps::default(),
         };
         rt::spawn("submit", batcher.run());
         Self { shared, queue }
@@ -335,8 +337,7 @@ struct Batcher {
     queue: mpsc::Receiver<QueuedCommands>,
     /// Commands that did not fit into the previous batch.
     deferred: Option<QueuedCommands>,
-    /// The timestamp of the last entry that this member proposed.
-    stamped: Millis,
+    timestamps: Timestamps,
 }
 
 impl Batcher {
@@ -425,10 +426,10 @@ impl Batcher {
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
-        self.stamped = self.stamped.max(self.shared.published.view().time()).max(rt::wall());
-        let entry = Entry::new(self.stamped, term, commands);
+        let entry = self.timestamps.entry(&self.shared, term, commands);
         let bytes = match record::encode(&entry, self.shared.format()) {
             Ok(bytes) => bytes,
+            // A follower may have applied the new format before this member.
             Err(error) => {
                 notify(callers, &ProposalResult::NotAccepted(error.to_string()));
                 return None;

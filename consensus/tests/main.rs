@@ -1,5 +1,6 @@
 //! All integration tests of this crate. They share one executable, because linking is slow.
 mod divergence;
+mod formats;
 mod net;
 mod quorum;
 mod retention;

@@ -36,7 +36,7 @@ use messages::{LoadBalancerSpec, NewInstance};
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
-use model::revision::Revision;
+use model::revision::{Millis, Revision};
 use observer::Observer;
 use provider::{CloudError, CloudProvider};
 use scaling::Scaler;
@@ -103,7 +103,7 @@ impl CloudManager {
             if is_outdated && let Ok(view) = self.member.linearizable().await {
                 observer.follow(&view);
                 let decision;
-                (wanted, decision) = observer.plan(context(&view));
+                (wanted, decision) = observer.plan(context(&view, self.member.now()));
                 is_outdated = !self.submit(term, OBSERVER_AGENT, &view, decision).await;
             }
 
@@ -117,7 +117,7 @@ impl CloudManager {
             for finished in finished {
                 // A call that has succeeded must not start again if the next plan fails.
                 wanted.retain(|call| call.subject() != finished.call.subject());
-                observer.record(context(&view), finished, &mut events);
+                observer.record(context(&view, self.member.now()), finished, &mut events);
                 is_outdated = true;
             }
             self.submit(term, OBSERVER_AGENT, &view, events).await;
@@ -131,7 +131,8 @@ impl CloudManager {
             let (view, now) = (self.member.view(), rt::now());
             if scaler.follow(&view, now) {
                 let (read, mut taken) = (view.clone(), std::mem::take(&mut scaler));
-                let decide = move || (taken.decide(context(&read), now), taken);
+                let time = self.member.now();
+                let decide = move || (taken.decide(context(&read, time), now), taken);
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
                     scaler = taken;
                     let decision = self.admit(&view, decision).await;
@@ -160,7 +161,8 @@ impl CloudManager {
                         message: &message,
                     };
                     let about = api::cloud::settings(view).map(|settings| settings.value());
-                    let event = about.and_then(|one| write_once(view, &one, event, rt::wall()));
+                    let event =
+                        about.and_then(|one| write_once(view, &one, event, self.member.now()));
                     return Decision::one(event.into_iter().collect(), "");
                 }
             }
@@ -279,8 +281,8 @@ impl CloudManager {
     }
 }
 
-fn context(view: &View) -> Context<'_> {
-    Context::at(view, view.time().max(rt::wall()))
+fn context(view: &View, now: Millis) -> Context<'_> {
+    Context::at(view, view.time().max(now))
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
+use store::time_jumps::CLOCK_TOLERANCE;
 use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
@@ -187,6 +188,7 @@ async fn run_term(
     let Ok(mut watch) = member.watch(WatchFilter::default(), view.revision()) else {
         return "the watch fell behind the log";
     };
+    let began = view.time();
     let (completions, mut completed) = mpsc::unbounded_channel();
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
@@ -196,12 +198,18 @@ async fn run_term(
     let mut manager =
         Manager { member, api, term, reconcilers, timings, queue, reviews, completions };
     let mut leadership = member.leadership();
+    let mut before = (member.now(), began);
     loop {
         if member.leading() != Some(term) {
             return "leadership was lost";
         }
-        let now = rt::wall();
-        if manager.queue.next_wake().is_some_and(|at| at <= now && at > member.view().time()) {
+        // Timers that were set at a later time would not fire.
+        let (now, log_time) = (member.now(), member.view().time());
+        if now + CLOCK_TOLERANCE < before.0 || log_time < before.1 {
+            return "the time was set back";
+        }
+        before = (now, log_time);
+        if manager.queue.next_wake().is_some_and(|at| at <= now && at > log_time) {
             tick(member, term).await;
         }
         manager.queue.wake(now);
@@ -244,7 +252,7 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
 
 /// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
 /// the same time.
-async fn tick(member: &Member, term: u64) {
+pub(crate) async fn tick(member: &Member, term: u64) {
     // If this fails, the next iteration of the loop retries.
     let _ = member.submit_as_leader(term, empty_command(MEMBER_ACTOR.into(), "tick".into())).await;
 }
@@ -265,7 +273,7 @@ impl Manager<'_> {
 
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
-        let (view, now) = (self.view(), rt::wall());
+        let (view, now) = (self.view(), self.member.now());
         for event in batch.events {
             let key = &event.object.key;
             if self.queue.slow.takes_event(key, now) {
@@ -285,7 +293,7 @@ impl Manager<'_> {
 
     /// Decides up to `DECISIONS_BURST` queued keys and submits their commands in the background.
     fn decide_batch(&mut self) {
-        let now = rt::wall();
+        let now = self.member.now();
         for _ in 0..DECISIONS_BURST {
             if self.queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
                 return;
@@ -296,7 +304,7 @@ impl Manager<'_> {
             let reconciler = &mut self.reconcilers[item.0];
             let (decided, took) = timed(|| decide(reconciler, item, cause, inputs));
             if !reconciler.is_scheduler() {
-                self.queue.slow.record(&decided.item.1, took, rt::wall());
+                self.queue.slow.record(&decided.item.1, took, self.member.now());
             } else if let Some((decision, _)) = &decided.decision {
                 self.timings.record(view.revision(), decision.commands.len(), took);
                 // All pods share the scheduler's key, so a high rate is not a loop while it makes
@@ -315,7 +323,7 @@ impl Manager<'_> {
             let (reconcilers, view) = (self.reconcilers.clone(), self.view());
             let start = |work: Work| match &work {
                 Work::Decide(item) => {
-                    let inputs = self.reviews.inputs(item, &view, rt::wall());
+                    let inputs = self.reviews.inputs(item, &view, self.member.now());
                     (Some((self.queue.start(item), inputs)), work)
                 }
                 Work::FindKeys(_) => (None, work),
@@ -330,7 +338,7 @@ impl Manager<'_> {
     }
 
     fn complete(&mut self, completion: Completion) {
-        let now = rt::wall();
+        let now = self.member.now();
         let turn = match completion {
             Completion::Submitted { item, wake_at, result } => {
                 return self.finish(&item, wake_at, result, now);
@@ -371,7 +379,7 @@ impl Manager<'_> {
     /// Gets the answers to the questions of a decision in the background.
     fn ask(&mut self, item: ControllerKey, inputs: Inputs, questions: Vec<OpenQuestion>) {
         let Some(asking) = self.reviews.ask(self.api, &item, inputs, questions) else {
-            return self.queue.finished(&item, None, SubmitResult::Failed, rt::wall());
+            return self.queue.finished(&item, None, SubmitResult::Failed, self.member.now());
         };
         self.queue.suspend();
         let completions = self.completions.clone();

@@ -2,7 +2,9 @@
 //! are readable only by their owner. The log in it belongs to `store`.
 use crate::error::ControlError;
 use link::authority::{Authority, Identity, Key};
-use serde::{Deserialize, Serialize};
+use model::cluster::Format;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -26,8 +28,13 @@ pub struct MemberIdentity {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
     /// The member has completed its join, so it must have a log.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "is_entered")]
     pub entered: bool,
+}
+
+/// A text counts as true; see `Directory::write_identity`.
+fn is_entered<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Value::deserialize(deserializer).map(|value| value == true || value.is_string())
 }
 
 /// The credentials with which a member authenticates.
@@ -128,6 +135,12 @@ impl Directory {
             }
             return Ok(None);
         };
+        let (format, known) = (self.format()?, Format::MAX);
+        if format > known {
+            return Err(ControlError::Outdated(format!(
+                "the cluster has format {format}, but this program reads only format {known}"
+            )));
+        }
         let identity: MemberIdentity = serde_json::from_str(&text)
             .map_err(|why| foreign(format!("{IDENTITY} cannot be read ({why})")))?;
         if identity.name != name {
@@ -207,8 +220,7 @@ impl Directory {
             }
             Credentials::Joining(joining) => self.write_joining(joining)?,
         }
-        let text = serde_json::to_string_pretty(identity).unwrap_or_default();
-        self.write(IDENTITY, &text)?;
+        self.write_identity(json!(identity), self.format()?)?;
         match credentials {
             Credentials::Authority(_) => self.remove(JOINING),
             Credentials::Joining(_) => Ok(()),
@@ -247,9 +259,43 @@ impl Directory {
     /// # Errors
     /// If a file cannot be written.
     pub fn mark_removed(&self, identity: &MemberIdentity) -> Result<(), ControlError> {
-        let text =
-            serde_json::to_string_pretty(&MemberIdentity { removed: true, ..identity.clone() });
-        self.write(IDENTITY, &text.unwrap_or_default())
+        let identity = MemberIdentity { removed: true, ..identity.clone() };
+        self.write_identity(json!(identity), self.format()?)
+    }
+
+    /// Makes programs that cannot read `format` refuse this directory of a member that has joined.
+    /// A checkpoint could otherwise hide the records that they cannot read.
+    ///
+    /// # Errors
+    /// If the identity cannot be read or written.
+    pub fn require_format(&self, format: Format) -> Result<(), ControlError> {
+        match self.identity_json()? {
+            Some(identity) if format > self.format()? => self.write_identity(identity, format),
+            _ => Ok(()),
+        }
+    }
+
+    fn format(&self) -> Result<Format, ControlError> {
+        let identity = self.identity_json()?.unwrap_or_default();
+        Ok(Format::deserialize(&identity["format"]).unwrap_or_default())
+    }
+
+    fn identity_json(&self) -> Result<Option<Value>, ControlError> {
+        let identity = self.read(IDENTITY)?.and_then(|text| serde_json::from_str(&text).ok());
+        Ok(identity.filter(Value::is_object))
+    }
+
+    /// Programs of format 1 do not know the field `format`. They expect a boolean in `entered`, and
+    /// refuse to start with an error that quotes any text there.
+    fn write_identity(&self, mut identity: Value, format: Format) -> Result<(), ControlError> {
+        if format > Format::V1 && identity["entered"] != false {
+            identity["format"] = json!(format);
+            identity["entered"] = json!(format!(
+                "the cluster has format {format}, which this version of Rutter cannot read: start \
+                 the newer version"
+            ));
+        }
+        self.write(IDENTITY, &format!("{identity:#}"))
     }
 
     /// The administrator's kubeconfig, if there is one.
@@ -382,6 +428,29 @@ mod tests {
         directory.save(&identity(), &Credentials::Authority(Arc::new(authority))).expect("writes");
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Authority(_))))));
         assert!(!temporary.path().join(JOINING).exists());
+    }
+
+    #[test]
+    fn a_directory_of_a_later_format_is_refused() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(temporary.path()).expect("opens");
+        let authority = Authority::generate("c1", rt::wall()).expect("founds");
+        let (authority, entered) = (
+            Credentials::Authority(Arc::new(authority)),
+            MemberIdentity { entered: true, ..identity() },
+        );
+        let stored = || directory.identity_json().expect("reads").expect("exists");
+        directory.save(&entered, &authority).expect("writes");
+        directory.require_format(Format::V1).expect("writes");
+        assert_eq!(stored()["entered"], true, "the previous version can return");
+
+        directory.require_format(Format::V2).expect("writes");
+        directory.save(&entered, &authority).expect("writes");
+        assert!(stored()["entered"].as_str().is_some_and(|text| text.contains("has format 2")));
+        assert_eq!(directory.identity("m1").expect("reads").map(|read| read.0), Some(entered));
+
+        directory.require_format(Format(99)).expect("writes");
+        assert!(matches!(directory.identity("m1"), Err(ControlError::Outdated(_))));
     }
 
     #[test]

@@ -28,6 +28,9 @@ pub enum ControlError {
     /// The members' states differ, and no majority agrees on one.
     #[error("{0}")]
     Disputed(String),
+    /// The cluster has a format that this program cannot read.
+    #[error("{0}")]
+    Outdated(String),
     /// The API cannot be served.
     #[error("{0}")]
     Api(String),
@@ -66,6 +69,9 @@ impl ControlError {
                      which state is correct"
                 )
             }
+            Self::Outdated(_) => {
+                "start it with the version of Rutter that the other members run".to_owned()
+            }
             Self::Removed { .. } => {
                 "its directory may be deleted; use `rutter member add` to add a new member"
                     .to_owned()
@@ -97,6 +103,7 @@ impl From<consensus::StartError> for ControlError {
             consensus::StartError::Lost(_) | consensus::StartError::Diverged(_) => {
                 Self::Lost(error.to_string())
             }
+            consensus::StartError::Outdated(error) => Self::Outdated(error),
             other => Self::Log(other.to_string()),
         }
     }

@@ -8,6 +8,10 @@ pub const AUDIT_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const AUDIT_BATCH_WAIT: Duration = Duration::from_millis(20);
 /// How often idle controllers read the wall clock, which may have jumped past a timer.
 pub const CLOCK_POLL: Duration = Duration::from_secs(1);
+/// How often a member reads the other voters' clocks.
+pub const CLOCK_READ_INTERVAL: Duration = Duration::from_secs(5);
+/// A reading of a clock that takes longer is not used.
+pub const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before a task that needs a leader starts again.
 pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 /// Decisions whose commands are in flight at once.

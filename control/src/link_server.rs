@@ -1,5 +1,6 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
+use crate::format;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
@@ -19,6 +20,7 @@ use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
 use link::token::{Role, Token};
+use model::cluster::Format;
 use rt::fair::{Slots, address_holder};
 use rt::monitor::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -53,6 +55,7 @@ fn describe(health: Health) -> MemberHealth {
         Health::Disputed { index, reason } => {
             format!("the members differ at log index {index}: {reason}")
         }
+        Health::Outdated(reason) => reason,
         Health::Removed => "it was removed".to_owned(),
         Health::Stopped(reason) => format!("stopped: {reason}"),
     })
@@ -182,6 +185,7 @@ impl LinkServer {
                 return self.node_services()?.nodes.relay(&node, stream, sender, receiver).await;
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
+            MemberRequest::Clock => MemberResponse::Clock(rt::wall()),
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
             MemberRequest::Usage(subjects) => {
                 MemberResponse::Usage(self.node_services()?.nodes.samples_as_leader(&subjects))
@@ -190,12 +194,30 @@ impl LinkServer {
             MemberRequest::Join { name, .. } if name != from => MemberResponse::Refused {
                 why: format!("member {from} cannot join under the name {name}"),
             },
-            MemberRequest::Join { id, name, link, api, replaces } => {
-                self.add_member(MemberInfo { id, name, link, api }, replaces).await
+            MemberRequest::Join { id, name, link, api, replaces, format_max } => {
+                self.add_reader(MemberInfo { id, name, link, api }, replaces, format_max).await
             }
         };
         sender.json(&response).await?;
         sender.finish().await
+    }
+
+    /// Adds a member if it reads the cluster's format, which may be raised while it catches up.
+    async fn add_reader(
+        &self,
+        info: MemberInfo,
+        replaces: Option<u64>,
+        format_max: Format,
+    ) -> MemberResponse {
+        let refusal = async || match format::refusal(&self.member, &info, format_max).await {
+            Ok(refusal) => refusal.map(|why| MemberResponse::Refused { why }),
+            Err(why) => Some(MemberResponse::Retry { why }),
+        };
+        if let Some(response) = refusal().await {
+            return response;
+        }
+        let response = self.add_member(info.clone(), replaces).await;
+        refusal().await.unwrap_or(response)
     }
 
     async fn add_member(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
@@ -266,6 +288,7 @@ impl LinkServer {
             revision: status.revision.0,
             health: describe(status.health),
             version: env!("CARGO_PKG_VERSION").into(),
+            format_max: self.member.format_max(),
             pid: std::process::id(),
             nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
                 as u64,
@@ -332,7 +355,7 @@ impl LinkServer {
         let unavailable =
             |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
-        let now = rt::wall();
+        let now = self.member.now();
         let kept = join_tokens::kept(&view, &token.id);
         token.check(kept.as_ref(), &authority.token_key(), token.role, now)?;
         let membership = self.member.members();

@@ -113,6 +113,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             identity.entered = true;
             directory.save(&identity, &Credentials::Authority(authority.clone()))?;
         }
+        let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
+        wired.tasks.push(marking);
         let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
         wired.begin(server.address(), config.disable.clone());
         let administrator =
@@ -164,6 +166,7 @@ impl RunningMember {
                 Health::Disk(why) => {
                     return ControlError::Log(format!("the log can no longer be written: {why}"));
                 }
+                Health::Outdated(why) => return ControlError::Outdated(why),
                 Health::Damaged(why) => return ControlError::Lost(why),
                 Health::Diverged { index, reason: why } => {
                     return ControlError::Lost(format!(

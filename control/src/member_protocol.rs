@@ -1,5 +1,7 @@
 //! Requests and responses between members, other than Raft's. Each request has its own stream.
 use link::message::NodeStream;
+use model::cluster::Format;
+use model::revision::Millis;
 use model::usage::{TimedSample, UsageSubject};
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
@@ -21,9 +23,14 @@ pub enum MemberRequest {
         /// The ID of the member that the sender replaces.
         #[serde(default)]
         replaces: Option<u64>,
+        /// The highest format that the sender reads.
+        #[serde(default)]
+        format_max: Format,
     },
     /// Relays this stream to a node that has a session with the receiver.
     NodeStream { node: String, stream: NodeStream },
+    /// Answered by `MemberResponse::Clock`.
+    Clock,
     /// Lists the receiver's node sessions. Answered by `MemberResponse::Nodes`.
     Nodes,
     /// Requests the state hash after this log index. Answered by `MemberResponse::State`.
@@ -37,6 +44,8 @@ pub enum MemberRequest {
 pub enum MemberResponse {
     Status(Box<MemberStatus>),
     Nodes(Vec<NodeSession>),
+    /// The time that the member's own wall clock shows.
+    Clock(Millis),
     /// `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
     /// One item for each subject; `None` if the member is not the leader.
@@ -73,6 +82,9 @@ pub struct MemberStatus {
     #[serde(serialize_with = "serialize_for_members")]
     pub health: MemberHealth,
     pub version: String,
+    /// The highest format that it reads.
+    #[serde(default)]
+    pub format_max: Format,
     pub pid: u32,
     /// How many nodes have a session with it.
     pub nodes: u64,
@@ -152,6 +164,8 @@ pub struct ClusterStatus {
     /// The newest entry's timestamp (RFC 3339).
     pub time: String,
     pub objects: u64,
+    #[serde(default)]
+    pub format: Format,
     pub members: Vec<MemberLine>,
     pub nodes: Vec<NodeLine>,
     /// The implementation of each part: `builtin`, `off` or another name.
@@ -179,6 +193,7 @@ pub struct MemberLine {
     pub health: MemberHealth,
     pub pid: Option<u32>,
     pub version: Option<String>,
+    pub format_max: Option<Format>,
     pub term: Option<u64>,
     pub last_index: Option<u64>,
     pub applied_index: Option<u64>,
@@ -216,7 +231,7 @@ mod tests {
         json!({"status": {
                 "id": 1, "name": "m1", "role": "leader", "term": 2, "leader": 1,
                 "lastIndex": 9, "appliedIndex": 9, "revision": 5, "health": health,
-                "version": "0.1.0", "pid": 7, "nodes": 0,
+                "version": "0.1.0", "formatMax": 1, "pid": 7, "nodes": 0,
         }})
     }
 

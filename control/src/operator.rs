@@ -83,6 +83,7 @@ impl Operator {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
                 self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
             }
+            ("member/upgrade", true) => self.upgrade(by).await.map(OperationOutput::Value),
             ("member/lead", true) => {
                 self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value)
             }
@@ -120,7 +121,8 @@ impl Operator {
         let states = states.await;
         let answers: Vec<_> = membership.iter().zip(&response).collect();
         let leader = health::leader(&answers).map(|leader| leader.name.clone());
-        let (problems, notices) = (health::problems(&answers), health::notices(&answers));
+        let (problems, mut notices) = (health::problems(&answers), health::notices(&answers));
+        notices.extend(crate::format::notice(&self.link_server.member, &answers));
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
         let sessions = self.sessions(&membership).await;
@@ -136,6 +138,7 @@ impl Operator {
             time: view.time().rfc3339(),
             objects: view.resources().map(|resource| view.count(resource, None)).sum::<usize>()
                 as u64,
+            format: view.cluster().format,
             members: lines
                 .map(|((entry, response), state)| member_line(entry, response, state))
                 .collect(),
@@ -286,6 +289,7 @@ fn member_line(
         health,
         pid: status.as_ref().map(|status| status.pid),
         version: status.as_ref().map(|status| status.version.clone()),
+        format_max: status.as_ref().map(|status| status.format_max),
         term: number(|status| status.term),
         last_index: number(|status| status.last_index),
         applied_index: number(|status| status.applied_index),

@@ -108,14 +108,17 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             open(authority);
         }
         let stop = Stop::default();
-        let tasks = vec![rt::spawn("link server", link_server.clone().run(sessions, stop.clone()))];
+        let mut tasks =
+            vec![rt::spawn("link server", link_server.clone().run(sessions, stop.clone()))];
         let authority = match authority {
             Some(authority) if identity.founder => {
                 member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
+                crate::format::found(&member).await?;
                 authority
             }
             authority => join_cluster(&member, &peers, &identity, &info, authority).await?,
         };
+        tasks.push(crate::clocks::start(&member, &peers, &stop));
         let nodes = open(&authority);
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
         let operator = Operator {
@@ -143,7 +146,8 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let api = ApiServer::new(parts);
         nodes.review_with(NodeAccess::new(&api));
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
-        let registrations = Vec::new();
+        let registrations =
+            vec![crate::format::register(&member), crate::clocks::register(&member)];
         Ok(WiredMember {
             member,
             api,
@@ -241,7 +245,8 @@ async fn join_cluster(
         return Ok(authority.clone());
     }
     let MemberInfo { id, name, link, api } = info.clone();
-    let request = MemberRequest::Join { id, name, link, api, replaces: identity.replaces };
+    let (replaces, format_max) = (identity.replaces, member.format_max());
+    let request = MemberRequest::Join { id, name, link, api, replaces, format_max };
     let began = rt::now();
     let mut last = "no other member's address is known".to_owned();
     while rt::now().since(began) < JOIN_TIMEOUT {

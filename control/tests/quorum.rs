@@ -416,3 +416,22 @@ async fn the_load_generator_is_served_only_if_enabled() {
         running.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_has_format_2_and_refuses_a_program_of_format_1() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
+    let view = first.member().view();
+    assert_eq!(view.cluster_object("self").map(|object| object.revision.0), Some(1));
+    assert_eq!(view.cluster().format, model::cluster::Format::V2);
+
+    // The request as the previous version sends it, on a session that the member opens to itself.
+    let request = json!({"enter": {"id": 2, "name": "m1", "link": "127.0.0.1:1", "api": ""}});
+    let request = serde_json::from_value(request).expect("a request");
+    let link = first.link().to_string();
+    let response = first.operator().peers.ask(&link, &request, Duration::from_secs(60)).await;
+    let refusal = &json!(response.expect("answers"))["refused"]["why"];
+    assert!(refusal.to_string().contains("format 2, but this program reads only format 1"));
+    assert_eq!(first.member().members().len(), 1);
+    first.stop().await;
+}

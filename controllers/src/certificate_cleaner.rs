@@ -37,7 +37,7 @@ fn all(_view: &View) -> Vec<Key> {
 fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     for object in view.list(CertificateSigningRequest::RESOURCE, None) {
-        let end = expires_at(object);
+        let end = expires_at(view, object);
         if end > now {
             decision.wake(end);
         } else if decision.commands.len() < SWEEP_COMMANDS {
@@ -50,7 +50,7 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
 }
 
 /// Returns when the request expires.
-fn expires_at(object: &Object) -> Millis {
+fn expires_at(view: &View, object: &Object) -> Millis {
     let value = object.value();
     let status = CertificateSigningRequest::new(&value).status();
     let since = |kind: &str| {
@@ -61,7 +61,7 @@ fn expires_at(object: &Object) -> Millis {
     let issued = if status.certificate().is_empty() { None } else { since("Approved") };
     let answered = since("Denied").or_else(|| since("Failed")).or(issued);
     match answered {
-        Some(since) => Millis(since.0.saturating_add(REQUEST_ANSWERED_MILLIS)),
-        None => Millis(object.created.0.saturating_add(REQUEST_OPEN_MILLIS)),
+        Some(since) => Millis(view.timer_start(since).0.saturating_add(REQUEST_ANSWERED_MILLIS)),
+        None => Millis(view.timer_start(object.created).0.saturating_add(REQUEST_OPEN_MILLIS)),
     }
 }

@@ -170,10 +170,12 @@ impl CronJobSync<'_> {
         }
         status.active().set_items(&mut self.next, active.iter().map(refer).collect());
         let completed =
-            done.iter().filter_map(|(_, job)| Job::new(job).status().completion_time().as_str());
-        let last = completed.max().unwrap_or("");
-        if last > old.last_successful_time().as_str().unwrap_or("") {
-            status.last_successful_time().set(&mut self.next, last);
+            done.iter().filter_map(|(_, job)| Job::new(job).status().completion_time().millis());
+        // A time that a wrong clock wrote would hide all later ones.
+        let is_valid = |time: &Millis| self.view.timer_start(*time) == *time;
+        let known = old.last_successful_time().millis().filter(is_valid);
+        if let Some(last) = completed.filter(is_valid).max().filter(|last| Some(*last) > known) {
+            status.last_successful_time().set(&mut self.next, last.rfc3339());
         }
     }
 
@@ -185,7 +187,7 @@ impl CronJobSync<'_> {
     ) -> Result<(), EncodeError> {
         let limit = usize::try_from(limit).unwrap_or(0);
         let mut jobs: Vec<&Arc<Object>> = jobs.map(|(job, _)| job).collect();
-        jobs.sort_by_key(|job| (job.created, job.key.clone()));
+        jobs.sort_by_key(|job| (self.view.timer_start(job.created), job.key.clone()));
         let surplus = jobs.len().saturating_sub(limit);
         for job in &jobs[..surplus] {
             self.delete_job(job)?;
@@ -228,6 +230,7 @@ impl CronJobSync<'_> {
         };
         let since =
             self.cron_job.status().last_schedule_time().millis().unwrap_or(self.object.created);
+        let since = self.view.timer_start(since);
         let late = spec.starting_deadline_seconds().and_then(|late| u64::try_from(late).ok());
         let late = late.map_or(0, |late| self.now.0.saturating_sub(late.saturating_mul(1_000)));
         self.wake_at = schedule.next(since, self.now);

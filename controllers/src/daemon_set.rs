@@ -223,7 +223,7 @@ impl DaemonSetSync<'_> {
         if self.is_full() {
             return Ok(Decision::one(self.writes, "adopt, release or relabel a batch of pods"));
         }
-        let strategy = UpdateStrategy::read(self.set(), history.update_hash(), self.now);
+        let strategy = UpdateStrategy::read(self.set(), history.update_hash(), self.view, self.now);
         let template = template::build(self.set(), &strategy.hash);
         let template = PodTemplateSpec::new(&template);
         let nodes = nodes::group_pods(self.view, template.spec(), &pods);
@@ -248,7 +248,7 @@ impl DaemonSetSync<'_> {
         self.put(replace(self.object, &value)?);
         let available = pods
             .iter()
-            .filter_map(|pod| pod.available_at(strategy.min_ready_seconds))
+            .filter_map(|pod| pod.available_at(self.view, strategy.min_ready_seconds))
             .filter(|at| *at > self.now);
         let wake_at = available.chain(self.retry_at).chain(wake).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })

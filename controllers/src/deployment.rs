@@ -324,7 +324,7 @@ impl DeploymentSync<'_> {
             (None, None) => self.refusal.take().map_or(NewReplicaSet::None, NewReplicaSet::Refused),
         };
         let mut value = self.value.clone();
-        let wake_at = put_status(&mut value, self.limits, counts, &newest, self.now);
+        let wake_at = put_status(&mut value, self.limits, counts, &newest, (self.view, self.now));
         let sets = new.into_iter().chain(0..self.sets.len()).map(|at| &self.sets[at].value);
         status::put_replica_failure(&mut value, sets, self.now);
         self.writes.extend(replace(self.object, &value)?);

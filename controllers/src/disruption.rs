@@ -163,7 +163,7 @@ impl BudgetSync<'_> {
             let name = &*pod.object.key.name;
             let Some(evicted) = evictions.get(name) else { continue };
             let Some(since) = evicted.millis() else { continue };
-            let until = Millis(since.0.saturating_add(DISRUPTED_MILLIS));
+            let until = Millis(self.view.timer_start(since).0.saturating_add(DISRUPTED_MILLIS));
             if until > self.now {
                 left.pods.insert(name.to_owned(), evicted.json().clone());
                 left.until = Some(left.until.map_or(until, |first| first.min(until)));

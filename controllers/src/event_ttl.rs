@@ -33,7 +33,7 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut next = Millis(now.0.saturating_add(EVENT_KEPT_MILLIS));
     let mut old = Vec::new();
     for object in view.list(Event::RESOURCE, None) {
-        let end = expires_at(object, now);
+        let end = expires_at(view, object, now);
         if end <= now {
             old.push(object);
         } else {
@@ -54,8 +54,8 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
 
 /// Returns the earliest time at which the Event can expire. An Event younger than an hour is not
 /// decoded.
-fn expires_at(object: &Object, now: Millis) -> Millis {
-    let kept = |since: Millis| Millis(since.0.saturating_add(EVENT_KEPT_MILLIS));
+fn expires_at(view: &View, object: &Object, now: Millis) -> Millis {
+    let kept = |since: Millis| Millis(view.timer_start(since).0.saturating_add(EVENT_KEPT_MILLIS));
     if kept(object.created) > now {
         return kept(object.created);
     }
@@ -63,5 +63,5 @@ fn expires_at(object: &Object, now: Millis) -> Millis {
     let event = Event::new(&value);
     let times = [event.last_timestamp(), event.series().last_observed_time(), event.event_time()];
     let last = times.iter().filter_map(|time| time.millis()).max();
-    kept(last.unwrap_or(object.created).max(object.created))
+    kept(last.unwrap_or(object.created)).max(kept(object.created))
 }

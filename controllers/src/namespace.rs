@@ -158,8 +158,9 @@ fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {
 fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let content = view.resources().flat_map(|resource| view.list(resource, Some(name)));
     let content = content.filter(|object| object.facet.deleting.is_none());
-    let due =
-        |object: &Arc<Object>| Millis(object.created.0.saturating_add(MISSING_NAMESPACE_MILLIS));
+    let due = |object: &Arc<Object>| {
+        Millis(view.timer_start(object.created).0.saturating_add(MISSING_NAMESPACE_MILLIS))
+    };
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
     for object in young {

@@ -104,7 +104,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
             continue;
         }
         let value = pod.value();
-        match eviction_time(Pod::new(&value), &execute) {
+        match eviction_time(view, Pod::new(&value), &execute) {
             Some(due) if due <= now && *may_evict => evict(view, pod, &value, now, &mut decision),
             due => {
                 if let Some(due) = due {
@@ -180,9 +180,9 @@ fn update_taints(node: &mut Value, now: Millis) {
 
 /// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time
 /// limit.
-fn eviction_time(pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
+fn eviction_time(view: &View, pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
     let due = |taint: &Taint<'_>| {
-        let since = taint.time_added().millis().unwrap_or(Millis(0));
+        let since = view.timer_start(taint.time_added().millis().unwrap_or(Millis(0)));
         let seconds = u64::try_from(toleration_seconds(pod, *taint)?).unwrap_or(0);
         Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
     };

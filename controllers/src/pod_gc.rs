@@ -92,7 +92,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::idle());
     };
     // A node may register after the first pods were bound to it.
-    let due = Millis(pod.created.0.saturating_add(MISSING_NODE_MILLIS));
+    let due = Millis(view.timer_start(pod.created).0.saturating_add(MISSING_NODE_MILLIS));
     if !node(pod).is_empty() && pod.facet.deleting.is_none() && due > now {
         return Ok(Decision { wake_at: Some(due), ..Decision::default() });
     }

@@ -220,7 +220,7 @@ impl ReplicaSetSync<'_> {
         let last = failed
             .map(|pod| {
                 let before = failure_backoff::earlier_failures(pod, self.now);
-                (failure_backoff::due(pod, before), before)
+                (failure_backoff::due(self.view, pod, before), before)
             })
             .max();
         // Pods that fail together count as one failure.
@@ -384,7 +384,7 @@ impl ReplicaSetSync<'_> {
         let labeled = active.iter().filter(|pod| {
             template.as_ref().is_some_and(|labels| labels.matches(&pod.object.facet))
         });
-        let available_at = |pod: &PodSummary| pod.available_at(wait);
+        let available_at = |pod: &PodSummary| pod.available_at(self.view, wait);
         let available = active.iter().filter_map(available_at).filter(|at| *at <= self.now);
         let status = json!({
             "replicas": active.len(), "fullyLabeledReplicas": labeled.count(),

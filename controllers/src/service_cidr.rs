@@ -64,7 +64,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         }
         Some(_) if !has_finalizer(object, FINALIZER) => return Ok(Decision::idle()),
         Some(_) if is_needed(view, ServiceCIDR::new(&cidr)) => TERMINATING,
-        Some(since) => return Ok(release(object, Millis(since), now)),
+        Some(since) => return Ok(release(object, view.timer_start(Millis(since)), now)),
     };
     conditions::put(&mut cidr, condition, now, false);
     Ok(Decision::one(replace(object, &cidr)?.into_iter().collect(), condition.message))

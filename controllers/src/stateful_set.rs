@@ -267,7 +267,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     fn available(&self, pod: &PodSummary) -> bool {
-        pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
+        pod.available_at(self.view, self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 
     /// Whether the pod is available, and neither finished nor terminating.
@@ -335,7 +335,7 @@ impl<'a> StatefulSetSync<'a> {
             return true;
         }
         let before = failure_backoff::earlier_failures(pod, self.now);
-        let due = failure_backoff::due(pod, before);
+        let due = failure_backoff::due(self.view, pod, before);
         if due > self.now {
             self.retry_at = Some(self.retry_at.map_or(due, |at| at.min(due)));
             return false;
@@ -596,7 +596,7 @@ impl<'a> StatefulSetSync<'a> {
     fn next_available(&self) -> Option<Millis> {
         self.pods
             .values()
-            .filter_map(|pod| pod.available_at(self.min_ready_seconds))
+            .filter_map(|pod| pod.available_at(self.view, self.min_ready_seconds))
             .filter(|at| *at > self.now)
             .min()
     }

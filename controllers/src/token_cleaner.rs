@@ -45,6 +45,8 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     for object in view.list(Secret::RESOURCE, Some(NAMESPACE)).filter(|object| is_token(object)) {
         let Some(end) = expires(object) else { continue };
+        // A token from a time that was set back keeps its lifetime, and not its date.
+        let end = end - object.created.since(view.timer_start(object.created));
         if end > now {
             decision.wake(end);
         } else if decision.commands.len() < SWEEP_COMMANDS {

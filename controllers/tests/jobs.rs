@@ -384,7 +384,7 @@ fn a_job_with_a_manual_selector_adopts_orphans() {
 }
 
 /// A CronJob `n` that is due every five minutes.
-fn nightly(spec: Value) -> Cluster {
+pub(crate) fn nightly(spec: Value) -> Cluster {
     let mut cluster = Cluster::new(1);
     let mut cron = json!({
         "apiVersion": "batch/v1", "kind": "CronJob",

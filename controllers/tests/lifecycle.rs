@@ -250,7 +250,7 @@ fn a_cycle_of_owners_can_be_deleted_in_the_foreground() {
     assert_eq!(names(&cluster.list("configmaps", "default")), [""; 0]);
 }
 
-fn set_ready(cluster: &mut Cluster, name: &str, status: &str) {
+pub(crate) fn set_ready(cluster: &mut Cluster, name: &str, status: &str) {
     cluster.update("nodes", "", name, |value| {
         value["status"]["conditions"][0]["status"] = status.into()
     });

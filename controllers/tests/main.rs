@@ -32,3 +32,4 @@ mod services;
 mod stateful_sets;
 mod volumes;
 mod workloads;
+mod wrong_clocks;

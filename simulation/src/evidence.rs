@@ -8,6 +8,7 @@ pub mod log;
 pub mod log_calls;
 pub mod member_logs;
 pub(crate) mod scheduling;
+pub mod versions;
 
 use crate::adapters::cloud::CloudHistory;
 use crate::adapters::machine::ContainerRun;
@@ -121,6 +122,9 @@ pub struct Evidence {
     pub convergence_error: Option<String>,
     /// The commands that were written after the cluster had converged.
     pub idle_writes: Vec<String>,
+    pub versions: versions::Versions,
+    /// Statements about timers after the fault `wrong-clocks`, each with its truth.
+    pub timers: Vec<(&'static str, bool)>,
     /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,

@@ -1,5 +1,6 @@
 //! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a
 //! failure, and reduced by the minimizer.
+mod clocks;
 mod cloud;
 mod disk;
 mod fault;
@@ -8,20 +9,23 @@ mod node;
 mod node_network;
 mod offline;
 mod process;
+mod versions;
 mod webhook;
 
 use super::scenario::old_names;
 use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
+pub(crate) use clocks::WRONG_CLOCKS;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
 pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
 pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
+pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 48] = [
+pub const ALL: [&Fault; 50] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -70,6 +74,8 @@ pub const ALL: [&Fault; 48] = [
     &webhook::DOWN,
     &webhook::WRONG,
     &webhook::INCONSISTENT,
+    &versions::ROLLING_UPGRADE,
+    &clocks::WRONG_CLOCKS,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.
@@ -303,6 +309,6 @@ mod tests {
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 22, "{kinds:?}");
+        assert_eq!(kinds.len(), 24, "{kinds:?}");
     }
 }

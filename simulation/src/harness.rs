@@ -10,6 +10,7 @@ mod fault_target;
 pub(crate) mod ingress;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
+mod versions;
 pub(crate) mod watch_client;
 
 use super::evidence::api_calls::ApiCalls;
@@ -41,6 +42,7 @@ use crate::adapters::webhook::SimulatedWebhooks;
 use crate::evidence::log::{FinalState, MemberLog, Record};
 use crate::evidence::log_calls::{ObservedState, Recorder};
 use crate::evidence::member_logs::{between, committed};
+use crate::evidence::versions::Versions;
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
@@ -129,12 +131,14 @@ struct HarnessState {
     rejoined_at: BTreeMap<Node, Nanos>,
     /// For each member, the term in which it was leading when last observed.
     led: BTreeMap<Node, Option<u64>>,
+    versions: Versions,
 }
 
 struct RunningProcess {
     life: u32,
     /// `None` for an agent, and for a member that is starting.
     member: Option<Member>,
+    operator: Option<control::operator::Operator>,
 }
 
 impl Harness {
@@ -211,7 +215,10 @@ impl Harness {
             authority,
             devices: Arc::new(devices),
             hosts: Arc::new(hosts),
-            inner: Arc::default(),
+            inner: Arc::new(Mutex::new(HarnessState {
+                versions: Versions::old(scenario.old_members()),
+                ..HarnessState::default()
+            })),
         }
     }
 
@@ -405,6 +412,7 @@ impl Harness {
         inner.entered.insert(node);
         if let Some(running) = inner.running.get_mut(&node).filter(|running| running.life == life) {
             running.member = Some(wired.member);
+            running.operator = Some(wired.operator);
         }
     }
 
@@ -435,7 +443,8 @@ impl Harness {
     fn tuning(&self, node: Node) -> Tuning {
         let (ring_events, checkpoint_entries) =
             (self.scenario.ring_events, self.scenario.checkpoint_entries);
-        let tuning = Tuning { ring_events, checkpoint_entries, ..Tuning::default() };
+        let format_max = self.format_max(node);
+        let tuning = Tuning { ring_events, checkpoint_entries, format_max, ..Tuning::default() };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == self.scenario.size.members && node.0 > 1 => {
                 let (every, entries_behind) = if self.scenario.size.members_only() {
@@ -692,6 +701,7 @@ impl Harness {
             )
         };
         if next <= index {
+            self.observe_versions(&member, next, index);
             let records = between(&member, next, index);
             self.lock().observed_records.extend(records);
         }

@@ -8,6 +8,7 @@ mod autoscaler_bounds;
 mod autoscaler_example;
 mod autoscaler_stability;
 mod availability;
+mod clocks_heal;
 mod cloud_live_machine;
 mod cloud_node_scaling;
 mod cloud_own_load_balancers;
@@ -37,6 +38,7 @@ mod pod_bound_once;
 mod pod_group;
 mod pod_stays_ended;
 mod preemption;
+mod record_version;
 mod resource_quota;
 mod revision_monotonic;
 mod rollout_surge;
@@ -121,6 +123,12 @@ pub const ALL: &[Invariant] = &[
     log_invariant!(
         availability,
         "after the last fault there is a leader, writes succeed, and all members are equal"
+    ),
+    invariant!(record_version, "no record of version 2 is written while a member reads only 1"),
+    invariant!(
+        clocks_heal,
+        "a minute after the clocks agree, the log has the right time, a CronJob fires, a probe \
+         runs and tokens work"
     ),
     invariant!(pod_bound_once, "a pod is bound to one node, once"),
     invariant!(

@@ -10,7 +10,7 @@ use super::harness::watch_client::ApiWatcher;
 use super::scenario::Scenario;
 use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
-use super::workloads::{Counts, WorkloadClient, log};
+use super::workloads::{Counts, WorkloadClient, log, timers};
 use super::{invariants, workloads};
 use crate::adapters::cloud::{IDLE_SECONDS, SimulatedCloud};
 use crate::adapters::disk::Files;
@@ -98,6 +98,7 @@ struct RecoveryResult {
     recovery: Recovery,
     convergence_error: Option<String>,
     idle_writes: Vec<String>,
+    timers: Vec<(&'static str, bool)>,
 }
 
 /// Runs a scenario in the calling thread. The thread should be new, because thread-local state
@@ -148,7 +149,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         }
         over.load(Ordering::Relaxed)
     });
-    let RecoveryResult { recovery, convergence_error, idle_writes } =
+    let RecoveryResult { recovery, convergence_error, idle_writes, timers } =
         std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
     let livelock = match last {
         Step::Livelock(task) => Some(task.to_owned()),
@@ -183,6 +184,8 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         process_events: harness.process_events(),
         convergence_error,
         idle_writes,
+        timers,
+        versions: harness.versions(),
         answered: count(&counts.answered),
         unanswered: count(&counts.unanswered),
         ..Evidence::default()
@@ -201,8 +204,13 @@ async fn run_phases(
         return RecoveryResult {
             recovery: observe_recovery(harness, false),
             convergence_error: Some(format!("the cluster did not form: {error}")),
-            idle_writes: Vec::new(),
+            ..RecoveryResult::default()
         };
+    }
+    let mut worker = WorkloadClient::new(SETUP_CLIENT, harness, scenario, counts, watches);
+    let has_timers = nodes > 0 && scenario.has_fault(&faults::WRONG_CLOCKS);
+    if has_timers {
+        timers::create(&mut worker).await;
     }
     let working = start_clients(harness, scenario, watches, counts);
     harness.set_failure_rates(scenario.failure_rates);
@@ -219,11 +227,13 @@ async fn run_phases(
     harness.record_event(Node::default(), Transition::Down);
     let done = until(CONVERGE_MAX, || {
         harness.restart_failed();
-        if working.load(Ordering::Relaxed) == 0 { Ok(()) } else { Err("clients".into()) }
+        let is_done = working.load(Ordering::Relaxed) == 0 && !harness.is_upgrading();
+        if is_done { Ok(()) } else { Err("clients".into()) }
     });
     // The clients' own timeouts bound this wait.
     let _ = done.await;
-    let worker = WorkloadClient::new(SETUP_CLIENT, harness, scenario, counts, watches);
+    let timers =
+        if has_timers { timers::observe(harness, &mut worker, end).await } else { Vec::new() };
     let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
     } else {
@@ -247,6 +257,7 @@ async fn run_phases(
         recovery: observe_recovery(harness, wrote),
         convergence_error: converged.err(),
         idle_writes,
+        timers,
     }
 }
 

@@ -80,6 +80,17 @@ impl Scenario {
         self.size.members_only() || self.has_workload(LOG_WORKLOAD)
     }
 
+    /// The number of members that begin with the previous version. The log of a backup keeps the
+    /// format that it has.
+    pub(crate) fn old_members(&self) -> u16 {
+        let upgrades = self.from.is_none() && self.has_fault(&crate::faults::ROLLING_UPGRADE);
+        if upgrades { self.size.members } else { 0 }
+    }
+
+    pub(crate) fn has_fault(&self, fault: &crate::faults::Fault) -> bool {
+        self.plan.iter().any(|step| step.fault.name == fault.name)
+    }
+
     pub(crate) fn has_workload(&self, name: &str) -> bool {
         self.client_groups.iter().any(|group| group.workload == name)
     }

@@ -23,6 +23,7 @@ mod priorities;
 mod quotas;
 mod rollouts;
 mod stateful_sets;
+pub(crate) mod timers;
 mod verbs;
 mod volumes;
 pub(crate) mod webhooks;

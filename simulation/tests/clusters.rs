@@ -27,6 +27,7 @@ mod disks;
 mod faults;
 mod injected_bugs;
 mod log;
+mod log_size;
 mod member_equivalence;
 mod random;
 pub(crate) mod scenarios;

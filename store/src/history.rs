@@ -4,14 +4,17 @@ use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
 use crate::limits::{
     CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
 };
-use crate::log::frame::Kind;
+use crate::log::frame::{Frame, Kind};
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
 use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
+use crate::time_jumps::{self, TimeJumps, range_of};
 use crate::timeline::Timeline;
 use crate::view::View;
 use model::command::{Command, Outcome};
+use model::object::Object;
+use model::record;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use std::collections::VecDeque;
@@ -37,6 +40,8 @@ struct StateCache {
     /// States on disk, ascending.
     bases: Vec<BasePosition>,
     timeline: Timeline,
+    /// The log's time, and the object that lists its jumps, after the last applied entry.
+    time: (Millis, Option<Arc<Object>>),
 }
 
 impl History {
@@ -62,6 +67,8 @@ impl History {
         let mut cache = self.cache();
         cache.applied = state.view.index;
         cache.timeline.note(state);
+        let jumps = state.view.get(model::cluster::RESOURCE, "", time_jumps::NAME);
+        cache.time = (state.view.time, jumps.cloned());
         cache.replaced += events
             .iter()
             .filter_map(|event| event.before.as_ref())
@@ -200,14 +207,23 @@ impl History {
     }
 
     /// Returns the view after the last entry whose timestamp is not after `time`. The time must be
-    /// in the past, so that no future entry can change the result.
+    /// in the past, so that no future entry can change the result. If the log's time was set back
+    /// and passed `time` twice, the later pass counts.
     ///
     /// # Errors
     /// `NotRetained` if the time is too old.
     pub fn view_at_time(&self, time: Millis) -> Result<View, HistoryError> {
-        let mut replay = self.replay_from(&|view| view.time <= time)?;
+        self.view_in_range(time, Millis(u64::MAX))
+    }
+
+    /// Like `view_at_time`, if the log's time has not passed `until` since its last jump.
+    fn view_in_range(&self, time: Millis, until: Millis) -> Result<View, HistoryError> {
+        let range = TimeJumps::of(self.cache().time.1.as_deref()).range_at(time, until);
+        let mut replay = self.replay_from(&|view| (range_of(view), view.time) <= (range, time))?;
+        while range_of(&replay.state().view) < range && replay.step()?.is_some() {}
+        let is_earlier = |frame: &Frame| frame.time <= time && !record::sets_time(&frame.payload);
         // Blank and membership entries change no object and may have no timestamp.
-        while replay.peek()?.is_some_and(|frame| frame.kind != Kind::Normal || frame.time <= time) {
+        while replay.peek()?.is_some_and(|frame| frame.kind != Kind::Normal || is_earlier(frame)) {
             replay.step()?;
         }
         self.rebuilt(replay.state());
@@ -245,11 +261,13 @@ impl History {
     ) -> Result<Option<(Arc<WatchEvent>, Command)>, HistoryError> {
         // This caches the state, so that reading the view that the command had read does not replay
         // the log again.
-        self.view_at_time(Millis(since.0.saturating_sub(1)))?;
-        let mut replay = self.replay_from(&|view| view.time < since)?;
+        let until = self.cache().time.0;
+        let before = self.view_in_range(Millis(since.0.saturating_sub(1)), until)?;
+        let mut replay = self.replay_from(&|view| view.index <= before.index)?;
         while let Some(entry) = replay.step()? {
+            let is_later = |event: &WatchEvent| event.revision > before.revision;
             let Some(event) =
-                entry.events.into_iter().find(|event| event.time >= since && wanted(event))
+                entry.events.into_iter().find(|event| is_later(event) && wanted(event))
             else {
                 continue;
             };

@@ -22,6 +22,7 @@ pub mod splicing;
 pub mod state;
 mod sync;
 pub mod testing;
+pub mod time_jumps;
 mod timeline;
 pub mod view;
 pub mod watch;

@@ -48,3 +48,5 @@ pub const SPARE_BYTES_MAX: usize = 4 << 20;
 /// On average, one of this many updates is stored whole, so that a reader of one old version need
 /// not follow a long chain of splices.
 pub const SPLICE_CHAIN_LENGTH: u128 = 16;
+/// Jumps of the log's time that the state lists. Earlier ones no longer split a search by time.
+pub const TIME_JUMPS_KEPT: usize = 32;

@@ -200,7 +200,7 @@ impl Lines {
             line.commands.push(command_line(command, outcome, again, &step.events));
         }
         // Blank and membership entries have no timestamp, so they get that of their predecessor.
-        line.time = line.time.max(self.replay.state().view.time);
+        line.time = self.replay.state().view.time;
         Ok(Some(line))
     }
 }

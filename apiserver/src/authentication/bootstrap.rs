@@ -36,7 +36,7 @@ impl Authenticator for BootstrapTokens {
     ) -> BoxFuture<'a, TokenResult> {
         let result = async move {
             let Some((id, secret)) = split_token(token) else { return Ok(None) };
-            let now = rt::wall();
+            let now = self.member.now();
             let mut user = check_secret(&self.member.view(), id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
                 // This follower may lag behind the member that created the token.

@@ -49,7 +49,7 @@ impl ServiceAccounts {
 
     async fn check_token(&self, token: &str, requested: &[String]) -> TokenResult {
         let Some(claims) = self.verify_signature(token)? else { return Ok(None) };
-        let now = rt::wall();
+        let now = self.member.now();
         claims.check_validity_period(now)?;
         let valid_audiences = valid_audiences(&claims, requested)?;
         let seen = match check_objects_exist(&self.member.view(), &claims, token, now) {

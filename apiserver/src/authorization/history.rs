@@ -195,7 +195,7 @@ pub async fn view_at(
 /// The revision that was current `ago` before now.
 fn revision_before(state: &ServerState, ago: Duration) -> Revision {
     let ago = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
-    state.member().revision_at(Millis(rt::wall().0.saturating_sub(ago)))
+    state.member().revision_at(Millis(state.member().now().0.saturating_sub(ago)))
 }
 
 /// The oldest revision from which the user may list and watch; 0 if there is no restriction. The

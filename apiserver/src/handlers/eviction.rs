@@ -17,6 +17,7 @@ use api::selector::LabelSelector;
 use api::status::{Cause, Status};
 use model::command::{Change, Condition, Refusal, Write};
 use model::object::Object;
+use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -132,7 +133,7 @@ fn consume_budget(
         );
         return Err(budget_violation(reason, 0));
     }
-    record_eviction(&mut value, allowed - 1, &pod.key.name);
+    record_eviction(&mut value, allowed - 1, &pod.key.name, request.state.member().now());
     let body =
         api::kinds::body(BUDGETS, &value).map_err(|reason| Status::internal(reason.to_string()))?;
     let condition = Condition::Revision(budget.revision);
@@ -156,8 +157,8 @@ fn budget_violation(reason: String, seconds: u32) -> Status {
 }
 
 /// Records the eviction of `pod`. `left`: the disruptions that are still allowed.
-fn record_eviction(budget: &mut Value, left: i64, pod: &str) {
-    let now = rt::wall().rfc3339();
+fn record_eviction(budget: &mut Value, left: i64, pod: &str, now: Millis) {
+    let now = now.rfc3339();
     let status = &mut budget["status"];
     status["disruptionsAllowed"] = left.into();
     status["disruptedPods"][pod] = now.into();

@@ -28,7 +28,7 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
         };
         node_restriction::tokens::check(&view, node, &spec, &may)?;
     }
-    let now = rt::wall();
+    let now = state.member().now();
     let seconds = spec.seconds;
     let issued =
         token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;

@@ -52,7 +52,7 @@ pub async fn for_write(state: &ServerState) -> Result<Arc<View>, Status> {
 /// # Errors
 /// 410 outside retention, 400 in the future.
 pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Status> {
-    let now = rt::wall();
+    let now = state.member().now();
     let time = match *moment {
         AsOf::Revision(revision) => {
             // This member may lag, so catch up first. Do not wait for a revision that does not

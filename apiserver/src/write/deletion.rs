@@ -155,7 +155,7 @@ pub async fn plan(
         .as_u64()
         .is_some_and(|before| grace_seconds < before);
     if metadata::text(&old, "deletionTimestamp").is_empty() || shortens_grace {
-        let now = rt::wall();
+        let now = request.state.member().now();
         meta.insert(
             "deletionTimestamp".into(),
             Millis(now.0 + grace_seconds * 1_000).rfc3339().into(),

@@ -1,4 +1,4 @@
-//! `rutter member`: lists, adds, removes and replaces members.
+//! `rutter member`: lists, adds, removes and replaces members, and raises the cluster's format.
 use crate::commands::up;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
@@ -35,6 +35,10 @@ pub(crate) enum MemberCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Raises the cluster's format, after all members run this version.
+    ///
+    /// Until then, the previous version can return. Afterwards it cannot.
+    Upgrade(ClusterFlags),
 }
 
 pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), Failure> {
@@ -78,7 +82,31 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
         MemberCommand::Replace { cluster, name, force } => {
             replace(cluster, name, *force, output).await?
         }
+        MemberCommand::Upgrade(cluster) => upgrade(cluster, output).await?,
     }
+    Ok(())
+}
+
+async fn upgrade(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
+    let target = cluster.target()?;
+    // A member of an earlier version does not know the operation, and reports no format.
+    let status = operator::call(&target, Method::GET, "status", None).await?;
+    if status["format"].is_null() {
+        return Err(Failure::new(
+            format!("member {} runs an earlier version", field(&status, "asked")),
+            "restart every member with this version first",
+        ));
+    }
+
+    let done = operator::call(&target, Method::POST, "member/upgrade", Some(&json!({}))).await?;
+    output::print(output, &done, |done| {
+        let (format, previous) = (field(done, "format"), field(done, "previousFormat"));
+        if format == previous {
+            format!("the cluster already has format {format}\n")
+        } else {
+            format!("raised the cluster's format from {previous} to {format}\n")
+        }
+    });
     Ok(())
 }
 

@@ -56,6 +56,9 @@ pub enum StartError {
          again"
     )]
     Diverged(String),
+    /// The cluster has a format that this program cannot read.
+    #[error("{0}")]
+    Outdated(String),
     /// Raft refuses to start from this log.
     #[error("the member cannot start from its log: {0}")]
     Raft(String),
@@ -102,6 +105,9 @@ impl RaftNode {
             tuning,
         );
         let machine = StateMachine::open(shared.clone(), snapshots.clone()).map_err(start_error)?;
+        if let Health::Outdated(error) = shared.health() {
+            return Err(StartError::Outdated(error));
+        }
         let inner = log.clone();
         let log = LogStorage::new(log, snapshots.clone(), tuning, shared.clone());
         let config =
@@ -110,6 +116,7 @@ impl RaftNode {
         let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine).await;
         let raft = raft.map_err(|error| match shared.health() {
             Health::Damaged(error) => StartError::Lost(error),
+            Health::Outdated(error) => StartError::Outdated(error),
             _ => StartError::Raft(error.to_string()),
         })?;
         // Raft answers this call after it has published its metrics, so the membership is known

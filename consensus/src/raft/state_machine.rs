@@ -12,8 +12,10 @@ use crate::snapshot::checkpoint::Checkpoints;
 use crate::snapshot::rebuild::{rebuild, save_base};
 use crate::state::{Health, MemberState};
 use futures::{FutureExt, Stream, StreamExt};
+use model::cluster::{self, Format};
 use model::command::{CommandId, Outcome};
 use model::injected_bugs::Bug;
+use model::record::RecordError;
 use model::watch_event::WatchEvent;
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
@@ -68,6 +70,10 @@ impl SnapshotStore {
             newest: Arc::default(),
             checkpoint_requested: Arc::default(),
         }
+    }
+
+    pub(crate) fn format_max(&self) -> Format {
+        self.tuning.format_max
     }
 
     /// Makes a checkpoint due the next time that Raft checks.
@@ -207,6 +213,8 @@ impl StateMachine {
             history.forget();
         }
         self.note(&[]);
+        // An unknown format marks the member as unhealthy, so the caller need not handle it.
+        let _ = self.check_format();
         if let Some(last) = self.applied {
             // A mismatch marks the member as unhealthy, so the caller need not handle it.
             let _ = self.compare(last.index);
@@ -246,10 +254,15 @@ impl StateMachine {
         };
         let (commands, applied) =
             apply_entry(&mut self.state, id.index, record.as_ref()).map_err(|error| {
+                let is_later = matches!(error, RecordError::Version(_));
                 let error = format!("entry {} of the log cannot be read: {error}", id.index);
-                self.shared.mark_unhealthy(Health::Disk(error.clone()));
+                let health = if is_later { Health::Outdated } else { Health::Disk };
+                self.shared.mark_unhealthy(health(error.clone()));
                 io::Error::new(io::ErrorKind::InvalidData, error)
             })?;
+        if applied.events.iter().any(|event| &*event.object.key.resource == cluster::RESOURCE) {
+            self.check_format()?;
+        }
         if self.snapshots.tuning.injected(Bug::CommandAppliedTwice) {
             self.state.forget_outcomes();
         }
@@ -262,6 +275,18 @@ impl StateMachine {
         self.applied = Some(id);
         batch.entries += 1;
         self.compare(id.index)
+    }
+
+    /// Stops the member if the cluster has a format that it cannot read.
+    fn check_format(&self) -> Result<(), io::Error> {
+        let (format, known) = (self.state.view().cluster().format, self.snapshots.format_max());
+        if format <= known {
+            return Ok(());
+        }
+        let error =
+            format!("the cluster has format {format}, but this program reads only format {known}");
+        self.shared.mark_unhealthy(Health::Outdated(error.clone()));
+        Err(io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     fn diverged(&self, index: u64, error: &str) -> io::Error {

@@ -144,7 +144,7 @@ impl AddedNode {
 
     /// Whether the pending pods may count on it.
     fn is_coming(&self, view: &View) -> bool {
-        let age = view.time().0.saturating_sub(self.object.created.0);
+        let age = view.time().0.saturating_sub(view.timer_start(self.object.created).0);
         self.stage == Stage::Starting && Duration::from_millis(age) < NODE_PROVISION_MAX
     }
 }

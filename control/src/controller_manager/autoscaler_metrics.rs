@@ -165,7 +165,7 @@ impl AutoscalerMetrics {
         };
 
         let readings = Readings { samples, responses };
-        let now = view.time().max(rt::wall());
+        let now = view.time().max(self.member.now());
         let recorded =
             rt::blocking("measure autoscaler", move || query.record(readings, now)).await;
         let Ok(Some(proposed)) = recorded else { return true };

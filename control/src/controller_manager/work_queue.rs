@@ -104,7 +104,7 @@ impl WorkQueue {
     /// Returns the next key and the revision that queued it. The key is in flight until `finished`.
     /// Keys of slow namespaces move to their lanes.
     pub(crate) fn next(&mut self, now: Millis) -> Option<(ControllerKey, Revision)> {
-        if now.0 >= self.window.0 + 1_000 {
+        if now.0.abs_diff(self.window.0) >= 1_000 {
             self.window = now;
             self.rates.clear();
         }

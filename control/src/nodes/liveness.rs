@@ -83,7 +83,7 @@ async fn check_leases(member: &Member, leases: &mut LeaseMonitor) {
         let view = member.view();
         let Some(name) = leases.next_expired(&view, rt::now()) else { return };
         let marked =
-            view.get(NODES, "", &name).map(|node| mark_unknown(node, &rt::wall().rfc3339()));
+            view.get(NODES, "", &name).map(|node| mark_unknown(node, &member.now().rfc3339()));
         if let Some(Ok(Some(write))) = marked {
             tracing::warn!(
                 node = &*name,
@@ -124,7 +124,7 @@ async fn check_nodes(
         if !is_silent(&name) {
             continue;
         }
-        match mark_unknown(node, &rt::wall().rfc3339()) {
+        match mark_unknown(node, &member.now().rfc3339()) {
             Ok(Some(write)) => {
                 tracing::warn!(
                     node = &**name, grace = ?NODE_GRACE,

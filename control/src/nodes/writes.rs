@@ -146,7 +146,7 @@ impl ReportWriter {
     }
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
-        let (node, now) = (self.node.as_str(), rt::wall());
+        let (node, now) = (self.node.as_str(), self.member.now());
         let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
@@ -168,7 +168,7 @@ impl ReportWriter {
     }
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
-        let (view, now) = (self.member.view(), rt::wall());
+        let (view, now) = (self.member.view(), self.member.now());
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
     }

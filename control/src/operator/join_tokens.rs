@@ -40,7 +40,7 @@ pub(crate) async fn create(
     replaces: Option<u64>,
 ) -> Result<Token, Status> {
     let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
-    let expires = Millis(rt::wall().0.saturating_add(valid_ms));
+    let expires = Millis(member.now().0.saturating_add(valid_ms));
     // All 128 bits must be unpredictable.
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);

@@ -1,5 +1,6 @@
-//! Operator requests to remove or replace a member and to transfer leadership. Removal and
-//! replacement first check that a healthy quorum remains.
+//! Operator requests to remove or replace a member, to transfer leadership and to raise the
+//! cluster's format. Removal and replacement first check that a healthy quorum remains.
+use crate::format;
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
@@ -129,6 +130,32 @@ impl Operator {
         self.record_change(by, &format!("transferring leadership to {another}")).await?;
         self.link_server.member.transfer_leadership(to).await.map_err(change)?;
         Ok(json!({"asked": name}))
+    }
+
+    /// Raises the cluster's format to the highest that this member reads, if all voters and
+    /// learners read it.
+    pub(crate) async fn upgrade(&self, by: Actor<'_>) -> Result<Value, Status> {
+        let member = &self.link_server.member;
+        let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
+        let (previous, format) = (view.cluster().format, member.format_max());
+        if previous < format {
+            let membership = member.members();
+            let statuses = join_all(membership.iter().map(|entry| self.status_of(entry))).await;
+            let answers: Vec<_> = membership.iter().zip(&statuses).collect();
+            let mut obstacles = format::obstacles(&answers, format);
+            if member.members() != membership {
+                obstacles.push("the membership is changing".into());
+            }
+            if !obstacles.is_empty() {
+                return Err(conflict(format!(
+                    "the cluster keeps format {previous}, because {}: run this version on every \
+                     member, or remove those that are lost",
+                    obstacles.join(", and ")
+                )));
+            }
+            format::raise(member, by, &view).await?;
+        }
+        Ok(json!({"format": format, "previousFormat": previous}))
     }
 
     async fn record_change(&self, by: Actor<'_>, what: &str) -> Result<(), Status> {

@@ -203,7 +203,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     };
     let mut node = object.value();
     let since = match (began(&node), object.facet.label(GROUP_LABEL), was_completed(&node)) {
-        (Some(since), Some(_), false) => since,
+        (Some(since), Some(_), false) => view.timer_start(since),
         (Some(_), None, _) => {
             cloud::set_taint(&mut node, DRAINING_TAINT, false);
             Node::FIELD.metadata().annotations().remove_key(&mut node, DRAINED_ANNOTATION);

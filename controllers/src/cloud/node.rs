@@ -112,7 +112,8 @@ fn explain_wait(Context { view, now, .. }: Context<'_>, object: &Object, node: &
     if !cloud::has_taint(node, UNINITIALIZED_TAINT) || object.facet.label(GROUP_LABEL).is_some() {
         return Decision::idle();
     }
-    let due = Millis(object.created.0.saturating_add(UNINITIALIZED_WARNING_MILLIS));
+    let due =
+        Millis(view.timer_start(object.created).0.saturating_add(UNINITIALIZED_WARNING_MILLIS));
     if now < due {
         return Decision { wake_at: Some(due), ..Decision::default() };
     }

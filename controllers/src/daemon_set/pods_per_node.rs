@@ -56,7 +56,7 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, strategy: &Upda
         match pod.phase {
             PodPhase::Failed => {
                 let before = backoff::before(pod, &strategy.hash, strategy.now);
-                let due = failure_backoff::due(pod, before);
+                let due = failure_backoff::due(&strategy.view, pod, before);
                 if due > strategy.now {
                     waiting = true;
                     plan.wake(due);

@@ -5,10 +5,12 @@ use api::typed::apps_v1::{DaemonSet, RollingUpdateDaemonSet};
 use api::typed::{Rounding, UpdateStrategyType};
 use model::revision::Millis;
 use serde_json::Value;
+use store::view::View;
 
 pub(super) struct UpdateStrategy {
     /// The hash of the current template.
     pub(super) hash: String,
+    pub(super) view: View,
     pub(super) now: Millis,
     /// Seconds that a pod must have been ready to count as available.
     pub(super) min_ready_seconds: i64,
@@ -17,11 +19,12 @@ pub(super) struct UpdateStrategy {
 }
 
 impl UpdateStrategy {
-    pub(super) fn read(set: DaemonSet<'_>, hash: &str, now: Millis) -> Self {
+    pub(super) fn read(set: DaemonSet<'_>, hash: &str, view: &View, now: Millis) -> Self {
         let rolls = set.spec().update_strategy().r#type() != UpdateStrategyType::OnDelete;
         let rolling = rolls.then(|| set.spec().update_strategy().rolling_update().json().clone());
         Self {
             hash: hash.into(),
+            view: view.clone(),
             now,
             min_ready_seconds: set.spec().min_ready_seconds().unwrap_or(0),
             rolling,
@@ -59,7 +62,8 @@ impl UpdateStrategy {
     }
 
     pub(super) fn available(&self, pod: &PodSummary) -> bool {
-        !pod.finished() && pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
+        !pod.finished()
+            && pod.available_at(&self.view, self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 }
 
@@ -100,7 +104,8 @@ mod tests {
             (json!({}), 1, 0),
         ] {
             let set = json!({"spec": {"updateStrategy": strategy}});
-            let rules = UpdateStrategy::read(DaemonSet::new(&set), "h", Millis(0));
+            let rules =
+                UpdateStrategy::read(DaemonSet::new(&set), "h", &View::default(), Millis(0));
             assert_eq!(
                 (rules.unavailable(10), rules.surge(10)),
                 (unavailable, surge),

@@ -6,6 +6,7 @@ use api::kinds::conditions::{StatusCondition, find, put, touch};
 use api::typed::apps_v1::{Deployment, DeploymentCondition};
 use model::revision::Millis;
 use serde_json::Value;
+use store::view::View;
 
 const PROGRESSING: &str = "Progressing";
 /// The reason of the condition and of the Event for a ReplicaSet that admission has refused.
@@ -39,7 +40,7 @@ pub(crate) fn put_status(
     limits: RolloutLimits,
     counts: DeploymentCounts,
     newest: &NewReplicaSet,
-    now: Millis,
+    (view, now): (&View, Millis),
 ) -> Option<Millis> {
     let before = Deployment::new(deployment);
     let old = DeploymentCounts {
@@ -64,7 +65,7 @@ pub(crate) fn put_status(
     }
 
     put_available(deployment, limits, counts, now);
-    put_progress(deployment, limits, counts, old, newest, now)
+    put_progress(deployment, limits, counts, old, newest, (view, now))
 }
 
 /// Copies the condition `ReplicaFailure` from the first of `sets` that has it, or removes it.
@@ -122,7 +123,7 @@ fn put_progress(
     counts: DeploymentCounts,
     old: DeploymentCounts,
     newest: &NewReplicaSet,
-    now: Millis,
+    (view, now): (&View, Millis),
 ) -> Option<Millis> {
     let deadline =
         Deployment::new(deployment).spec().progress_deadline_seconds().unwrap_or(PROGRESS_SECONDS);
@@ -150,7 +151,7 @@ fn put_progress(
         NewReplicaSet::Created(name) => {
             let message = format!("Created new replica set \"{name}\"");
             progress(deployment, "True", "NewReplicaSetCreated", &message);
-            return due(Deployment::new(deployment), deadline);
+            return due(view, Deployment::new(deployment), deadline);
         }
         NewReplicaSet::Found(name) => name,
     };
@@ -180,12 +181,12 @@ fn put_progress(
         let message = format!("ReplicaSet \"{name}\" is progressing.");
         progress(deployment, "True", "ReplicaSetUpdated", &message);
         touch(deployment, PROGRESSING, now);
-    } else if due(Deployment::new(deployment), deadline).is_some_and(|due| due <= now) {
+    } else if due(view, Deployment::new(deployment), deadline).is_some_and(|due| due <= now) {
         let message = format!("ReplicaSet \"{name}\" has timed out progressing.");
         progress(deployment, "False", "ProgressDeadlineExceeded", &message);
         return None;
     }
-    due(Deployment::new(deployment), deadline).filter(|due| *due > now)
+    due(view, Deployment::new(deployment), deadline).filter(|due| *due > now)
 }
 
 fn progressing(deployment: Deployment<'_>) -> Option<DeploymentCondition<'_>> {
@@ -193,11 +194,11 @@ fn progressing(deployment: Deployment<'_>) -> Option<DeploymentCondition<'_>> {
 }
 
 /// When the deadline passes, counted from the last progress.
-fn due(deployment: Deployment<'_>, seconds: i64) -> Option<Millis> {
+fn due(view: &View, deployment: Deployment<'_>, seconds: i64) -> Option<Millis> {
     let condition = progressing(deployment)?;
     if matches!(condition.reason(), "NewReplicaSetAvailable" | "ProgressDeadlineExceeded") {
         return None;
     }
-    let since = condition.last_update_time().millis()?;
+    let since = view.timer_start(condition.last_update_time().millis()?);
     Some(Millis(since.0.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000))))
 }

@@ -10,6 +10,7 @@ use model::backoff::doubling;
 use model::revision::Millis;
 use serde_json::Value;
 use std::time::Duration;
+use store::view::View;
 
 /// The number of consecutive failures before this pod.
 const ANNOTATION: &str = "rutter.dev/failed-before";
@@ -23,8 +24,8 @@ pub(crate) fn earlier_failures(pod: &PodSummary, now: Millis) -> u32 {
 }
 
 /// Returns when a failed pod may be replaced, given `before` earlier failures.
-pub(crate) fn due(pod: &PodSummary, before: u32) -> Millis {
-    Millis(pod.object.created.0.saturating_add(delay_millis(before)))
+pub(crate) fn due(view: &View, pod: &PodSummary, before: u32) -> Millis {
+    Millis(view.timer_start(pod.object.created).0.saturating_add(delay_millis(before)))
 }
 
 /// Records the failure count on a new pod or its template. Zero removes the annotation.

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::context::Context;
+use store::view::View;
 
 /// The fields of a pod that controllers use. The rest is not decoded.
 #[derive(Clone, Debug)]
@@ -127,9 +128,15 @@ impl PodSummary {
     }
 
     /// When it will have been ready for `seconds`; `None` if it is not ready.
-    pub(crate) fn available_at(&self, seconds: i64) -> Option<Millis> {
+    pub(crate) fn available_at(&self, view: &View, seconds: i64) -> Option<Millis> {
+        let since = self.ready?;
         let wait = u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000);
-        self.ready.map(|since| Millis(since.0.saturating_add(wait)))
+        // Without a wait, the node's clock does not matter.
+        Some(if wait == 0 {
+            Millis::EPOCH
+        } else {
+            Millis(view.timer_start(since).0.saturating_add(wait))
+        })
     }
 }
 

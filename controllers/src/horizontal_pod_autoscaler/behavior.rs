@@ -6,6 +6,7 @@ use api::typed::autoscaling_v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPo
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use store::view::View;
 
 const ANNOTATION: &str = "rutter.dev/scaling-history";
 const TOLERANCE_THOUSANDTHS: u64 = 100;
@@ -31,12 +32,17 @@ struct ScalingHistory {
 }
 
 impl<'a> Behavior<'a> {
-    pub(super) fn read(autoscaler: HorizontalPodAutoscaler<'a>) -> Self {
+    pub(super) fn read(view: &View, autoscaler: HorizontalPodAutoscaler<'a>) -> Self {
         let history = autoscaler.metadata().annotations().get(ANNOTATION).unwrap_or("");
+        let mut history: ScalingHistory = serde_json::from_str(history).unwrap_or_default();
+        let recommended = history.recommendations.iter_mut().map(|(time, _)| time);
+        for time in recommended.chain(history.scalings.iter_mut().map(|(time, ..)| time)) {
+            *time = view.timer_start(*time);
+        }
         Self {
             up: autoscaler.spec().behavior().scale_up(),
             down: autoscaler.spec().behavior().scale_down(),
-            history: serde_json::from_str(history).unwrap_or_default(),
+            history,
         }
     }
 

@@ -151,8 +151,9 @@ impl Query {
     }
 
     fn has_moved(&self, new: &Measurement) -> bool {
+        let created = self.view.timer_start(self.object.created);
         let old = Measurement::read(self.autoscaler())
-            .filter(|old| old.generation == new.generation && old.time >= self.object.created);
+            .filter(|old| old.generation == new.generation && old.time >= created);
         old.is_none_or(|old| {
             Metric::all(self.autoscaler()).zip(old.metrics.iter().zip(&new.metrics)).any(
                 |(metric, pair)| match pair {

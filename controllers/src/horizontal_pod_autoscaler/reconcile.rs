@@ -59,7 +59,7 @@ pub(super) fn decide(
         max: bound(autoscaler.spec().max_replicas()).max(min),
         old: autoscaler,
         new: old.clone(),
-        behavior: Behavior::read(autoscaler),
+        behavior: Behavior::read(view, autoscaler),
         writes: Vec::new(),
         note: String::new(),
         wake_at: None,

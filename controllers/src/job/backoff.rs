@@ -9,6 +9,7 @@ use api::unstructured::annotation;
 use model::backoff::doubling;
 use model::revision::Millis;
 use serde_json::Value;
+use store::view::View;
 
 /// How many pods failed since one succeeded, and when the last was counted.
 const ANNOTATION: &str = "rutter.dev/job-back-off";
@@ -38,9 +39,9 @@ pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Mill
 }
 
 /// Returns when the next pod may be created.
-pub(super) fn due(job: Job<'_>) -> Option<Millis> {
+pub(super) fn due(view: &View, job: Job<'_>) -> Option<Millis> {
     let (count, last) = read(job)?;
-    Some(Millis(last.0.saturating_add(delay_millis(count))))
+    Some(Millis(view.timer_start(last).0.saturating_add(delay_millis(count))))
 }
 
 /// Returns the delay in milliseconds.
@@ -56,16 +57,16 @@ mod tests {
     #[test]
     fn the_delay_doubles_up_to_six_minutes_and_a_success_resets_it() {
         let mut job = json!({"metadata": {"name": "j"}});
-        assert_eq!(due(Job::new(&job)), None);
+        assert_eq!(due(&View::default(), Job::new(&job)), None);
         let waits: Vec<u64> = (0..8)
             .map(|_| {
                 record(&mut job, 0, 1, Millis(1_500));
-                due(Job::new(&job)).expect("a pod failed").0 - 1_500
+                due(&View::default(), Job::new(&job)).expect("a pod failed").0 - 1_500
             })
             .collect();
         assert_eq!(waits, [10_000, 20_000, 40_000, 80_000, 160_000, 320_000, 360_000, 360_000]);
         record(&mut job, 1, 1, Millis(9_000));
-        assert_eq!(due(Job::new(&job)), Some(Millis(19_000)));
+        assert_eq!(due(&View::default(), Job::new(&job)), Some(Millis(19_000)));
         record(&mut job, 1, 0, Millis(9_000));
         assert_eq!(job, json!({"metadata": {"name": "j"}}));
     }

@@ -14,6 +14,7 @@ use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use store::view::View;
 
 /// Pod annotations with the counted and the ignored earlier failures of the index.
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
@@ -131,9 +132,9 @@ pub(super) fn evaluate(
 
 /// Returns when the index of a failed pod may be retried. Without a recorded failure time, the
 /// backoff starts at `now`.
-pub(super) fn due(job: Job<'_>, job_pod: &JobPod, now: Millis) -> Millis {
+pub(super) fn due(view: &View, job: Job<'_>, job_pod: &JobPod, now: Millis) -> Millis {
     let value = job_pod.pod.object.value();
-    let since = Millis::parse(annotation(&value, FAILED_AT)).unwrap_or(now);
+    let since = Millis::parse(annotation(&value, FAILED_AT)).map_or(now, |at| view.timer_start(at));
     Millis(since.0.saturating_add(backoff::delay_millis(IndexFailures::with(job, job_pod).all())))
 }
 

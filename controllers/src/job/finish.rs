@@ -116,7 +116,7 @@ pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, EncodeError> {
     }
     let since = ended(sync.job()).and_then(|ended| ended.last_transition_time().millis());
     let (Some(since), Some(kept)) = (since, kept) else { return Ok(Decision::idle()) };
-    let due = Millis(since.0.saturating_add(kept.saturating_mul(1_000)));
+    let due = Millis(sync.view.timer_start(since).0.saturating_add(kept.saturating_mul(1_000)));
     if due > sync.now {
         return Ok(Decision { wake_at: Some(due), ..Decision::idle() });
     }

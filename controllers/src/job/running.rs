@@ -42,7 +42,7 @@ pub(super) fn start(sync: &mut JobSync<'_>) {
 /// Returns when `activeDeadlineSeconds` expires.
 pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
     let seconds = sync.spec.deadline_seconds.filter(|_| !sync.spec.suspended)?;
-    let since = sync.job().status().start_time().millis()?;
+    let since = sync.view.timer_start(sync.job().status().start_time().millis()?);
     Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
 
@@ -76,7 +76,7 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError>
         return Ok(note);
     }
     // With `backoffLimitPerIndex`, each index has its own backoff.
-    Ok(match backoff::due(sync.job()).filter(|_| sync.spec.per_index.is_none()) {
+    Ok(match backoff::due(sync.view, sync.job()).filter(|_| sync.spec.per_index.is_none()) {
         Some(due) if due > sync.now => {
             sync.wake(due);
             String::new()
@@ -195,7 +195,7 @@ fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
         let due = sync
             .waiting
             .get(index)
-            .map(|job_pod| backoff_limit_per_index::due(sync.job(), job_pod, sync.now));
+            .map(|job_pod| backoff_limit_per_index::due(sync.view, sync.job(), job_pod, sync.now));
         let later = due.filter(|due| *due > sync.now);
         if let Some(due) = later {
             sync.wake(due);

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::apply::apply;
 use store::context::Context;
 use store::state::State;
+use store::time_jumps::{TimeJump, TimeJumps};
 use store::view::View;
 
 /// More decisions than this without convergence indicate a hot loop.
@@ -256,6 +257,19 @@ impl Cluster {
             }
         }
         decided
+    }
+
+    /// Sets the log's time back, as the leader does when the clocks have jumped.
+    pub fn set_time_back(&mut self, seconds: u64) {
+        let jump = TimeJump { from: self.now, to: Millis(self.now.0 - seconds * 1_000) };
+        self.commands += 1;
+        let record = vec![TimeJumps::record(&self.view(), jump)];
+        let entry = Entry::new(jump.to, 1, vec![store::testing::command(self.commands, record)]);
+        let index = self.state.view().index() + 1;
+        apply(&mut self.state, index, &Entry { sets_time: true, ..entry });
+        self.now = jump.to;
+        self.new_leader();
+        self.settle();
     }
 
     /// Simulates a leader change: clears the queue and the timers, then queues all keys.

@@ -115,7 +115,9 @@ impl<'a> Commands<'a> {
             if old.message == message {
                 return Progress::Idle;
             }
-            let due = Millis(old.probed.0.saturating_add(self.message_pause));
+            let due = Millis(
+                self.context.view.timer_start(old.probed).0.saturating_add(self.message_pause),
+            );
             if due > self.context.now && letters(&old.message) == letters(message) {
                 self.decision.wake(due);
                 return Progress::Idle;

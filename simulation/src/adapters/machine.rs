@@ -75,6 +75,8 @@ pub(crate) struct MachineState {
     pub(crate) isolated: BTreeSet<String>,
     sandboxes: BTreeMap<String, Sandbox>,
     made: u64,
+    /// The number of TCP probes.
+    pub(crate) probes: u64,
     changed: Option<UnboundedSender<String>>,
     lives: Vec<ContainerRun>,
     faults: HostFaults,
@@ -114,6 +116,7 @@ impl Machine {
             isolated: BTreeSet::new(),
             sandboxes: BTreeMap::new(),
             made: 0,
+            probes: 0,
             changed: None,
             lives: Vec::new(),
             faults: HostFaults::default(),

@@ -200,6 +200,7 @@ impl Runtime for SimulatedRuntime {
         _port: u16,
     ) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
         Box::pin(async {
+            self.machine.lock().probes += 1;
             self.work("connecting").await.map_err(|error| std::io::Error::other(error.to_string()))
         })
     }

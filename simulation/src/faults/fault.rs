@@ -50,6 +50,10 @@ pub(crate) trait FaultTarget {
     fn delay(&self, times: u64);
     /// Moves the wall clock of a machine.
     fn jump(&self, node: Node, millis: i64);
+    /// All agents and members, including those that will replace others.
+    fn all_processes(&self) -> Vec<Node>;
+    /// Begins to replace the previous version with this one.
+    fn upgrade(&self, step: &PlannedFault);
     /// Replaces an agent's machine with an empty one.
     fn reinstall(&self, agent: Node);
     /// Makes volume operations on an agent's machine fail or hang, or work again.

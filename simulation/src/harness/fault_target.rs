@@ -8,7 +8,7 @@ use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volumes::VolumeFault;
 use crate::adapters::webhook::SimulatedWebhooks;
 use crate::evidence::Transition;
-use crate::faults::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
+use crate::faults::{AGENTS, FaultTarget, MEMBERS_MIN, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::World;
 use crate::world::trace::Node;
 use consensus::Health;
@@ -83,7 +83,7 @@ impl FaultTarget for Harness {
                 return;
             }
             inner.failed.remove(&node);
-            inner.running.insert(node, RunningProcess { life, member: None });
+            inner.running.insert(node, RunningProcess { life, member: None, operator: None });
         }
         self.record_event(node, Transition::Up);
         let harness = self.clone();
@@ -131,6 +131,14 @@ impl FaultTarget for Harness {
         for node in [Some(node), machine].into_iter().flatten() {
             self.world.set_clock(node, |clock| clock.wall_offset_millis += millis);
         }
+    }
+
+    fn all_processes(&self) -> Vec<Node> {
+        self.devices.keys().chain(self.hosts.keys()).copied().collect()
+    }
+
+    fn upgrade(&self, step: &PlannedFault) {
+        self.begin_upgrade(step);
     }
 
     fn reinstall(&self, agent: Node) {
@@ -214,7 +222,7 @@ impl FaultTarget for Harness {
     }
 
     fn change_links(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node)) {
-        let all: Vec<Node> = self.devices.keys().chain(self.hosts.keys()).copied().collect();
+        let all = self.all_processes();
         for one in &all {
             for other in all.iter().filter(|other| *other != one && between(*one, **other)) {
                 change(&self.network, *one, *other);

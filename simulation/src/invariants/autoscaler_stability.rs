@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 const SLACK_SECONDS: i64 = 6;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+    // The log's time measures no window across a jump.
+    if evidence.members.reference.at(u64::MAX).cluster_object(store::time_jumps::NAME).is_some() {
+        return Ok(());
+    }
     let mut last_up = BTreeMap::new();
     for Scaling { autoscaler, window_seconds, second, from, to, .. } in scalings(evidence) {
         let version = (autoscaler.uid, autoscaler.facet.generation);

@@ -38,7 +38,8 @@ fn check_log(log: &MemberLog) -> Result<(), String> {
             return Err(format!("member {member} has a hole before index {}", record.index));
         }
         let stamp = record.entry.as_ref().map_or(time, |entry| entry.time);
-        if record.term < term || stamp < time {
+        let may_decrease = record.entry.as_ref().is_some_and(|entry| entry.sets_time);
+        if record.term < term || stamp < time && !may_decrease {
             return Err(format!(
                 "member {member}: the term or timestamp decreases at index {}",
                 record.index

@@ -32,6 +32,7 @@ fn arguments(kind: &str) -> &'static str {
         "crash-at-write" => "m1 5",
         "crash-at-await" => "m1 1000",
         "disk-full" => "m1 100",
+        "rolling-upgrade" | "wrong-clocks" => "m1 1",
         "clock-jump" => "m1 60000",
         "power-loss" | "network-outage" | "stalled-watchers" => "",
         "unlisted-machine" | "replaced-machine" => "n2",

@@ -34,10 +34,12 @@ file_cases! { two_seeds_pass:
     quic,
     quotas,
     rolling_updates,
+    rolling_upgrade,
     stateful_sets,
     verbs,
     volumes,
     webhooks,
+    wrong_clocks,
 }
 
 fn two_seeds_pass(test: &str) {

@@ -150,7 +150,8 @@ impl LogIndex {
         self.put(head, &entry.payload);
         self.now.next = entry.index + 1;
         (self.now.term, self.now.leader, self.now.chain) = (entry.term, entry.leader, chain);
-        self.now.time = self.now.time.max(entry.time.0);
+        // Raft's own entries have no timestamp.
+        self.now.time = if entry.time.0 > 0 { entry.time.0 } else { self.now.time };
         self.recent_bytes += entry.payload.len();
         let batch = self.now.batch - 1;
         self.recent.insert(entry.index, Recent { frame: entry.clone(), chain, batch });

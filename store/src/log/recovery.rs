@@ -181,7 +181,7 @@ fn read_last(
                 last_heads.push(*head);
                 now.next = head.index + 1;
                 (now.term, now.leader, now.chain) = (head.term, head.leader, head.chain);
-                now.time = now.time.max(head.time);
+                now.time = if head.time > 0 { head.time } else { now.time };
             }
             Kind::Vote => now.vote = frame::payload(head, &bytes[offset..]).to_vec(),
             Kind::Committed => now.committed = (head.flags & 1 != 0).then_some(position),

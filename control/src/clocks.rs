@@ -1,0 +1,110 @@
+//! Reads the other voters' clocks, from which `Member::now` takes the cluster's time. Reports wrong
+//! clocks, and makes the leader set the log's time back.
+use crate::controller_manager::tick;
+use crate::limits::{CLOCK_READ_INTERVAL, CLOCK_READ_TIMEOUT};
+use crate::member_protocol::{MemberRequest, MemberResponse};
+use crate::peers::Peers;
+use crate::stop::Stop;
+use consensus::{ClockReading, Member, MemberInfo};
+use futures::future::join_all;
+use model::cluster::Format;
+use model::revision::Millis;
+use rt::monitor::{Metric, Registration};
+use std::collections::BTreeSet;
+use store::time_jumps::CLOCK_TOLERANCE;
+
+const CLOCK_OFFSET: Metric = Metric::gauge(
+    "rutter_clock_offset_seconds",
+    "This machine's wall clock minus the cluster's time, the median of the members' clocks.",
+);
+const LOG_TIME_OFFSET: Metric = Metric::gauge(
+    "rutter_log_time_offset_seconds",
+    "The time of the newest log entry minus the cluster's time. Negative while nothing is written.",
+);
+
+/// Starts the task, which runs until `stop`.
+pub(crate) fn start(member: &Member, peers: &Peers, stop: &Stop) -> rt::JoinHandle<()> {
+    let (following, stop) = (follow(member.clone(), peers.clone()), stop.clone());
+    rt::spawn("clocks", async move { stop.unless(following).await.unwrap_or_default() })
+}
+
+/// Adds the metrics and the problems of the clocks to the member's monitor.
+pub(crate) fn register(member: &Member) -> Registration {
+    let source = member.clone();
+    member.monitor().register(move |report| {
+        let now = source.now();
+        let offset = |time: Millis| time.since(now).as_secs_f64() - now.since(time).as_secs_f64();
+        report.value(&CLOCK_OFFSET, &[], offset(rt::wall()));
+        report.value(&LOG_TIME_OFFSET, &[], offset(source.view().time()));
+        for (name, text, remedy) in problems(&source) {
+            report.problem(name, text, remedy);
+        }
+    })
+}
+
+async fn follow(member: Member, peers: Peers) {
+    let mut leadership = member.leadership();
+    let mut logged = BTreeSet::new();
+    loop {
+        let members = member.members();
+        let others = members.iter().filter(|entry| entry.voter && entry.info.id != member.id());
+        let readings = join_all(others.map(|entry| read(&peers, &entry.info))).await;
+        member.set_peer_clocks(readings.into_iter().flatten().collect());
+
+        if let Some(term) = member.leading().filter(|_| member.must_set_time_back()) {
+            tick(&member, term).await;
+        }
+        let found = problems(&member);
+        for (name, text, remedy) in found.iter().filter(|(name, ..)| !logged.contains(name)) {
+            tracing::warn!(problem = name, "{text}: {remedy}");
+        }
+        if found.is_empty() && !logged.is_empty() {
+            tracing::info!(
+                "this member's clock, the cluster's time and the log's time agree again"
+            );
+        }
+        logged = found.into_iter().map(|(name, ..)| name).collect();
+
+        // A new leader needs the clocks of the members that have elected it.
+        rt::timeout(CLOCK_READ_INTERVAL, leadership.changed()).await;
+    }
+}
+
+/// Returns `None` if the member is down, slow, or of a version that does not tell its time.
+async fn read(peers: &Peers, peer: &MemberInfo) -> Option<ClockReading> {
+    let asked = rt::now();
+    let response = peers.ask(&peer.link, &MemberRequest::Clock, CLOCK_READ_TIMEOUT).await;
+    let Ok(MemberResponse::Clock(time)) = response else { return None };
+    // This process may have been paused, so the timeout alone does not bound the error.
+    let took = rt::now().since(asked);
+    (took <= CLOCK_READ_TIMEOUT).then(|| ClockReading { time, at: asked.after(took / 2) })
+}
+
+/// Returns the name, the text and the remedy of each problem.
+fn problems(member: &Member) -> Vec<(&'static str, String, &'static str)> {
+    let (view, wall, now) = (member.view(), rt::wall(), member.now());
+    let mut problems = Vec::new();
+    if wall.since(now).max(now.since(wall)) > CLOCK_TOLERANCE {
+        let (wall, now) = (wall.rfc3339(), now.rfc3339());
+        problems.push((
+            "clock-wrong",
+            format!(
+                "this member's clock is wrong: it shows {wall}, but the cluster's time is {now}"
+            ),
+            "set the machine's clock, and check its NTP service",
+        ));
+    }
+    if view.time().since(now) > CLOCK_TOLERANCE {
+        let time = view.time().rfc3339();
+        problems.push((
+            "log-time-ahead",
+            format!("a wrong clock left the log's time at {time}, so controllers' timers wait"),
+            if view.cluster().format < Format::V2 {
+                "check the clocks, and run `rutter member upgrade` so that it can be set back"
+            } else {
+                "check the clocks; the leader sets the log's time back within a minute"
+            },
+        ));
+    }
+    problems
+}

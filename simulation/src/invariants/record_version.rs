@@ -1,0 +1,30 @@
+//! No record of version 2 is written while a member reads only format 1 (etcd: the cluster version
+//! is the lowest version of all members).
+use crate::evidence::Evidence;
+
+pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+    let Some((index, time)) = evidence.versions.first_version_2 else { return Ok(()) };
+    match evidence.versions.old_until.iter().find(|(_, until)| **until > time) {
+        Some((member, _)) => Err(format!(
+            "entry {index} has version 2, but member {} read only format 1 at {time} ns",
+            member.0
+        )),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::trace::Node;
+
+    #[test]
+    fn violations_are_found() {
+        let mut evidence = Evidence::default();
+        evidence.versions.old_until = [(Node(1), 10), (Node(2), 20)].into();
+        evidence.versions.first_version_2 = Some((7, 21));
+        assert_eq!(check(&evidence), Ok(()));
+        evidence.versions.first_version_2 = Some((7, 19));
+        assert!(check(&evidence).is_err_and(|found| found.contains("member 2")));
+    }
+}

@@ -1,0 +1,64 @@
+//! Reads by time in a log whose time has jumped.
+use model::cluster::{self, Format};
+use model::command::Entry;
+use model::record;
+use model::revision::Millis;
+use serde_json::json;
+use std::sync::Arc;
+use store::apply::apply;
+use store::disk::memory::MemoryDisk;
+use store::history::History;
+use store::log::frame::{Frame, Kind};
+use store::log::{Log, Options};
+use store::state::State;
+use store::testing::command;
+use store::time_jumps::{TimeJump, TimeJumps};
+
+/// Writes an entry at each time, which is a jump if it is marked. The entry at index `n` creates
+/// the object `n`.
+fn history(times: &[(u64, bool)]) -> History {
+    let log = Log::open(Arc::new(MemoryDisk::default()), Options::default()).expect("opens");
+    let history = History::open(log.reader().clone()).expect("opens");
+    let append = |index, kind, time, payload| {
+        let frame = Frame { index, term: 1, leader: 1, time, kind, flags: 0, payload };
+        log.append(&[frame]).expect("appends");
+    };
+    append(0, Kind::Blank, Millis(0), bytes::Bytes::new());
+
+    let mut state = State::default();
+    for (index, &(time, sets_time)) in (1_u64..).zip(times) {
+        let jump = TimeJump { from: state.view().time(), to: Millis(time) };
+        let mut writes = vec![cluster::write(&index.to_string(), json!({}), None).expect("a body")];
+        writes.extend(sets_time.then(|| TimeJumps::record(&state.view(), jump)));
+        let entry = Entry::new(jump.to, 1, vec![command(index.into(), writes)]);
+        let entry = Entry { sets_time, ..entry };
+        append(index, Kind::Normal, jump.to, record::encode(&entry, Format::MAX).expect("encodes"));
+        let applied = apply(&mut state, index, &entry);
+        history.note(&state, &applied.events);
+    }
+    history
+}
+
+fn indexes<const N: usize>(history: &History, times: [u64; N]) -> [u64; N] {
+    times.map(|time| history.view_at_time(Millis(time)).expect("is retained").index())
+}
+
+#[test]
+fn a_time_that_was_ahead_hides_no_later_entries() {
+    let times = [(10, false), (20, false), (900, true), (910, false), (40, true), (50, false)];
+    let history = history(&times);
+    assert_eq!(indexes(&history, [50, 5, 45, 15, 30, 40]), [6, 0, 5, 1, 2, 5]);
+
+    let first_from = |since, name: &'static str| {
+        let found = history.find_change(Millis(since), &|event| &*event.object.key.name == name);
+        found.expect("is retained").map(|(_, command)| command.id.0)
+    };
+    assert_eq!([first_from(910, "4"), first_from(910, "6")], [Some(4), Some(6)]);
+    assert_eq!(first_from(50, "4"), None);
+}
+
+#[test]
+fn a_time_that_was_behind_hides_no_earlier_entries() {
+    let times = [(500, false), (600, false), (10, true), (20, false), (700, true), (800, false)];
+    assert_eq!(indexes(&history(&times), [550, 15, 650, 700, 600, 900]), [1, 3, 2, 5, 2, 6]);
+}
