@@ -1,5 +1,8 @@
 //! The `rutter` binary: parses the command line, sets up logging and the runtime, and runs one
 //! command.
+#[macro_use]
+mod print;
+
 mod allocator;
 mod client;
 mod commands;
@@ -239,6 +242,8 @@ fn init_logging(simulating: bool) {
         .fmt_fields(fields.delimited(" "))
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        // It would report a failed write with a macro that panics.
+        .log_internal_errors(false)
         .with_ansi(colours)
         .with_target(false)
         .init();

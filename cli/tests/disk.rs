@@ -1,6 +1,6 @@
-//! Full, read-only and corrupt disks. The member must stop with a one-line error and never serve
-//! wrong data. The others continue, no acknowledged write is lost, and the member recovers or is
-//! replaced.
+//! Full, read-only and corrupt disks. The member waits or stops with a one-line error, and never
+//! serves wrong data. The others continue, no acknowledged write is lost, and the member recovers
+//! or is replaced.
 
 use crate::cluster;
 use crate::cluster::is_root;
@@ -30,37 +30,34 @@ fn assert_all_exist(members: &Members, by: &str, acknowledged: &[String]) {
 }
 
 #[test]
-fn a_full_disk_stops_one_member_and_loses_nothing() {
+fn a_leader_with_a_full_disk_transfers_its_leadership_and_catches_up_with_space() {
     if !is_root() {
         eprintln!("SKIPPED: only root can mount a small disk");
         return;
     }
     let mut members = Members::new(18_240, &[]);
-    members.mount("m2", &["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).expect("mounts");
+    members.mount("m1", &["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).expect("mounts");
     members.found();
-    let (mut acknowledged, message) = write_until_it_ends(&mut members, "m2", "before");
-    println!("{message}");
-    assert!(
-        message.contains("the disk is full") && message.contains("start the member again"),
-        "{message}"
-    );
-    let more = members.create("m1", "after", 20, 100);
-    assert_eq!(more.len(), 20, "the other members serve");
+    crate::space::fill(&members.home("m1"));
+    let mut acknowledged = members.create("m2", "first", 10, 20_000);
+    cluster::eventually("another member leads", || {
+        let metrics = members.try_kubectl("m1", &["get", "--raw", "/metrics"], "");
+        let metrics = cluster::text(&metrics.stdout);
+        let has = |start: &str| metrics.lines().any(|line| line.starts_with(start));
+        (has("rutter_leader 0") && !has("rutter_disk_full 0")).then_some(())
+    });
+    cluster::eventually("writes are taken", || {
+        members.create("m2", &format!("probe-{}", rt::random()), 1, 10).pop()
+    });
+
+    // This is more than the reserve of m1.
+    let more = members.create("m2", "more", 50, 20_000);
+    assert_eq!(more.len(), 50, "the other members serve");
     acknowledged.extend(more);
-    assert_all_exist(&members, "m3", &acknowledged);
-    // Restarted on the full disk, the member fails again without damage. Truncating its incomplete
-    // write frees a little space first.
-    members.start("m2");
-    let (more, message) = write_until_it_ends(&mut members, "m2", "meanwhile");
-    assert!(message.contains("full") || message.contains("No space"), "{message}");
-    acknowledged.extend(more);
-    // With more space, the member resumes.
-    let home = members.home("m2").display().to_string();
-    tool(&["mount", "-o", "remount,size=512m", &home]).expect("remounts");
-    members.start("m2");
-    members.await_ready("m2");
-    members.agree("m1", 3);
-    assert_all_exist(&members, "m2", &acknowledged);
+    std::fs::remove_file(members.home("m1").join("hog")).expect("it exists");
+    members.agree("m2", 3);
+    assert_all_exist(&members, "m1", &acknowledged);
+    assert_eq!(members.ended("m1"), None);
 }
 
 #[test]
@@ -130,7 +127,8 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
     let acknowledged = members.create("m1", "a", 50, 1_000);
     assert_eq!(acknowledged.len(), 50);
     members.agree("m1", 3);
-    members.stop("m2", false);
+    // A clean stop would write a checkpoint, after which these entries are only history.
+    members.stop("m2", true);
     let path = segment(&members.home("m2"));
     let whole = std::fs::read(&path).expect("reads");
     // Corrupt the middle, the last write, and the last bytes. All of them were durable.

@@ -34,6 +34,7 @@ mod random_kills;
 mod readme_tour;
 mod real_faults;
 mod runtime_classes;
+mod space;
 mod tokens;
 mod upgrade;
 mod volumes;

@@ -1,14 +1,16 @@
 //! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots
 //! and retention.
 use crate::limits::{
-    ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL,
-    SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES,
+    CHECKPOINT_INTERVAL, ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES,
+    RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES, VERIFY_INTERVAL,
 };
+use crate::write_limits::WriteLimits;
 use model::cluster::Format;
 use model::injected_bugs::{self, Bug};
 use std::time::Duration;
 
-/// Limits how much of the log is kept. A whole segment is deleted when either limit requires it.
+/// Limits how much of the log is kept. A whole segment is deleted when either limit requires it,
+/// or when the disk has too little free space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
     /// Entries may be deleted when they are this much older than the newest entry.
@@ -42,6 +44,12 @@ pub struct Tuning {
     pub keep: RetentionPolicy,
     /// The highest format that the member reads. A lower one stands for an earlier version.
     pub format_max: Format,
+    /// How much the cluster may store.
+    pub limits: WriteLimits,
+    /// The longest time between a new entry and a checkpoint.
+    pub checkpoint_every: Duration,
+    /// How often all old files are verified.
+    pub verify_every: Duration,
     /// Injects a bug into this member alone. Has no effect in a release.
     pub bug: Option<Bug>,
 }
@@ -62,6 +70,9 @@ impl Default for Tuning {
             snapshot_part_bytes: SNAPSHOT_CHUNK_BYTES,
             keep: RetentionPolicy::default(),
             format_max: Format::MAX,
+            limits: WriteLimits::default(),
+            checkpoint_every: CHECKPOINT_INTERVAL,
+            verify_every: VERIFY_INTERVAL,
             bug: None,
         }
     }

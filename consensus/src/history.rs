@@ -2,10 +2,12 @@
 //! memory. It reads the log on blocking threads, and only up to the applied index, because later
 //! entries may still be truncated.
 pub(crate) mod entries;
+pub(crate) mod fetch;
+pub(crate) mod maintenance;
 
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
-use crate::state::{Health, MemberState};
+use crate::state::MemberState;
 use model::command::Command;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
@@ -22,9 +24,9 @@ fn unreadable(error: impl std::fmt::Display) -> Unavailable {
     Unavailable(format!("the past cannot be read: {error}"))
 }
 
-/// Runs `read` on a blocking thread. Returns `None` if the requested history is no longer retained.
+/// Runs `read` on a blocking thread. Returns `None` if the requested history is no longer retained,
+/// or is damaged.
 async fn read<T: Send + 'static>(
-    shared: &MemberState,
     history: &History,
     read: impl FnOnce(&History) -> Result<T, HistoryError> + Send + 'static,
 ) -> Result<Option<T>, Unavailable> {
@@ -35,12 +37,9 @@ async fn read<T: Send + 'static>(
         Ok(Err(
             HistoryError::NotRetained { .. } | HistoryError::Log(LogError::NotRetained { .. }),
         )) => Ok(None),
-        Ok(Err(error)) => {
-            if error.damaged() {
-                shared.mark_unhealthy(Health::Damaged(error.to_string()));
-            }
-            Err(unreadable(error))
-        }
+        // The store has logged and recorded damaged bytes, and maintenance replaces them.
+        Ok(Err(HistoryError::Log(error))) if error.damaged() => Ok(None),
+        Ok(Err(error)) => Err(unreadable(error)),
         Err(_) => Err(unreadable("the task that reads the log was stopped")),
     }
 }
@@ -59,7 +58,7 @@ async fn rebuild<T: Send + 'static>(
         drop(permit);
         done
     };
-    read(shared, history, work).await
+    read(history, work).await
 }
 
 pub(crate) async fn view_at(
@@ -115,7 +114,7 @@ pub(crate) async fn lines(
     let Some(history) = shared.history() else { return Ok(Some(Vec::new())) };
     rebuild(shared, history, move |history| {
         let mut lines = Vec::new();
-        for line in Lines::new(history.replay_before(span.0)?) {
+        for line in Lines::new(history.replay_before(span.0)?).skipping_damage()? {
             let line = line?;
             let made = |of: fn((Revision, Revision)) -> Revision| line.revisions.map(of);
             if made(|(first, _)| first).is_some_and(|first| first > span.1) || lines.len() >= most {
@@ -171,7 +170,7 @@ fn start_replay(
             .await;
         };
         replay.extend(history.applied());
-        read(&shared, history, move |_| Replayed::next(replay)).await
+        read(history, move |_| Replayed::next(replay)).await
     });
     rt::spawn("watch replay", async move {
         let cancelled = async {

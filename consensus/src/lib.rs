@@ -4,6 +4,7 @@
 //! This crate does not interpret commands, and exposes no type of openraft.
 #![warn(missing_docs)]
 mod config;
+mod disk_space;
 mod divergence;
 mod history;
 mod import;
@@ -17,7 +18,9 @@ mod retention;
 mod rpc;
 mod snapshot;
 mod state;
+mod storage_metrics;
 mod submit;
+mod write_limits;
 
 pub use config::{RetentionPolicy, Tuning};
 pub use history::Watch;
@@ -36,3 +39,4 @@ pub use rpc::transport::{NoTransport, Transport, TransportError};
 pub use snapshot::checkpoint::{Checkpoint, CheckpointStore};
 pub use state::{Health, Leadership};
 pub use submit::SubmitError;
+pub use write_limits::WriteLimits;

@@ -86,6 +86,52 @@ pub(crate) const RETENTION_JUMP_DELAY: Duration = Duration::from_secs(24 * 3_600
 pub(crate) const JUMP_DELAY: Duration = Duration::from_secs(10);
 /// A clock that shows a time before this, the start of 2020, has not been set.
 pub(crate) const EARLIEST_TIME: Millis = Millis(1_577_836_800_000);
+/// Retention keeps one of this many parts of the disk free, or `RETENTION_FREE_BYTES_MAX` if that
+/// is less. A node on the same disk then has no reason to delete images or to evict pods.
+pub(crate) const RETENTION_FREE_PARTS: u64 = 5;
+pub(crate) const RETENTION_FREE_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
+/// The log may always have one of this many parts of the disk, whatever else fills it.
+pub(crate) const RETENTION_SHARE_PARTS: u64 = 10;
+/// Intervals of retention for which other programs must use space before the log shrinks for them.
+/// A pod that fills the disk is evicted sooner.
+pub(crate) const RETENTION_SHORTAGE_ROUNDS: u32 = 30;
+/// How often a member seals its segment and writes a checkpoint, if it has new entries.
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How long a checkpoint waits until the entries of the sealed segment are applied.
+pub(crate) const SEAL_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A base snapshot is written after the log has grown by this many times its size.
+pub(crate) const BASE_INTERVAL_FACTOR: u64 = 8;
+/// How often all old files are verified, and the bytes of them in one round of retention.
+pub(crate) const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const VERIFY_ROUND_BYTES: u64 = 32 * 1024 * 1024;
+/// Rounds of retention between two requests for history that no member could send.
+pub(crate) const FETCH_PAUSE_ROUNDS_MAX: u64 = 256;
+/// A disk counts as full if it has no room for a base snapshot. That room is at most one of this
+/// many parts of the disk, and at most `BASE_ROOM_BYTES_MAX`.
+pub(crate) const BASE_ROOM_PARTS: u64 = 64;
+pub(crate) const BASE_ROOM_BYTES_MAX: u64 = 192 * 1024 * 1024;
+/// It also needs room for one entry, but at most one of this many parts of the disk.
+pub(crate) const ENTRY_ROOM_PARTS: u64 = 7;
+/// How often a member with a full disk measures it again and tells the others.
+pub(crate) const ALARM_INTERVAL: Duration = Duration::from_secs(1);
+/// How long an alarm holds without being repeated.
+pub(crate) const ALARM_DURATION: Duration = Duration::from_secs(4);
+/// Pause between the attempts of a leader with a full disk to transfer its leadership.
+pub(crate) const FULL_TRANSFER_PAUSE: Duration = Duration::from_secs(10);
+/// Pause between the attempts to flush the log while its reserve is used up.
+pub(crate) const NO_SPACE_PAUSE: Duration = Duration::from_millis(250);
+/// The defaults of `WriteLimits`.
+pub(crate) const STATE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+pub(crate) const NAMESPACE_BYTES: u64 = 512 * 1024 * 1024;
+pub(crate) const NAMESPACE_DAILY_BYTES: u64 = 8 * 1024 * 1024 * 1024;
+/// Bytes that count for each object beside its body.
+pub(crate) const OBJECT_OVERHEAD_BYTES: u64 = 128;
+/// Upkeep may exceed a limit by one of this many parts.
+pub(crate) const UPKEEP_PARTS: u64 = 4;
+/// Bytes by which one step of a deletion may grow an object at a limit.
+pub(crate) const DELETION_GROWTH_BYTES_MAX: usize = 4 * 1024;
+/// Bytes of a Lease whose renewal counts as upkeep.
+pub(crate) const LEASE_BYTES_MAX: usize = 4 * 1024;
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;
 /// How often the leader compares state hashes with the other members.

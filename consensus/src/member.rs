@@ -59,7 +59,15 @@ impl Member {
     /// If the log cannot be opened.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            let node = RaftNode::start(options).await?;
+            let reader = options.log.reader();
+            let node = loop {
+                // Damage in old entries shows only when they are read. The next attempt skips them.
+                let missing = reader.missing();
+                match RaftNode::start(options.clone()).await {
+                    Err(_) if reader.missing() != missing => {}
+                    started => break started?,
+                }
+            };
             Ok(Self { shared: node.shared.clone(), kind: Backend::Raft(Arc::new(node)) })
         })
     }
@@ -151,7 +159,7 @@ impl Member {
     /// See `SubmitError`. The command may have been applied only after `Unknown`.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
         match &self.kind {
-            Backend::Raft(node) => node.submitter.submit(command, None).await,
+            Backend::Raft(node) => node.submit(command, None).await,
             Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }
@@ -167,7 +175,7 @@ impl Member {
         command: Command,
     ) -> Result<Outcome, SubmitError> {
         match &self.kind {
-            Backend::Raft(node) => node.submitter.submit(command, Some(term)).await,
+            Backend::Raft(node) => node.submit(command, Some(term)).await,
             Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }
@@ -180,7 +188,7 @@ impl Member {
         commands: Vec<Command>,
     ) -> Vec<Result<Outcome, SubmitError>> {
         match &self.kind {
-            Backend::Raft(node) => node.submitter.submit_all(&commands, Some(term)).await,
+            Backend::Raft(node) => node.submit_all(commands, Some(term)).await,
             Backend::Standalone(standalone) => commands
                 .into_iter()
                 .map(|command| standalone.submit(&self.shared, command))
@@ -219,8 +227,8 @@ impl Member {
         self.view()
     }
 
-    /// The view at a past revision, from memory or from the log; `None` if it lies in the future or
-    /// outside retention.
+    /// The view at a past revision, from memory or from the log; `None` if it lies in the future,
+    /// outside retention or in damaged history.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -270,6 +278,12 @@ impl Member {
     #[must_use]
     pub fn oldest(&self) -> Revision {
         oldest(&self.shared)
+    }
+
+    /// The retained entries that are known to be damaged, and were not fetched again.
+    #[must_use]
+    pub fn damaged_entries(&self) -> Vec<std::ops::Range<u64>> {
+        self.shared.history().map(|history| history.reader().missing()).unwrap_or_default()
     }
 
     /// Returns the newest view whose timestamp is not after `time`.
@@ -384,8 +398,8 @@ impl Member {
         }
     }
 
-    /// Writes a checkpoint of the applied state and waits until it is durable. Members also do this
-    /// automatically.
+    /// Seals the log's segment, writes a checkpoint of the applied state and waits until it is
+    /// durable. Members also do this automatically.
     ///
     /// # Errors
     /// If the member stops or the disk fails.

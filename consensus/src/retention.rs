@@ -3,7 +3,12 @@
 mod elapsed_time;
 
 use crate::config::RetentionPolicy;
-use crate::limits::RETENTION_JUMP_DELAY;
+use crate::disk_space::{self, DiskLevel};
+use crate::history::maintenance::Maintenance;
+use crate::limits::{
+    ALARM_INTERVAL, RETENTION_FREE_BYTES_MAX, RETENTION_FREE_PARTS, RETENTION_JUMP_DELAY,
+    RETENTION_SHARE_PARTS, RETENTION_SHORTAGE_ROUNDS,
+};
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::rebuild::{io_error, save_base, state_at};
@@ -12,10 +17,11 @@ use crate::state::clock::ClockReading;
 use elapsed_time::ElapsedTime;
 use model::revision::Millis;
 use openraft_rt::WatchReceiver as _;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use store::disk::DiskSpace;
 use store::history::History;
-use store::log::error::LogError;
 use store::log::{Log, Retention};
 
 pub(crate) struct RetentionTask {
@@ -27,21 +33,58 @@ pub(crate) struct RetentionTask {
     pub(crate) keep: RetentionPolicy,
     /// Entries are kept for a follower that lags by at most this many entries.
     pub(crate) entries_behind: u64,
+    /// What the log could have had in the recent rounds: its own bytes and the free ones.
+    usable_bytes: VecDeque<(rt::Instant, u64)>,
 }
 
 impl RetentionTask {
-    /// Applies the retention policy periodically while this member is healthy.
-    pub(crate) async fn run(self) {
+    pub(crate) fn new(parts: &Maintenance) -> Self {
+        Self {
+            shared: parts.shared.clone(),
+            raft: parts.raft.clone(),
+            log: parts.log.clone(),
+            history: parts.history.clone(),
+            snapshots: parts.snapshots.clone(),
+            keep: parts.tuning.keep,
+            entries_behind: parts.tuning.entries_behind,
+            usable_bytes: VecDeque::new(),
+        }
+    }
+
+    /// Applies the retention policy and runs `maintenance` periodically while this member is
+    /// healthy.
+    pub(crate) async fn run(mut self, mut maintenance: Maintenance) {
         let mut elapsed = ElapsedTime::default();
-        while self.shared.unhealthy_reason().is_none() {
-            rt::sleep(self.keep.every).await;
-            if let Err(error) = self.round(self.since(&mut elapsed)).await {
+        loop {
+            let is_full = self.shared.disk_alarms.own() != DiskLevel::Available;
+            rt::sleep(if is_full { self.keep.every.min(ALARM_INTERVAL) } else { self.keep.every })
+                .await;
+            if self.shared.unhealthy_reason().is_some() {
+                return;
+            }
+
+            disk_space::measure(&self.shared, &self.log).await;
+            let bytes_max = self.bytes_max();
+            if let Err(error) = maintenance.round().await {
+                tracing::warn!(%error, "maintaining the log's old files failed, will retry");
+            }
+            if let Err(error) = self.round(bytes_max, self.since(&mut elapsed)).await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
-                if let Some(error) =
-                    error.get_ref().and_then(|error| error.downcast_ref::<LogError>())
-                {
-                    self.shared.check_damage(error);
+            }
+            let until = rt::now().after(self.keep.every);
+            while rt::now() < until && self.shared.unhealthy_reason().is_none() {
+                match maintenance.fetch(bytes_max).await {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "saving fetched history failed, will retry")
+                    }
                 }
+                break;
+            }
+            let latency = self.log.simulated_latency();
+            if !latency.is_zero() {
+                rt::sleep(latency).await;
             }
         }
     }
@@ -53,8 +96,20 @@ impl RetentionTask {
         Some(elapsed.confirmed(log, age.min(RETENTION_JUMP_DELAY))? - age)
     }
 
-    async fn round(&self, since: Option<Millis>) -> io::Result<()> {
-        let wish = Retention { needed_from: u64::MAX, bytes_max: self.keep.bytes, since };
+    /// The limit of the policy, or of the disk if that is lower. Space that other programs have
+    /// taken only recently still counts as the log's.
+    fn bytes_max(&mut self) -> Option<u64> {
+        let Some(disk) = self.log.space().disk else { return self.keep.bytes };
+        let (now, remembered) = (rt::now(), self.keep.every * RETENTION_SHORTAGE_ROUNDS);
+        self.usable_bytes.retain(|(at, _)| now.since(*at) < remembered);
+        self.usable_bytes.push_back((now, self.log.bytes() + disk.free_bytes));
+
+        let usable = self.usable_bytes.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+        Some(bytes_on_disk(disk, usable).min(self.keep.bytes.unwrap_or(u64::MAX)))
+    }
+
+    async fn round(&self, bytes_max: Option<u64>, since: Option<Millis>) -> io::Result<()> {
+        let wish = Retention { needed_from: u64::MAX, bytes_max, since };
         let Some((end, _)) = self.log.surplus(&wish) else { return Ok(()) };
         let free = self.log.purged().map_or(0, |purged| purged.index + 1);
         if let Some(upto) = end.checked_sub(1).filter(|_| end > free) {
@@ -81,7 +136,6 @@ impl RetentionTask {
         let deleted = retired
             .await
             .map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
-        rt::sleep(self.log.simulated_latency()).await;
         if deleted > 0 {
             let first = self.history.oldest();
             tracing::info!(
@@ -117,6 +171,12 @@ impl RetentionTask {
     }
 }
 
+/// How large the log may be on a disk of which it could use `usable_bytes`.
+fn bytes_on_disk(disk: DiskSpace, usable_bytes: u64) -> u64 {
+    let kept_free = RETENTION_FREE_BYTES_MAX.min(disk.total_bytes / RETENTION_FREE_PARTS);
+    usable_bytes.saturating_sub(kept_free).max(disk.total_bytes / RETENTION_SHARE_PARTS)
+}
+
 /// Writes a base snapshot at the new start of the log, then deletes the segments before it.
 fn delete_old_segments(
     log: &Log,
@@ -124,11 +184,30 @@ fn delete_old_segments(
     newest: Option<&StateSnapshot>,
     retention: &Retention,
 ) -> io::Result<usize> {
-    if let Some(last) = retention.needed_from.checked_sub(1) {
-        let base = history.base_before(last).map_err(io_error)?;
-        if base.is_none_or(|base| base.state.view().index() != last) {
-            save_base(history, &state_at(log, history, newest, last)?)?;
+    let bases = history.base_indexes();
+    if let Some(last) = retention.needed_from.checked_sub(1).filter(|last| !bases.contains(last)) {
+        match state_at(log, history, newest, last).and_then(|state| save_base(history, &state)) {
+            Ok(()) => {}
+            // The disk may be full, or the entries damaged.
+            Err(error) if bases.last() > Some(&last) => tracing::warn!(
+                %error,
+                "writing a base snapshot failed; the history will begin at the next one"
+            ),
+            Err(error) => return Err(error),
         }
     }
     history.delete_old_segments(log, retention).map_err(io_error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_leaves_a_part_of_the_disk_free_but_keeps_its_share() {
+        let gib = |total: u64, usable: u64| {
+            bytes_on_disk(DiskSpace { total_bytes: total << 30, free_bytes: 0 }, usable << 30) >> 30
+        };
+        assert_eq!([gib(20, 15), gib(20, 1), gib(1_000, 500)], [11, 2, 492]);
+    }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod watermark;
 
+use crate::disk_space::DiskAlarms;
 use crate::divergence::marker;
 use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
@@ -11,6 +12,7 @@ use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::clock::{Clock, ClockReading};
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
+use crate::write_limits::{StateSizes, WriteLimits};
 use futures::FutureExt as _;
 use model::cluster::Format;
 use model::revision::Millis;
@@ -99,6 +101,8 @@ pub(crate) struct MemberState {
     history: Option<History>,
     /// Permits for rebuilding a past state from the log.
     pub(crate) rebuilding: Arc<Semaphore>,
+    pub(crate) sizes: StateSizes,
+    pub(crate) disk_alarms: DiskAlarms,
     /// The disk for the divergence marker.
     disk: Option<Arc<dyn Disk>>,
 }
@@ -121,6 +125,8 @@ impl Default for MemberState {
             clock: Mutex::default(),
             history: None,
             rebuilding: Arc::new(Semaphore::new(REBUILDS_MAX)),
+            sizes: StateSizes::default(),
+            disk_alarms: DiskAlarms::default(),
             disk: None,
         }
     }
@@ -140,6 +146,10 @@ impl MemberState {
     /// Sets the member's id.
     pub(crate) fn of(self, me: u64) -> Self {
         Self { me, ..self }
+    }
+
+    pub(crate) fn limited_by(self, limits: WriteLimits) -> Self {
+        Self { sizes: StateSizes::new(limits), ..self }
     }
 
     /// Creates the state of a standalone member, which is always the leader.
@@ -212,7 +222,7 @@ impl MemberState {
         first
     }
 
-    /// Marks the member as unhealthy if a read error shows that its log is damaged.
+    /// Marks the member as unhealthy if a read error shows that entries which it needs are damaged.
     pub(crate) fn check_damage(&self, error: &LogError) {
         if error.damaged() {
             self.mark_unhealthy(Health::Damaged(error.to_string()));

@@ -44,6 +44,9 @@ pub enum SubmitError {
     /// The command exceeds a size limit.
     #[error("too large, split it: {0}")]
     TooLarge(String),
+    /// The command was not applied, because a disk is full or the state has reached a limit.
+    #[error("{0}")]
+    NoSpace(String),
 }
 
 /// The result of one attempt to append commands to the log.

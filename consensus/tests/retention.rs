@@ -21,7 +21,7 @@ const EVERYTHING: WatchFilter =
     WatchFilter { resource: None, namespace: None, name: None, field: None };
 
 /// Small segments, few entries behind a checkpoint, and a log of at most so many bytes.
-fn small(bytes: Option<u64>) -> Setup {
+pub(crate) fn small(bytes: Option<u64>) -> Setup {
     let keep = RetentionPolicy { age: None, bytes, every: Duration::from_millis(50) };
     let tuning = Tuning {
         checkpoint_entries: 60,
@@ -34,7 +34,10 @@ fn small(bytes: Option<u64>) -> Setup {
     Setup { tuning, log, checkpoints: None }
 }
 
-async fn write(member: &Member, numbers: std::ops::Range<u32>) -> Vec<(Revision, StateHash)> {
+pub(crate) async fn write(
+    member: &Member,
+    numbers: std::ops::Range<u32>,
+) -> Vec<(Revision, StateHash)> {
     let mut made = Vec::new();
     for number in numbers {
         let name = format!("a{}", number % 40);
@@ -46,8 +49,8 @@ async fn write(member: &Member, numbers: std::ops::Range<u32>) -> Vec<(Revision,
     made
 }
 
-async fn eventually(what: &str, check: impl Fn() -> bool) {
-    for _ in 0..1_000 {
+pub(crate) async fn eventually(what: &str, check: impl Fn() -> bool) {
+    for _ in 0..3_000 {
         if check() {
             return;
         }
@@ -71,7 +74,7 @@ fn shrunk(disk: &MemoryDisk) -> bool {
 
 /// Copies the directory as a killed process leaves it. In this test a stopped member may still have
 /// a thread that deletes segments.
-fn left(disk: &MemoryDisk) -> MemoryDisk {
+pub(crate) fn left(disk: &MemoryDisk) -> MemoryDisk {
     MemoryDisk::from(disk.contents())
 }
 

@@ -1,5 +1,5 @@
 //! The startup configuration of a member.
-pub use consensus::RetentionPolicy;
+pub use consensus::{RetentionPolicy, WriteLimits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -19,6 +19,8 @@ pub struct Config {
     pub advertise_link: Option<String>,
     /// How much log history is retained.
     pub keep: RetentionPolicy,
+    /// How much the cluster may store.
+    pub limits: WriteLimits,
     /// `None` disables the audit log.
     pub audit: Option<AuditFile>,
     /// An AuthenticationConfiguration file with OpenID Connect issuers.

@@ -165,3 +165,10 @@ pub const REFUSAL_PAUSE_FIRST: Duration = Duration::from_secs(1);
 pub const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Names that one problem lists.
 pub(crate) const NAMES_SHOWN_MAX: usize = 5;
+/// A segment takes at most one of this many parts of the disk.
+pub(crate) const DISK_SEGMENTS_MIN: u64 = 64;
+/// The log's reserve takes one of this many parts of the disk, and at most `RESERVE_BYTES_MAX`.
+pub(crate) const RESERVE_PARTS: u64 = 32;
+pub(crate) const RESERVE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// How long a member that stops waits for its last checkpoint.
+pub(crate) const STOP_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);

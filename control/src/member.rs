@@ -7,7 +7,10 @@ use crate::cloud::provider::CloudProvider;
 use crate::config::{Config, StartMode};
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::error::ControlError;
-use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, SEGMENT_BYTES_MIN, TRANSFER_TIMEOUT};
+use crate::limits::{
+    DISK_SEGMENTS_MIN, HEALTH_POLL, KEPT_SEGMENTS_MIN, RESERVE_BYTES_MAX, RESERVE_PARTS,
+    SEGMENT_BYTES_MIN, STOP_CHECKPOINT_TIMEOUT, TRANSFER_TIMEOUT,
+};
 use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
@@ -24,8 +27,8 @@ use link::token::{Role, Token};
 use model::revision::Millis;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use store::disk::DiskError;
 use store::disk::real::RealDisk;
+use store::disk::{Disk as _, DiskError};
 use store::log::Log;
 
 /// A running member.
@@ -92,7 +95,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             disk,
             checkpoints: Some(checkpoints),
             sessions: Arc::new(endpoint.clone()),
-            tuning: Tuning { keep: config.keep, ..Tuning::default() },
+            tuning: Tuning { keep: config.keep, limits: config.limits, ..Tuning::default() },
             cloud: open_cloud(config)?,
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
@@ -211,6 +214,14 @@ impl RunningMember {
         for task in tasks {
             // A task that panicked has already ended.
             let _ = task.await;
+        }
+        if member.unhealthy_reason().is_none()
+            && !matches!(
+                rt::timeout(STOP_CHECKPOINT_TIMEOUT, member.checkpoint()).await,
+                Some(Ok(()))
+            )
+        {
+            tracing::warn!("the last checkpoint was not finished; the next start will take longer");
         }
         member.stop().await;
         self.endpoint.close("the member is shutting down").await;
@@ -355,6 +366,9 @@ fn open_log(
     };
     // Retention deletes whole segments, so a small limit needs small segments.
     let small = keep_bytes.map_or(u64::MAX, |bytes| bytes / KEPT_SEGMENTS_MIN);
+    let disk_bytes = disk.space().map_or(u64::MAX, |space| space.total_bytes);
+    let small = small.min(disk_bytes / DISK_SEGMENTS_MIN);
+    options.reserve_bytes = RESERVE_BYTES_MAX.min(disk_bytes / RESERVE_PARTS);
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
     Log::open(disk, options).map_err(|error| {
         let text = format!("{}: {error}", directory.log().display());

@@ -310,7 +310,7 @@ fn node_line(name: &str, sessions: &[NodeSession]) -> NodeLine {
 /// An entry as JSON with actors, notes and changed keys, but without object bodies.
 #[must_use]
 pub fn log_line(line: &Line) -> Value {
-    json!({
+    let mut json = json!({
         "index": line.index, "term": line.term,
         "time": (line.time > Millis::default()).then(|| line.time.rfc3339_micro()),
         "kind": if line.kind == Kind::Normal { "entry".into() } else {
@@ -322,7 +322,11 @@ pub fn log_line(line: &Line) -> Value {
             |membership| members(&membership)
         ),
         "commands": line.commands.iter().map(command).collect::<Vec<_>>(),
-    })
+    });
+    if line.damaged_before > 0 {
+        json["damagedBefore"] = line.damaged_before.into();
+    }
+    json
 }
 
 /// The membership as JSON.

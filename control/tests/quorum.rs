@@ -21,6 +21,7 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         advertise_api: None,
         advertise_link: None,
         keep: control::config::RetentionPolicy::default(),
+        limits: control::config::WriteLimits::default(),
         audit: None,
         issuers: None,
         webhook: None,

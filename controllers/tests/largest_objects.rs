@@ -3,6 +3,7 @@
 use crate::cluster::jobs::{JOBS, job};
 use crate::cluster::work::measure;
 use crate::cluster::{Cluster, all, daemon_set, deployment, pod, replica_set, stateful_set};
+use crate::ingress::{INGRESSES, table};
 use model::command::Outcome;
 use model::limits::{COMMAND_WRITES_MAX, ENTRY_BYTES_MAX};
 use model::object::key::Key;
@@ -221,4 +222,21 @@ fn a_namespace_with_megabytes_of_finalizers_is_emptied() {
     cluster.delete("namespaces", "", "default", "");
     cluster.run_controllers();
     assert!(cluster.view().list("secrets", None).all(|secret| secret.facet.deleting.is_some()));
+}
+
+#[test]
+fn a_service_is_not_decoded_for_each_path_of_an_ingress() {
+    let mut cluster = Cluster::new(1);
+    let ports = many(15_000, |at| json!({"name": format!("p{at}"), "port": at + 1}));
+    cluster.create("services", object("v1", "Service", json!({"ports": ports})));
+    let paths = many(1_000, |at| {
+        let backend = json!({"service": {"name": "web", "port": {"number": at + 1}}});
+        json!({"path": format!("/{at}"), "pathType": "Prefix", "backend": backend})
+    });
+    let spec = json!({"rules": [{"host": "a.example", "http": {"paths": paths}}]});
+    cluster.create(INGRESSES, object("networking.k8s.io/v1", "Ingress", spec));
+
+    // All controllers together stay within the limit of one decision.
+    measure(WORK_BYTES_MAX, || cluster.run_controllers());
+    assert_eq!(table(&cluster).backends.len(), 1_000);
 }

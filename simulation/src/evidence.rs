@@ -8,6 +8,7 @@ pub mod log;
 pub mod log_calls;
 pub mod member_logs;
 pub(crate) mod scheduling;
+pub mod storage;
 pub mod versions;
 
 use crate::adapters::cloud::CloudHistory;
@@ -106,7 +107,8 @@ pub struct Evidence {
     /// The commands that changed something, in log order.
     pub commands: Vec<AppliedCommand>,
     pub watches: Vec<ApiWatch>,
-    /// Some member has short retention or started from a snapshot, so a watch may expire.
+    /// Some member has short retention or damaged history, or started from a snapshot, so a watch
+    /// may expire.
     pub watches_may_expire: bool,
     /// The answered API calls, ordered by the time of the response.
     pub api_calls: Vec<ApiCall>,
@@ -114,6 +116,7 @@ pub struct Evidence {
     /// For each node, what its pods found in their PersistentVolumes.
     pub volume_uses: Vec<(String, Vec<VolumeUse>)>,
     pub mounts: Vec<MountEvent>,
+    pub storage: storage::StorageEvidence,
     /// `None` if the scenario has no cloud.
     pub cloud: Option<CloudHistory>,
     /// Includes the start (`Up`) and the end (`Down`) of the fault phase.

@@ -17,6 +17,7 @@ use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
 pub(crate) use clocks::WRONG_CLOCKS;
+pub(crate) use disk::HISTORY_ROT;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
 pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 50] = [
+pub const ALL: [&Fault; 51] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -76,6 +77,7 @@ pub const ALL: [&Fault; 50] = [
     &webhook::INCONSISTENT,
     &versions::ROLLING_UPGRADE,
     &clocks::WRONG_CLOCKS,
+    &disk::HISTORY_ROT,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

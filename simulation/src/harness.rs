@@ -10,6 +10,7 @@ mod fault_target;
 pub(crate) mod ingress;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
+mod storage;
 mod versions;
 pub(crate) mod watch_client;
 
@@ -127,6 +128,7 @@ struct HarnessState {
     /// The only member whose disk may corrupt data.
     corruptible: Option<Node>,
     outcomes: BTreeMap<&'static str, u64>,
+    storage: storage::StorageRecord,
     /// When agents whose Node was deleted got a new token.
     rejoined_at: BTreeMap<Node, Nanos>,
     /// For each member, the term in which it was leading when last observed.
@@ -341,6 +343,7 @@ impl Harness {
         let disk = self.devices[&node].open();
         let options = store::log::Options {
             segment_bytes: self.scenario.segment_bytes,
+            reserve_bytes: storage::RESERVE_BYTES,
             ..store::log::Options::default()
         };
         let log = match Log::open(disk.clone(), options) {
@@ -386,7 +389,7 @@ impl Harness {
             disk,
             checkpoints: None,
             sessions,
-            tuning: self.tuning(node),
+            tuning: self.with_verification(self.tuning(node)),
             audit: None,
             cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
@@ -609,6 +612,7 @@ impl Harness {
     /// Coverage counters of disk faults.
     pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
+        counters.entry("bits flipped in history").or_insert(0);
         counters
             .insert("bytes lost in power losses", self.devices.values().map(Device::lost).sum());
         counters

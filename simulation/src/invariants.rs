@@ -21,7 +21,9 @@ mod disruption_budget;
 mod dry_run;
 mod durability;
 mod field_ownership;
+mod full_disk;
 mod garbage_collection;
+pub(crate) mod history_kept;
 mod ingress_exposure;
 mod ingress_hosts;
 mod isolated_at_start;
@@ -130,6 +132,11 @@ pub const ALL: &[Invariant] = &[
         "a minute after the clocks agree, the log has the right time, a CronJob fires, a probe \
          runs and tokens work"
     ),
+    invariant!(
+        history_kept,
+        "members fetch the history that they lack, or that is damaged, if another member has it"
+    ),
+    invariant!(full_disk, "a full disk never fails a member's log"),
     invariant!(pod_bound_once, "a pod is bound to one node, once"),
     invariant!(
         node_capacity,

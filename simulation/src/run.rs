@@ -171,7 +171,10 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     let evidence = Evidence {
         members,
         watches: watches.with(std::mem::take),
-        watches_may_expire: scenario.keep_bytes.is_some() || harness.replaced(),
+        watches_may_expire: scenario.keep_bytes.is_some()
+            || harness.replaced()
+            || harness.damages_history(),
+        storage: world.enter(|| harness.storage_evidence()),
         api_calls: harness.api_calls.take(),
         lives,
         volume_uses: harness
@@ -221,6 +224,7 @@ async fn run_phases(
     while rt::now() < end {
         rt::sleep(POLL_INTERVAL).await;
         harness.record_divergence();
+        harness.record_full_disks();
         harness.restart_failed();
     }
     harness.heal();
@@ -251,6 +255,9 @@ async fn run_phases(
             convergence::check_members(harness)
         };
         converged = until(CONVERGE_MAX, replaced).await;
+    }
+    if converged.is_ok() {
+        harness.await_history().await;
     }
     harness.record_divergence();
     RecoveryResult {

@@ -4,10 +4,12 @@
 use crate::disk::stream::Stream;
 use crate::disk::{Disk, DiskError};
 use crate::limits::{BASE_NOTE_BYTES_MAX, READ_BYTES};
+use crate::log::fetched::remove_if_present;
 use crate::log::frame::ChainHash;
 use crate::log_replay::HistoryError;
 use crate::snapshot::{self, SnapshotError};
 use crate::state::State;
+use crate::view::View;
 use model::revision::Revision;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -22,8 +24,21 @@ pub(crate) struct BasePosition {
 }
 
 impl BasePosition {
-    fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         format!("base-{:020}-{:020}.snap", self.index, self.revision.0)
+    }
+
+    /// An error of the device counts as damage.
+    fn error(self, error: SnapshotError) -> HistoryError {
+        let cause = match &error {
+            SnapshotError::Io(error) => error.get_ref().and_then(|error| error.downcast_ref()),
+            _ => None,
+        };
+        let error = match cause {
+            Some(DiskError::Damaged(_)) => SnapshotError::Damaged("the disk cannot read it"),
+            _ => error,
+        };
+        HistoryError::Base { name: self.name(), error }
     }
 
     fn of(name: &str) -> Option<Self> {
@@ -44,6 +59,17 @@ pub struct BaseSnapshot {
     pub note: Vec<u8>,
 }
 
+impl BaseSnapshot {
+    /// Decodes and verifies the bytes of a base snapshot's file.
+    ///
+    /// # Errors
+    /// If they are damaged.
+    pub fn decode(input: &mut dyn Read) -> Result<Self, SnapshotError> {
+        let (state, chain) = snapshot::read(input)?;
+        Ok(Self { state, chain, note: read_note(input)? })
+    }
+}
+
 /// Lists all base snapshots, oldest first.
 pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<BasePosition>, DiskError> {
     let mut positions: Vec<BasePosition> =
@@ -57,18 +83,17 @@ pub(crate) fn save(
     disk: &Arc<dyn Disk>,
     base: &BaseSnapshot,
 ) -> Result<BasePosition, HistoryError> {
-    match disk.remove(UNFINISHED) {
-        Ok(()) | Err(DiskError::Missing(_)) => {}
-        Err(error) => return Err(error.into()),
-    }
+    remove_if_present(&**disk, UNFINISHED)?;
     disk.create(UNFINISHED)?;
     let out = Stream::new(disk.clone(), UNFINISHED);
-    write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)).map_err(|error| match error
-        .downcast::<DiskError>(
-    ) {
-        Ok(error) => HistoryError::from(error),
-        Err(error) => HistoryError::Snapshot(error.into()),
-    })?;
+    if let Err(error) = write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)) {
+        // The disk may be full.
+        remove_if_present(&**disk, UNFINISHED)?;
+        return Err(match error.downcast::<DiskError>() {
+            Ok(error) => error.into(),
+            Err(error) => HistoryError::Snapshot(error.into()),
+        });
+    }
     disk.sync(UNFINISHED)?;
     let view = base.state.view();
     let position = BasePosition { index: view.index(), revision: view.revision() };
@@ -90,10 +115,23 @@ pub(crate) fn read(
 ) -> Result<BaseSnapshot, HistoryError> {
     let mut stream =
         io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
-    let bad = |error| HistoryError::Base { name: position.name(), error };
-    let (state, chain) = snapshot::read(&mut stream).map_err(bad)?;
-    let note = read_note(&mut stream).map_err(bad)?;
-    Ok(BaseSnapshot { state, chain, note })
+    BaseSnapshot::decode(&mut stream).map_err(|error| position.error(error))
+}
+
+/// Returns a view without objects that has the snapshot's index, revision and time.
+pub(crate) fn read_position(
+    disk: &Arc<dyn Disk>,
+    position: BasePosition,
+) -> Result<View, HistoryError> {
+    let mut stream = Stream::new(disk.clone(), position.name());
+    snapshot::read_position(&mut stream).map_err(|error| position.error(error))
+}
+
+/// Verifies all checksums of the file. The caller's metadata has the format of a block.
+pub(crate) fn verify(disk: &Arc<dyn Disk>, position: BasePosition) -> Result<(), HistoryError> {
+    let mut stream =
+        io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
+    snapshot::verify(&mut stream).map_err(|error| position.error(error))
 }
 
 fn read_note(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
@@ -113,7 +151,7 @@ fn read_note(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
 }
 
 pub(crate) fn remove(disk: &dyn Disk, position: BasePosition) -> Result<(), DiskError> {
-    disk.remove(&position.name())
+    remove_if_present(disk, &position.name())
 }
 
 /// Returns the size of a base snapshot's file in bytes.

@@ -1,6 +1,7 @@
 //! `Disk` is the interface to the files of one directory that only this process uses. `real`
 //! implements it with the file system, `memory` in memory, and the simulator with injected faults.
 //! All of them pass `contract_tests`.
+use std::ops::Range;
 use std::time::Duration;
 
 pub mod contract_tests;
@@ -71,12 +72,43 @@ pub trait Disk: Send + Sync {
     /// `Missing` if it does not exist.
     fn remove(&self, name: &str) -> Result<(), DiskError>;
 
+    /// The size and the free space of the file system, if it reports them.
+    fn space(&self) -> Option<DiskSpace> {
+        None
+    }
+
+    /// Allocates the range `bytes` of a file without changing its length, so that appends there
+    /// need no free space. Does nothing if the file system cannot do that.
+    ///
+    /// # Errors
+    /// `Full` if there is not enough free space.
+    fn reserve(&self, _name: &str, _bytes: Range<u64>) -> Result<(), DiskError> {
+        Ok(())
+    }
+
+    /// Frees the space that is allocated after the end of a file.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn release(&self, _name: &str) -> Result<(), DiskError> {
+        Ok(())
+    }
+
     /// Returns the simulated duration of all calls since this was last called. A simulated disk
     /// cannot wait inside a call, so the caller sleeps this long before it uses their results. A
     /// real disk returns zero.
     fn simulated_latency(&self) -> Duration {
         Duration::ZERO
     }
+}
+
+/// The space of a file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Its size.
+    pub total_bytes: u64,
+    /// The bytes that a user without privileges can still write.
+    pub free_bytes: u64,
 }
 
 /// A failed file operation.

@@ -1,5 +1,7 @@
 //! Reads the past: the view at any retained revision or time, and the events after it. It replays
 //! the log from the nearest cached state or base snapshot. The cache is bounded.
+mod bases;
+
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
 use crate::limits::{
     CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
@@ -37,8 +39,12 @@ struct StateCache {
     applied: u64,
     /// States that were rebuilt for a read, most recently used first.
     rebuilt: VecDeque<State>,
+    /// The views after the entries in which the last reads ended, with the entries' events.
+    last_entries: VecDeque<(View, Vec<Arc<WatchEvent>>)>,
     /// States on disk, ascending.
     bases: Vec<BasePosition>,
+    /// Base snapshots that were found to be damaged, and are not deleted yet.
+    damaged_bases: Vec<BasePosition>,
     timeline: Timeline,
     /// The log's time, and the object that lists its jumps, after the last applied entry.
     time: (Millis, Option<Arc<Object>>),
@@ -96,6 +102,7 @@ impl History {
         let mut cache = self.cache();
         cache.recent.clear();
         cache.rebuilt.clear();
+        cache.last_entries.clear();
         cache.timeline = Timeline::default();
     }
 
@@ -110,14 +117,31 @@ impl History {
                 kept_states.filter(|state| fits(&state.view) && state.view.index + 1 >= start);
             (cache.bases.clone(), fitting.max_by_key(|state| state.view.index).cloned())
         };
+        let missing = self.reader.missing();
+        // Reading a base snapshot costs about as much as folding one entry for each object.
+        let is_nearer = |base: &BasePosition| {
+            best.as_ref().map(|best| &best.view).is_none_or(|best| {
+                let objects: usize = best.kinds.values().map(|kind| kind.objects.len()).sum();
+                base.index > best.index + objects as u64
+                    || missing
+                        .iter()
+                        .any(|lost| best.index + 1 < lost.end && lost.start <= base.index)
+                        && base.index > best.index
+            })
+        };
+        let bases = bases.into_iter().rev().filter(|base| base.index + 1 >= start);
+        for position in bases.take_while(is_nearer) {
+            // The summary has no objects, so it can only rule a snapshot out.
+            let summary = base_snapshot::read_position(&self.reader.disk, position);
+            if self.unless_damaged(position, summary)?.is_some_and(|summary| fits(&summary))
+                && let Some(base) = self.read_base(position)?
+                && fits(&base.state.view)
+            {
+                return Ok(base.state);
+            }
+        }
         if let Some(best) = best {
             return Ok(best);
-        }
-        for position in bases.into_iter().rev().filter(|position| position.index + 1 >= start) {
-            let BaseSnapshot { state, .. } = base_snapshot::read(&self.reader.disk, position)?;
-            if fits(&state.view) {
-                return Ok(state);
-            }
         }
         if start == 0 {
             Ok(State::default())
@@ -160,10 +184,7 @@ impl History {
         if start == 0 {
             return Ok(BaseSnapshot::default());
         }
-        let position =
-            self.cache().bases.iter().copied().find(|position| position.index + 1 >= start);
-        let position = position.ok_or(HistoryError::NoBaseSnapshot)?;
-        base_snapshot::read(&self.reader.disk, position)
+        self.base_after(0)?.ok_or(HistoryError::NoBaseSnapshot)
     }
 
     /// Returns the newest base snapshot at or before `index` that the log continues.
@@ -171,11 +192,7 @@ impl History {
     /// # Errors
     /// If it cannot be read.
     pub fn base_before(&self, index: u64) -> Result<Option<BaseSnapshot>, HistoryError> {
-        let start = self.reader.start();
-        let fits =
-            |position: &&BasePosition| position.index <= index && position.index + 1 >= start;
-        let position = self.cache().bases.iter().rev().find(fits).copied();
-        position.map(|position| base_snapshot::read(&self.reader.disk, position)).transpose()
+        self.first_readable(self.bases().into_iter().rev().filter(|base| base.index <= index))
     }
 
     /// Returns the view at exactly `revision`, or `None` for a future revision. Its index and time
@@ -184,15 +201,8 @@ impl History {
     /// # Errors
     /// `NotRetained` if the revision is too old.
     pub fn view_at(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
-        let mut replay = self.replay_from(&|view| view.revision <= revision)?;
-        let mut events = Vec::new();
-        while replay.state().view.revision < revision {
-            let Some(entry) = replay.step()? else { return Ok(None) };
-            events = entry.events;
-        }
-        self.rebuilt(replay.state());
-
-        let mut state = replay.state().clone();
+        let Some((view, events)) = self.entry_of(revision)? else { return Ok(None) };
+        let mut state = State { view, ..State::default() };
         for event in events.iter().rev().take_while(|event| event.revision > revision) {
             match &event.before {
                 Some(before) => {
@@ -204,6 +214,38 @@ impl History {
         }
         state.view.revision = revision;
         Ok(Some(state.view()))
+    }
+
+    /// Returns the view after the entry that created `revision`, with at least the entry's later
+    /// events.
+    fn entry_of(
+        &self,
+        revision: Revision,
+    ) -> Result<Option<(View, Vec<Arc<WatchEvent>>)>, HistoryError> {
+        let start = self.reader.start();
+        let has_revision = |(view, events): &&(View, Vec<Arc<WatchEvent>>)| {
+            let first = events.first().map_or(view.revision, |event| event.revision);
+            view.index >= start && (first..=view.revision).contains(&revision)
+        };
+        if let Some(found) = self.cache().last_entries.iter().find(has_revision) {
+            return Ok(Some(found.clone()));
+        }
+
+        let mut replay = self.replay_from(&|view| view.revision <= revision)?;
+        let mut events = Vec::new();
+        while replay.state().view.revision < revision {
+            let Some(entry) = replay.step()? else { return Ok(None) };
+            events = entry.events;
+        }
+        self.rebuilt(replay.state());
+
+        let found = (replay.state().view(), events);
+        if found.0.revision > revision {
+            let mut cache = self.cache();
+            cache.last_entries.push_front(found.clone());
+            cache.last_entries.truncate(REBUILT_STATES_MAX);
+        }
+        Ok(Some(found))
     }
 
     /// Returns the view after the last entry whose timestamp is not after `time`. The time must be
@@ -285,6 +327,12 @@ impl History {
             }));
         }
         Ok(None)
+    }
+
+    /// The log whose past this is.
+    #[must_use]
+    pub fn reader(&self) -> &Reader {
+        &self.reader
     }
 
     /// Returns the index of the last applied entry. A replay may be extended up to it.

@@ -50,3 +50,7 @@ pub const SPARE_BYTES_MAX: usize = 4 << 20;
 pub const SPLICE_CHAIN_LENGTH: u128 = 16;
 /// Jumps of the log's time that the state lists. Earlier ones no longer split a search by time.
 pub const TIME_JUMPS_KEPT: usize = 32;
+/// The reserve is extended each time that one of this many parts of it is used.
+pub const RESERVE_STEPS: u64 = 8;
+/// Bytes that are written with a batch: its footer, and perhaps a segment's header.
+pub const BATCH_OVERHEAD_BYTES_MAX: u64 = 2_048;

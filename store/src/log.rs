@@ -5,18 +5,21 @@ use crate::disk::Disk;
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
 use crate::log::error::LogError;
 use crate::log::frame::{ChainHash, Frame, Position};
-use crate::log::index::{Offsets, Segment, WriteBatch};
+use crate::log::index::{LogIndex, Offsets, Segment, WriteBatch};
 use crate::log::reader::Reader;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+mod damage;
 pub mod error;
+pub mod fetched;
 pub mod frame;
 mod index;
 pub mod reader;
 mod recovery;
+pub mod reserve;
 mod segment;
 mod torn_write;
 
@@ -30,6 +33,8 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Bytes of recent payloads kept in memory.
     pub cache_bytes: usize,
+    /// Bytes that are allocated after the end of the log, for the time when the disk is full.
+    pub reserve_bytes: u64,
     /// Never write, not even to remove a torn write.
     pub read_only: bool,
 }
@@ -40,6 +45,7 @@ impl Default for Options {
             cluster: None,
             segment_bytes: SEGMENT_BYTES,
             cache_bytes: LOG_CACHE_BYTES,
+            reserve_bytes: 0,
             read_only: false,
         }
     }
@@ -73,9 +79,10 @@ impl Log {
     /// Opens the log on `disk`, or creates one. Removes a torn write at its end.
     ///
     /// # Errors
-    /// If the log is damaged, lacks a segment, or belongs to another cluster.
+    /// If the last segment is damaged, or the log belongs to another cluster.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Self, LogError> {
-        let log_index = recovery::recover(&*disk, options.cluster, !options.read_only)?;
+        let mut log_index = recovery::recover(&*disk, options.cluster, !options.read_only)?;
+        log_index.fetched = fetched::list(&*disk)?;
         let reader = Reader { disk, log_index: Arc::new(Mutex::new(log_index)) };
         Ok(Self { reader, options, writing: Arc::default(), retiring: Arc::default() })
     }
@@ -213,6 +220,31 @@ impl Log {
         Ok(())
     }
 
+    /// Whether the active segment has entries.
+    #[must_use]
+    pub fn has_unsealed_entries(&self) -> bool {
+        let log_index = self.reader.log_index();
+        log_index.segments.last().is_some_and(|active| active.header.next < log_index.now.next)
+    }
+
+    /// Makes the next flush start a segment, unless the disk is full. The log can then be opened
+    /// whatever happens to the entries before.
+    ///
+    /// # Errors
+    /// `Failed` after an earlier error.
+    pub fn seal(&self) -> Result<(), LogError> {
+        let mut log_index = self.reader.log_index();
+        log_index.healthy()?;
+        log_index.seal();
+        Ok(())
+    }
+
+    /// The size after which a segment is closed.
+    #[must_use]
+    pub fn segment_bytes(&self) -> u64 {
+        self.options.segment_bytes
+    }
+
     /// Whether something waits for a flush.
     #[must_use]
     pub fn dirty(&self) -> bool {
@@ -223,8 +255,8 @@ impl Log {
     /// sync. A truncation needs another of each. Concurrent appends wait for the next flush.
     ///
     /// # Errors
-    /// Any error of the disk. Unflushed data may then be lost, and the log refuses all further
-    /// writes.
+    /// `NoSpace`, after which the call may be repeated. After any error of the disk, unflushed data
+    /// may be lost, and the log refuses all further writes.
     pub fn flush(&self) -> Result<(), LogError> {
         let _writing = lock(&self.writing);
         let mut left = self.reader.log_index().pending.len();
@@ -232,6 +264,15 @@ impl Log {
             let batch = {
                 let mut log_index = self.reader.log_index();
                 log_index.healthy()?;
+                if let Some(needed) = log_index.reserve_needed()
+                    && self.options.reserve_bytes > 0
+                {
+                    drop(log_index);
+                    if self.extend_reserve(needed) {
+                        continue;
+                    }
+                    return Err(LogError::NoSpace);
+                }
                 log_index.take()
             };
             let Some(batch) = batch else { break };
@@ -244,6 +285,7 @@ impl Log {
                 return Err(error);
             }
             self.reader.log_index().reuse(batch.bytes);
+            self.complete_reserve();
             left -= 1;
         }
         Ok(())
@@ -264,7 +306,8 @@ impl Log {
         if let Some((name, bytes, header)) = &active
             && !batch.header.gap
             && batch.header.next >= header.next
-            && bytes + size <= self.options.segment_bytes
+            && (!batch.seals && bytes + size <= self.options.segment_bytes
+                || !self.fits_new_segment(size))
         {
             self.reader.disk.append(name, &batch.bytes)?;
             if !injected(Bug::SegmentNotSynced) {
@@ -272,6 +315,9 @@ impl Log {
             }
             self.reader.log_index().flushed(batch, *bytes, self.options.cache_bytes);
             return Ok(());
+        }
+        if let Some((name, ..)) = &active {
+            self.release_reserve(name)?;
         }
         let sequence = active.map_or(1, |(_, _, header)| header.sequence + 1);
         let header = segment::SegmentHeader { sequence, ..batch.header.clone() };
@@ -285,7 +331,8 @@ impl Log {
         let offsets = Some(Offsets { first: header.next, at: Vec::new() });
         let mut log_index = self.reader.log_index();
         log_index.now.sequence = sequence;
-        log_index.segments.push(Segment { name, header, bytes: start, offsets, used: 0 });
+        log_index.is_active_damaged = false;
+        log_index.segments.push(Segment { offsets, ..Segment::new(name, header, start) });
         log_index.flushed(batch, start, self.options.cache_bytes);
         Ok(())
     }
@@ -296,10 +343,19 @@ impl Log {
         self.reader.disk.simulated_latency()
     }
 
-    /// Bytes of all segments.
+    /// Bytes of all segments and fetched entries.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.reader.log_index().segments.iter().map(|segment| segment.bytes).sum()
+        self.bytes_from(0)
+    }
+
+    /// Bytes of the files that begin at the entry `index` or later.
+    #[must_use]
+    pub fn bytes_from(&self, index: u64) -> u64 {
+        let log_index = self.reader.log_index();
+        let fetched = log_index.fetched.iter().map(|fetched| &fetched.file);
+        let files = fetched.chain(&log_index.segments);
+        files.filter(|file| file.header.next >= index).map(|file| file.bytes).sum()
     }
 
     /// Deletes the oldest segments that `retention` selects and that Raft has purged. Returns their
@@ -309,58 +365,88 @@ impl Log {
     /// If the disk fails. Some segments may have been deleted.
     pub fn delete_old_segments(&self, retention: &Retention) -> Result<usize, LogError> {
         let _retiring = lock(&self.retiring);
-        // The count stays valid without the lock: other threads only append, and the purged index
+        // The list stays valid without the lock: other threads only append, and the purged index
         // only grows.
         let expired = {
             let log_index = self.reader.log_index();
             let purged = log_index.now.purged.map_or(0, |purged| purged.index + 1);
             let needed_from = purged.min(retention.needed_from);
-            retention
-                .expired(&log_index.segments)
-                .take_while(|(end, _)| *end <= needed_from)
-                .count()
+            Retention { needed_from, ..*retention }.expired(&log_index)
         };
-        for _ in 0..expired {
-            let name = {
+        for Expired { name, .. } in &expired {
+            {
                 let mut log_index = self.reader.log_index();
-                let first = log_index.segments.remove(0);
+                log_index.fetched.retain(|fetched| fetched.file.name != *name);
+                log_index.segments.retain(|segment| segment.name != *name);
                 assert!(!log_index.segments.is_empty(), "the active segment is never deleted");
                 log_index.start =
-                    index::LogIndex::first_readable(&log_index.segments).max(log_index.start);
-                first.name
-            };
-            self.reader.disk.remove(&name)?;
+                    LogIndex::first_readable(&log_index.segments).max(log_index.start);
+            }
+            fetched::remove_if_present(&*self.reader.disk, name)?;
         }
-        Ok(expired)
+        Ok(expired.len())
     }
 
     /// Returns the new first index and the freed bytes if `retention` were applied, regardless of
     /// Raft's needs. Returns `None` if it selects no segment.
     #[must_use]
     pub fn surplus(&self, retention: &Retention) -> Option<(u64, u64)> {
-        let log_index = self.reader.log_index();
-        let expired = retention
-            .expired(&log_index.segments)
-            .take_while(|(end, _)| *end <= retention.needed_from);
-        expired.reduce(|(_, sum), (end, bytes)| (end, sum + bytes))
+        let expired = retention.expired(&self.reader.log_index());
+        let end = expired.iter().map(|file| file.end).max()?;
+        Some((end, expired.iter().map(|file| file.bytes).sum()))
     }
 }
 
+/// Returns the index of the first entry of the segment with these bytes, if its header is intact.
+#[must_use]
+pub fn first_index_of(segment: &[u8]) -> Option<u64> {
+    segment::SegmentHeader::read("", segment).ok()?.map(|(header, _)| header.next)
+}
+
+/// A file that retention deletes.
+struct Expired {
+    name: String,
+    /// The log's first index without this file, or 0 if no replay can use the file.
+    end: u64,
+    bytes: u64,
+}
+
 impl Retention {
-    /// Lists the segments that exceed the limits, oldest first and never the last one. Each item is
-    /// the log's first index without that segment, and the segment's bytes.
-    fn expired<'s>(&'s self, segments: &'s [Segment]) -> impl Iterator<Item = (u64, u64)> + 's {
-        let mut left: u64 = segments.iter().map(|segment| segment.bytes).sum();
-        // No replay can use the segments before a gap.
-        let last_gap = segments.iter().rposition(|segment| segment.header.gap).unwrap_or(0);
-        segments.windows(2).enumerate().map_while(move |(at, pair)| {
+    /// Lists the files that exceed the limits, oldest first and never the active segment.
+    fn expired(&self, log_index: &LogIndex) -> Vec<Expired> {
+        let (last_gap, first) = (log_index.last_gap(), log_index.first());
+        let file = |file: &Segment, end: u64, time: u64| {
+            (Expired { name: file.name.clone(), end, bytes: file.bytes }, time)
+        };
+        let mut fetched = log_index.fetched.iter().peekable();
+        let mut fetched_before = |start: u64| {
+            let earlier = std::iter::from_fn(|| fetched.next_if(|next| next.entries.end <= start));
+            let earlier = earlier.map(|fetched| {
+                let end = if fetched.entries.end <= first { 0 } else { fetched.entries.end };
+                file(&fetched.file, end, fetched.file.header.time)
+            });
+            earlier.collect::<Vec<_>>()
+        };
+        let before_gap = log_index.segments[..last_gap].iter().map(|segment| file(segment, 0, 0));
+        let mut files: Vec<_> = before_gap.chain(fetched_before(log_index.start)).collect();
+        for pair in log_index.segments[last_gap..].windows(2) {
             // Entries of the first segment end where any later one begins, or lower.
-            let [Segment { bytes, .. }, Segment { header: second, .. }] = pair else { return None };
+            let (end, time) = (pair[1].header.next, pair[1].header.time);
+            files.push(file(&pair[0], end, time));
+            files.extend(fetched_before(end));
+        }
+
+        let all = log_index.fetched.iter().map(|fetched| &fetched.file).chain(&log_index.segments);
+        let mut left: u64 = all.map(|file| file.bytes).sum();
+        let mut start = first;
+        let expired = files.into_iter().map_while(|(file, time)| {
             let large = self.bytes_max.is_some_and(|max| left > max);
-            let old = self.since.is_some_and(|since| second.time < since.0);
-            left -= bytes;
-            (large || old || at < last_gap).then_some((second.next, *bytes))
-        })
+            let old = self.since.is_some_and(|since| time < since.0);
+            let is_useless = file.end == 0 || start > first && file.end <= start;
+            (left, start) = (left - file.bytes, start.max(file.end));
+            (file.end <= self.needed_from && (large || old || is_useless)).then_some(file)
+        });
+        expired.collect()
     }
 }
 

@@ -73,7 +73,7 @@ impl HistoryError {
         match self {
             Self::Log(error) => error.damaged(),
             Self::Base { error, .. } | Self::Snapshot(error) => {
-                matches!(error, SnapshotError::Damaged(_))
+                matches!(error, SnapshotError::Damaged(_) | SnapshotError::Hash { .. })
             }
             Self::Record { error, .. } => !matches!(error, RecordError::Version(_)),
             Self::Chain { .. } => true,
@@ -128,6 +128,21 @@ impl LogReplay {
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    pub(crate) fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// The index of the entry that the next step folds.
+    pub(crate) fn next_index(&self) -> u64 {
+        self.next
+    }
+
+    /// Goes on after `state`, which must not be earlier than the next entry.
+    pub(crate) fn skip_to(&mut self, state: State) {
+        (self.next, self.state) = (state.view.index + 1, state);
+        self.ahead.clear();
     }
 
     /// Extends the replay to the entry at `through`, which must be committed.

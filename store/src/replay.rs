@@ -26,6 +26,8 @@ pub struct Replayed {
     pub chain: ChainHash,
     /// The number of entries folded, without those that the base snapshot covers.
     pub entries: u64,
+    /// The first and last revisions that were skipped, because their entries are damaged.
+    pub skipped: Vec<(Revision, Revision)>,
 }
 
 /// Opens the log on `disk` read-only. A torn write at its end is ignored.
@@ -37,7 +39,8 @@ pub fn open(disk: Arc<dyn Disk>) -> Result<Log, HistoryError> {
 }
 
 /// Applies the log from its start or from the snapshot `from` (see `History::beginning`), until
-/// `done` returns true or the log ends. Verifies the hash chain at each entry.
+/// `done` returns true or the log ends. Verifies the hash chain at each entry. After damaged
+/// entries it goes on from the next base snapshot, if there is one.
 ///
 /// It also applies entries that may be uncommitted. Use `done` to stop before them.
 ///
@@ -60,8 +63,15 @@ pub fn replay(
         }
     };
     let mut replay = LogReplay::new(reader.clone(), state, u64::MAX);
-    let mut entries = 0;
+    let (mut entries, mut skipped) = (0, Vec::new());
     while !done(replay.state()) {
+        if let Err(error) = replay.peek() {
+            let base = History::open(reader.clone())?.base_after_damage(&replay, error)?;
+            skipped.push((replay.state().view.revision.next(), base.state.view.revision));
+            chain = base.chain;
+            replay.skip_to(base.state);
+            continue;
+        }
         let Some(step) = replay.step()? else { break };
         chain = chain.then(&step.frame);
         if chain != step.chain {
@@ -69,7 +79,7 @@ pub fn replay(
         }
         entries += 1;
     }
-    Ok(Replayed { state: replay.state().clone(), chain, entries })
+    Ok(Replayed { state: replay.state().clone(), chain, entries, skipped })
 }
 
 /// One log entry with its commands and their changes, for display.
@@ -91,6 +101,8 @@ pub struct Line {
     pub membership: Bytes,
     /// The revisions it made: first and last; `None` if it changed nothing.
     pub revisions: Option<(Revision, Revision)>,
+    /// The number of entries directly before this one that were skipped because of damage.
+    pub damaged_before: u64,
     /// In the order in which they were applied.
     pub commands: Vec<CommandLine>,
 }
@@ -149,13 +161,23 @@ pub struct ChangeLine {
 /// An iterator that describes each entry of a log.
 pub struct Lines {
     replay: LogReplay,
+    /// Supplies the base snapshots from which the lines go on after damaged entries.
+    history: Option<History>,
 }
 
 impl Lines {
     /// Describes the entries that `replay` applies.
     #[must_use]
     pub fn new(replay: LogReplay) -> Self {
-        Self { replay }
+        Self { replay, history: None }
+    }
+
+    /// Goes on after damaged entries from the next base snapshot, if there is one.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn skipping_damage(self) -> Result<Self, HistoryError> {
+        Ok(Self { history: Some(History::open(self.replay.reader().clone())?), ..self })
     }
 
     /// Describes the whole log.
@@ -173,6 +195,13 @@ impl Lines {
     }
 
     fn line(&mut self) -> Result<Option<Line>, HistoryError> {
+        let next = self.replay.next_index();
+        if let Some(history) = &self.history {
+            while let Err(error) = self.replay.peek() {
+                let base = history.base_after_damage(&self.replay, error)?;
+                self.replay.skip_to(base.state);
+            }
+        }
         let before = self.replay.state().outcomes.clone();
         let Some(step) = self.replay.step()? else { return Ok(None) };
         let mut line = Line {
@@ -192,6 +221,7 @@ impl Lines {
                 .first()
                 .zip(step.events.last())
                 .map(|(first, last)| (first.revision, last.revision)),
+            damaged_before: step.frame.index - next,
             commands: Vec::new(),
         };
         let mut seen = BTreeSet::new();

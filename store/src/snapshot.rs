@@ -8,10 +8,10 @@ use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use crate::log::frame::ChainHash;
 use crate::state::State;
-use crate::view::StateHash;
+use crate::view::{StateHash, View};
 use model::command::CommandId;
 use model::revision::{Millis, Revision};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"RUTTERSN";
@@ -117,20 +117,7 @@ fn write_block(out: &mut dyn Write, block: &[u8]) -> io::Result<()> {
 /// # Errors
 /// If the snapshot is damaged.
 pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
-    let mut lead = [0; 16];
-    input.read_exact(&mut lead)?;
-    let timed = lead[8..12] == VERSION.to_le_bytes();
-    if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
-        return Err(SnapshotError::Version);
-    }
-    if lead[..8] != MAGIC
-        || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes()
-        || lead[12..] != [0; 4]
-    {
-        return Err(SnapshotError::Damaged(
-            "it does not begin with a snapshot's magic number and version",
-        ));
-    }
+    let timed = read_lead(input)?;
     let summary = read_block(input)?;
     let mut parts = Decoder(&summary);
     let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
@@ -161,6 +148,44 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
         return Err(SnapshotError::Hash { wanted, found });
     }
     Ok((state, chain))
+}
+
+/// Reads only the summary. The view has the snapshot's index, revision and time, but no objects.
+pub(crate) fn read_position(input: &mut dyn Read) -> Result<View, SnapshotError> {
+    read_lead(input)?;
+    let summary = read_block(input)?;
+    let mut parts = Decoder(&summary);
+    let mut view = View::default();
+    view.restored(parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
+    Ok(view)
+}
+
+/// Verifies the checksums of all blocks up to the end of `input`, without building the state.
+pub(crate) fn verify(input: &mut dyn BufRead) -> Result<(), SnapshotError> {
+    read_lead(input)?;
+    while !input.fill_buf()?.is_empty() {
+        read_block(input)?;
+    }
+    Ok(())
+}
+
+/// Checks the magic number and the version. Returns whether outcomes have timestamps.
+fn read_lead(input: &mut dyn Read) -> Result<bool, SnapshotError> {
+    let mut lead = [0; 16];
+    input.read_exact(&mut lead)?;
+    let timed = lead[8..12] == VERSION.to_le_bytes();
+    if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
+        return Err(SnapshotError::Version);
+    }
+    if lead[..8] != MAGIC
+        || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes()
+        || lead[12..] != [0; 4]
+    {
+        return Err(SnapshotError::Damaged(
+            "it does not begin with a snapshot's magic number and version",
+        ));
+    }
+    Ok(timed)
 }
 
 fn read_items(

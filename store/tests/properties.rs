@@ -2,7 +2,7 @@
 //! past views are unchanged.
 mod random_log;
 
-use model::command::{Entry, Outcome};
+use model::command::{Change, Condition, Entry, Outcome, Write};
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
@@ -384,4 +384,28 @@ fn history_before_the_retained_log_is_reported_as_not_retained() {
         history.replay_after(Revision(10)),
         Err(HistoryError::NotRetained { oldest: Revision(350) })
     ));
+}
+
+#[test]
+fn a_repeated_read_inside_an_entry_does_not_read_the_log_again() {
+    let put = |name: &str| {
+        let object =
+            serde_json::json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": name}});
+        let body = model::object::Body::new(&object, Default::default()).expect("a body");
+        let (key, change) = (model::object::key::Key::new("k", "", name), Change::Put(body));
+        Write { key, condition: Condition::Absent, change }
+    };
+    let commands = vec![store::testing::command(1, vec![put("a"), put("b")])];
+    let entries = [Entry::new(Millis(1), 1, commands)];
+    let (disk, _) = log_of(&entries, 1 << 20);
+    let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
+    let history = History::open(log.reader().clone()).expect("opens");
+    history.note(&fold(&entries).0, &[]);
+
+    let objects = || history.view_at(Revision(1)).expect("reads").map(|view| view.count("k", None));
+    assert_eq!(objects(), Some(1));
+    for name in disk.contents().keys() {
+        store::disk::Disk::remove(&disk, name).expect("it exists");
+    }
+    assert_eq!(objects(), Some(1));
 }

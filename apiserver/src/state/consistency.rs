@@ -94,7 +94,10 @@ async fn before_history(state: &ServerState, moment: &str) -> Status {
         .ok()
         .flatten()
         .map(|view| format!(", written at {}", view.time().rfc3339()));
-    let time = time.unwrap_or_default();
+    let mut time = time.unwrap_or_default();
+    if !state.member().damaged_entries().is_empty() {
+        time += "; later parts of this member's history are damaged";
+    }
     Status::new(
         410,
         "Expired",

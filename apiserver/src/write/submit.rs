@@ -90,6 +90,7 @@ async fn submit_command(
         Err(SubmitError::TooLarge(reason)) => {
             Err(Status::new(413, "RequestEntityTooLarge", reason))
         }
+        Err(SubmitError::NoSpace(reason)) => Err(Status::new(507, "InsufficientStorage", reason)),
         Err(SubmitError::Unavailable(reason)) => Err(Status::unavailable(reason)),
         Err(SubmitError::Unknown(reason)) => {
             let message = format!("Timeout: the write may or may not have happened: {reason}");

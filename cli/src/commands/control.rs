@@ -69,6 +69,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         advertise_api: flags.advertise_api.clone(),
         advertise_link: flags.advertise_link.clone(),
         keep: flags.retention.policy(),
+        limits: flags.retention.limits(),
         audit: Some(flags.audit.file(&flags.dir)),
         issuers: flags.authentication.authentication_config.clone(),
         webhook: flags.authentication.authentication_token_webhook_config_file.clone(),

@@ -48,6 +48,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
         }
         let mut shown = false;
         replay::entries(dir, flags.from, flags.to, &mut |entry| {
+            report_skipped(entry);
             output::print(output, entry, entry_text::format_entry);
             shown = true;
         })?;
@@ -73,6 +74,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
             if shown == 0 && flags.from.is_none() {
                 hint_at_earlier_entries(entry, output);
             }
+            report_skipped(entry);
             output::print(output, entry, entry_text::format_entry);
             after = entry["index"].as_u64().or(after);
             from = entry["last"].as_u64().or(from);
@@ -116,5 +118,14 @@ fn hint_at_earlier_entries(entry: &Value, output: Output) {
         (entry["first"].as_u64().filter(|first| *first > 1), output)
     {
         eprintln!("starting at revision {first}; for earlier entries: rutter log --from 1");
+    }
+}
+
+fn report_skipped(entry: &Value) {
+    if let Some(count) = entry["damagedBefore"].as_u64() {
+        eprintln!(
+            "{count} entries before index {} cannot be shown: the log is damaged",
+            entry["index"]
+        );
     }
 }

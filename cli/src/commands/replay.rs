@@ -34,8 +34,12 @@ pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
             Some(from) if from > 0 => format!(", starting from the snapshot at revision {from}"),
             _ => String::new(),
         };
+        let skipped = result["skipped"].as_array().into_iter().flatten().map(|revisions| {
+            format!("skipped revisions {} to {}: the log is damaged\n", revisions[0], revisions[1])
+        });
+        let skipped: String = skipped.collect();
         format!(
-            "revision {} at index {}, {} objects, state hash {}{base}\n",
+            "{skipped}revision {} at index {}, {} objects, state hash {}{base}\n",
             result["revision"],
             result["index"],
             result["objects"],
@@ -103,6 +107,10 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
 fn bad(shown: &str, error: &HistoryError) -> Failure {
     let next = match error {
         HistoryError::NotRetained { .. } => "give that revision or a later one with --from or --to",
+        HistoryError::Log(error) if error.damaged() => {
+            "use another member's log; or run this member for a while, so that it writes a base \
+             snapshot after the damage"
+        }
         _ => "use another member's log, which has the same history",
     };
     Failure::new(format!("{shown}: {error}"), next)
@@ -156,6 +164,16 @@ pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Val
     };
     let replayed =
         store::replay::replay(&log, Some(base), &mut |state| reached(state)).map_err(bad)?;
+    let skipped: Vec<_> = replayed.skipped.iter().map(|(first, last)| [first.0, last.0]).collect();
+    if let Some([first, last]) = skipped
+        .iter()
+        .find(|[first, last]| flags.to.is_some_and(|to| (*first..*last).contains(&to)))
+    {
+        return Err(Failure::new(
+            format!("{shown}: the entries of revisions {first} to {last} are damaged"),
+            "give another revision with --to, or use another member's log",
+        ));
+    }
     let view = replayed.state.view();
     Ok(json!({
         "from": from.0,
@@ -165,6 +183,7 @@ pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Val
         "hash": view.hash().to_string(),
         "chain": replayed.chain.to_string(),
         "entries": replayed.entries,
+        "skipped": skipped,
         "objects": view.all().count(),
     }))
 }
@@ -178,7 +197,8 @@ fn for_each_entry(
     each: &mut dyn FnMut(&Value),
 ) -> Result<(), HistoryError> {
     let committed = log.committed().map_or(0, |position| position.index);
-    for line in Lines::new(LogReplay::new(log.reader().clone(), base.state.clone(), u64::MAX)) {
+    let replay = LogReplay::new(log.reader().clone(), base.state.clone(), u64::MAX);
+    for line in Lines::new(replay).skipping_damage()? {
         let line = line?;
         if line.index > committed
             || line.revisions.is_some_and(|(first, _)| to.is_some_and(|to| first.0 > to))

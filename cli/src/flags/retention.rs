@@ -1,5 +1,5 @@
-//! The flags that set how much history a member retains.
-use control::config::RetentionPolicy;
+//! The flags that set how much history a member retains, and how much the cluster may store.
+use control::config::{RetentionPolicy, WriteLimits};
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -7,9 +7,19 @@ pub(crate) struct RetentionFlags {
     /// How long to keep history, such as 30d, 12h, 90m or `forever`. Default: 30d.
     #[arg(long, value_parser = parse_age)]
     keep_age: Option<Limit>,
-    /// How much history to keep, such as 32GiB, 500MiB or `all`. Default: 32GiB.
+    /// How much history to keep, such as 32GiB, 500MiB or `all`. Default: 32GiB. Less is kept
+    /// if the disk has little free space.
     #[arg(long, value_parser = parse_bytes)]
     keep_bytes: Option<Limit>,
+    /// How large all objects together may be, or `all`. Default: 2GiB.
+    #[arg(long, value_parser = parse_bytes)]
+    state_bytes: Option<Limit>,
+    /// How large the objects of one namespace may be, or `all`. Default: 512MiB.
+    #[arg(long, value_parser = parse_bytes)]
+    namespace_bytes: Option<Limit>,
+    /// How much one namespace may write in a day, or `all`. Default: 8GiB.
+    #[arg(long, value_parser = parse_bytes)]
+    namespace_daily_bytes: Option<Limit>,
 }
 
 /// A limit as typed and as parsed. `None` means unlimited.
@@ -33,9 +43,25 @@ impl RetentionFlags {
         RetentionPolicy { age, bytes, ..default }
     }
 
+    pub(crate) fn limits(&self) -> WriteLimits {
+        let default = WriteLimits::default();
+        let or = |flag: &Option<Limit>, default| flag.as_ref().map_or(default, |limit| limit.value);
+        WriteLimits {
+            state_bytes: or(&self.state_bytes, default.state_bytes),
+            namespace_bytes: or(&self.namespace_bytes, default.namespace_bytes),
+            namespace_daily_bytes: or(&self.namespace_daily_bytes, default.namespace_daily_bytes),
+        }
+    }
+
     /// The same flags for a child process.
     pub(crate) fn arguments(&self) -> Vec<String> {
-        let flags = [("--keep-age", &self.keep_age), ("--keep-bytes", &self.keep_bytes)];
+        let flags = [
+            ("--keep-age", &self.keep_age),
+            ("--keep-bytes", &self.keep_bytes),
+            ("--state-bytes", &self.state_bytes),
+            ("--namespace-bytes", &self.namespace_bytes),
+            ("--namespace-daily-bytes", &self.namespace_daily_bytes),
+        ];
         let present = flags
             .into_iter()
             .filter_map(|(flag, bound)| Some([flag.to_owned(), bound.as_ref()?.typed.clone()]));
@@ -107,7 +133,7 @@ mod tests {
         for bad in ["", "1", "0MiB", "1KiB", "all of it", "99999999999TiB"] {
             assert!(parse_bytes(bad).is_err(), "{bad}");
         }
-        let flags = RetentionFlags { keep_age: parse_age("1h").ok(), keep_bytes: None };
+        let flags = RetentionFlags { keep_age: parse_age("1h").ok(), ..RetentionFlags::default() };
         assert_eq!(flags.arguments(), ["--keep-age", "1h"]);
         assert_eq!(
             (flags.policy().age, flags.policy().bytes),

@@ -148,7 +148,12 @@ impl Members {
     }
 
     pub(crate) fn printed(&self, name: &str) -> String {
-        std::fs::read_to_string(self.output_path(name)).unwrap_or_default()
+        let path = self.output_path(name);
+        if path.is_file() {
+            std::fs::read_to_string(path).unwrap_or_default()
+        } else {
+            String::new()
+        }
     }
 
     /// Stops the member with SIGKILL or SIGTERM.

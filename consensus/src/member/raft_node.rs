@@ -5,13 +5,15 @@ use crate::membership::{ChangeError, MembershipEntry, change, members_of};
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
 use crate::raft::state_machine::{Raft, SnapshotStore};
-use crate::raft::types::{MemberInfo, Types};
+use crate::raft::types::MemberInfo;
 use crate::read_index::{ReadIndexClient, Unavailable};
 use crate::rpc::codec::{MembershipChange, Request, Response};
 use crate::rpc::server::RpcServer;
 use crate::state::{Health, MemberState};
-use crate::submit::Submitter;
+use crate::submit::{SubmitError, Submitter};
+use crate::write_limits::admit;
 use bytes::Bytes;
+use model::command::{Command, Outcome};
 use model::revision::Revision;
 use openraft_rt::WatchReceiver;
 use std::collections::BTreeMap;
@@ -69,7 +71,7 @@ pub(crate) struct RaftNode {
     pub(super) submitter: Submitter,
     pub(super) reader: ReadIndexClient,
     pub(super) server: RpcServer,
-    pub(super) _metrics: rt::monitor::Registration,
+    pub(super) _metrics: [rt::monitor::Registration; 2],
 }
 
 impl RaftNode {
@@ -179,23 +181,41 @@ impl RaftNode {
     /// Returns at most `LOG_LINES_MAX` entries from index `from` to `to` inclusive, including those
     /// that Raft has purged.
     pub(crate) fn log(&self, from: u64, to: u64) -> Result<Vec<LogLine>, Unavailable> {
-        lines(self.log.store().reader(), from, to).map_err(|error| {
-            self.shared.check_damage(&error);
-            Unavailable(error.to_string())
-        })
+        lines(self.log.store().reader(), from, to).map_err(|error| Unavailable(error.to_string()))
+    }
+
+    /// Submits a command, if the limits admit it.
+    pub(crate) async fn submit(
+        &self,
+        command: Command,
+        epoch: Option<u64>,
+    ) -> Result<Outcome, SubmitError> {
+        let _admitted = admit(&self.shared, &command)?;
+        self.submitter.submit(command, epoch).await
+    }
+
+    /// Submits those of the independent commands that the limits admit. Returns all results.
+    pub(crate) async fn submit_all(
+        &self,
+        mut commands: Vec<Command>,
+        epoch: Option<u64>,
+    ) -> Vec<Result<Outcome, SubmitError>> {
+        let mut admissions = Vec::with_capacity(commands.len());
+        commands.retain(|command| {
+            admissions.push(admit(&self.shared, command));
+            admissions.last().is_some_and(Result::is_ok)
+        });
+        let mut results = self.submitter.submit_all(&commands, epoch).await.into_iter();
+        let result = |admission: Result<_, SubmitError>| {
+            admission.and_then(|_| results.next().expect("each submitted command has a result"))
+        };
+        admissions.into_iter().map(result).collect()
     }
 
     /// Writes a checkpoint of the applied state and waits until it is durable.
     pub(crate) async fn checkpoint(&self) -> Result<(), Unavailable> {
-        let unavailable = |error: &dyn std::fmt::Display| Unavailable(error.to_string());
-        let applied = self.shared.applied.reached();
-        self.snapshots.request_checkpoint();
-        self.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
-        let made = self.raft.wait(Some(MEMBERSHIP_WAIT_MAX));
-        let done = |metrics: &openraft::RaftMetrics<Types>| {
-            metrics.snapshot.is_some_and(|made| made.index >= applied)
-        };
-        made.metrics(done, "a checkpoint").await.map(|_| ()).map_err(|error| unavailable(&error))
+        let made = self.snapshots.seal_and_checkpoint(&self.raft, &self.shared).await;
+        made.map_err(|error| Unavailable(error.to_string()))
     }
 
     pub(crate) async fn stop(&self) {

@@ -1,7 +1,10 @@
 //! Starts openraft with its log storage, state machine and network, and the member's background
 //! tasks.
 use crate::config::Tuning;
+use crate::disk_space::{self, AlarmTask};
 use crate::divergence::{self, marker};
+use crate::history::fetch::Fetcher;
+use crate::history::maintenance::{Maintenance, Schedule};
 use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::raft_node::RaftNode;
 use crate::raft::log_storage::LogStorage;
@@ -26,6 +29,7 @@ use store::history::History;
 use store::log::error::LogError;
 
 /// The parts that a member needs to start.
+#[derive(Clone)]
 pub struct Options {
     /// The member's identity. No other member may use its id, even after its removal.
     pub info: MemberInfo,
@@ -96,14 +100,12 @@ impl RaftNode {
         }
         let history = History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
         let shared = Arc::new(
-            MemberState::new(history.clone(), disk.clone(), tuning.ring_events).of(info.id),
+            MemberState::new(history.clone(), disk.clone(), tuning.ring_events)
+                .of(info.id)
+                .limited_by(tuning.limits),
         );
-        let snapshots = SnapshotStore::new(
-            Checkpoints::new(disk, checkpoints),
-            log.clone(),
-            history.clone(),
-            tuning,
-        );
+        let snapshots =
+            SnapshotStore::new(Checkpoints::new(disk, checkpoints), log.clone(), history, tuning);
         let machine = StateMachine::open(shared.clone(), snapshots.clone()).map_err(start_error)?;
         if let Health::Outdated(error) = shared.health() {
             return Err(StartError::Outdated(error));
@@ -135,17 +137,10 @@ impl RaftNode {
             "compare states",
             divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()),
         );
-        let _metrics = crate::metrics::gauges::register(info.id, &shared, &raft, &inner);
-        let retention = RetentionTask {
-            shared: shared.clone(),
-            raft: raft.clone(),
-            log: inner,
-            history,
-            snapshots: snapshots.clone(),
-            keep: tuning.keep,
-            entries_behind: tuning.entries_behind,
-        };
-        rt::spawn("retention", retention.run());
+        let _metrics = [
+            crate::metrics::gauges::register(info.id, &shared, &raft, &inner),
+            start_storage_tasks(info.id, &shared, &raft, &peers, &snapshots).await,
+        ];
         let server = RpcServer {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -154,9 +149,40 @@ impl RaftNode {
             streams: Arc::default(),
             incoming: Arc::default(),
             tick_pause,
+            log: inner,
+            part_bytes: tuning.snapshot_part_bytes,
         };
         Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server, _metrics })
     }
+}
+
+/// Starts retention, maintenance and the alarm for a full disk, and registers their metrics.
+async fn start_storage_tasks(
+    me: u64,
+    shared: &Arc<MemberState>,
+    raft: &Raft,
+    peers: &Peers,
+    snapshots: &SnapshotStore,
+) -> rt::monitor::Registration {
+    let SnapshotStore { log, history, tuning, .. } = snapshots.clone();
+    disk_space::measure(shared, &log).await;
+    let metrics = crate::storage_metrics::register(shared, &log, snapshots);
+    let maintenance = Maintenance {
+        me,
+        shared: shared.clone(),
+        raft: raft.clone(),
+        log: log.clone(),
+        history: history.clone(),
+        snapshots: snapshots.clone(),
+        tuning,
+        fetcher: Fetcher::new(peers.clone(), log.clone(), history),
+        schedule: Schedule::new(&tuning),
+    };
+    rt::spawn("retention", RetentionTask::new(&maintenance).run(maintenance));
+
+    let (shared, raft, peers) = (shared.clone(), raft.clone(), peers.clone());
+    rt::spawn("disk alarm", AlarmTask { me, shared, raft, peers, log }.run());
+    metrics
 }
 
 /// Separates lost data from other errors, because an operator must treat them differently.

@@ -1,13 +1,16 @@
 //! Group commit. One thread flushes all appended entries and notifies their callers; entries that
 //! arrive meanwhile form the next batch. It uses no timer, and a slow disk blocks only this thread.
+use crate::disk_space;
+use crate::limits::NO_SPACE_PAUSE;
 use crate::raft::types::Types;
 use crate::state::{Health, MemberState};
 use openraft::storage::IOFlushed;
 use std::io;
 use std::sync::Arc;
 use store::log::Log;
+use store::log::error::LogError;
 use store::work_queue::WorkQueue;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 /// A caller to notify when all earlier appends are durable.
 pub(crate) enum FlushWaiter {
@@ -32,6 +35,29 @@ impl FlushWaiter {
 /// The callers that wait for the next flush.
 pub(crate) type FlushQueue = WorkQueue<FlushWaiter>;
 
+/// Times the pauses between attempts on a full disk, because the flush thread has no timers.
+pub(crate) struct Pauses(mpsc::UnboundedSender<oneshot::Sender<()>>);
+
+impl Pauses {
+    pub(crate) fn start() -> Self {
+        let (sender, mut requests) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
+        rt::spawn("flush pauses", async move {
+            while let Some(request) = requests.recv().await {
+                rt::sleep(NO_SPACE_PAUSE).await;
+                drop(request);
+            }
+        });
+        Self(sender)
+    }
+
+    async fn wait(&self) {
+        let (request, ended) = oneshot::channel();
+        // The pause ends when the request is dropped, also if the task has ended.
+        let _ = self.0.send(request);
+        let _ = ended.await;
+    }
+}
+
 /// Registers a caller for the next flush. If the disk has failed, the caller gets the error at
 /// once.
 pub(crate) fn wait(queue: &FlushQueue, waiting: FlushWaiter) {
@@ -48,13 +74,24 @@ pub(crate) async fn until_durable(queue: &FlushQueue) -> io::Result<()> {
 }
 
 /// Flushes until the queue is closed. If the disk fails, the member becomes unhealthy and all later
-/// flushes fail.
-pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, shared: Arc<MemberState>) {
+/// flushes fail. If it is full and the reserve is used up, the flush waits for space.
+pub(crate) async fn run(
+    queue: Arc<FlushQueue>,
+    log: Log,
+    shared: Arc<MemberState>,
+    pauses: Pauses,
+) {
     loop {
         let waiting = queue.next().await;
         let last = waiting.is_empty();
         shared.metrics.begin_sync();
-        let result = log.flush();
+        let mut result = log.flush();
+        disk_space::note(&shared, &log);
+        while result == Err(LogError::NoSpace) && shared.unhealthy_reason().is_none() {
+            pauses.wait().await;
+            result = log.flush();
+            disk_space::note(&shared, &log);
+        }
         let latency = log.simulated_latency();
         if !latency.is_zero() {
             rt::sleep(latency).await;

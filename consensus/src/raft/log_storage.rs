@@ -52,7 +52,8 @@ impl LogStorage {
         shared: Arc<MemberState>,
     ) -> Self {
         let queue = snapshots.flush_queue.clone();
-        rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), shared.clone()));
+        let pauses = flush::Pauses::start();
+        rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), shared.clone(), pauses));
         Self { inner, snapshots, queue: Arc::new(FlushQueueGuard(queue)), tuning, shared }
     }
 
@@ -74,7 +75,13 @@ impl LogStorage {
     pub(crate) fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
         let found = self.inner.reader().entries(start, end, bytes_max);
-        let found = found.inspect_err(|error| self.shared.check_damage(error)).map_err(io_error)?;
+        // A start is repeated without the damaged entries if the checkpoint includes them.
+        let found = found.inspect_err(|error| {
+            if start > self.snapshots.index() {
+                self.shared.check_damage(error);
+            }
+        });
+        let found = found.map_err(io_error)?;
         found.into_iter().map(|(frame, _)| entry_of(frame)).collect()
     }
 }
@@ -145,7 +152,19 @@ impl RaftLogReader<Types> for LogStorage {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, APPEND_BYTES_MAX)
+        let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
+        match self.inner.reader().entries(start, end, APPEND_BYTES_MAX) {
+            Ok(found) => found.into_iter().map(|(frame, _)| entry_of(frame)).collect(),
+            // This member no longer needs these entries. The follower gets heartbeats until they
+            // are purged, and then a snapshot.
+            Err(error) if error.damaged() && start <= self.shared.applied.reached() => {
+                Ok(Vec::new())
+            }
+            Err(error) => {
+                self.shared.check_damage(&error);
+                Err(io_error(error))
+            }
+        }
     }
 
     /// Reads in batches, because after a restart the range is the whole log since the checkpoint.

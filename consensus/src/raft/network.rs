@@ -1,6 +1,6 @@
 //! The client side of requests to other members. Implements openraft's network over `Transport`.
 use crate::limits::{APPEND_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, SNAPSHOT_CHUNK_WAIT_MAX};
-use crate::raft::types::{MemberInfo, Membership, Snapshot, Types, Vote};
+use crate::raft::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
 use crate::rpc::codec::{
@@ -94,6 +94,11 @@ impl Peers {
             }
             Ok(response)
         }
+    }
+
+    fn is_damaged_after(&self, previous: Option<LogId>) -> bool {
+        let next = previous.map_or(0, |previous| previous.index + 1);
+        self.shared.history().is_some_and(|history| history.reader().is_unpurged_and_missing(next))
     }
 
     pub(crate) fn call_id(
@@ -273,12 +278,19 @@ impl RaftNetworkV2<Types> for Peer {
         let answers = input.map(move |rpc| {
             let previous = rpc.prev_log_id;
             let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
+            // Raft purges no entries that a stream waits for, so the stream must end.
+            let is_stuck = rpc.entries.is_empty() && peers.is_damaged_after(previous);
             let load = in_flight.load(&rpc.entries);
             let response = append(peers.clone(), info.clone(), rpc, (stream, sequence), load.limit);
             sequence += 1;
             async move {
                 let response = response.await;
                 drop(load);
+                if is_stuck {
+                    return Err(RPCError::Network(NetworkError::from_string(
+                        "the entries are damaged",
+                    )));
+                }
                 match response? {
                     AppendEntriesResponse::Conflict if previous.is_none() => {
                         Err(unexpected_response())

@@ -2,27 +2,28 @@
 //! the new view, the watch events and the outcomes. The same entries produce the same state on
 //! every member.
 use crate::config::Tuning;
-use crate::limits::APPLY_BATCH_ENTRIES_MAX;
+use crate::limits::{APPLY_BATCH_ENTRIES_MAX, MEMBERSHIP_WAIT_MAX, SEAL_WAIT_MAX};
 use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::{
     Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
 };
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
-use crate::snapshot::rebuild::{rebuild, save_base};
+use crate::snapshot::rebuild::{rebuild, save_base, skip_damage};
 use crate::state::{Health, MemberState};
 use futures::{FutureExt, Stream, StreamExt};
 use model::cluster::{self, Format};
 use model::command::{CommandId, Outcome};
 use model::injected_bugs::Bug;
 use model::record::RecordError;
+use model::revision::Millis;
 use model::watch_event::WatchEvent;
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft_rt::WatchSender as _;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::{apply_entry, outcome};
 use store::history::History;
@@ -45,13 +46,15 @@ pub(crate) struct StateMachine {
 #[derive(Clone)]
 pub(crate) struct SnapshotStore {
     checkpoints: Checkpoints,
-    log: store::log::Log,
+    pub(crate) log: store::log::Log,
     pub(crate) flush_queue: Arc<FlushQueue>,
-    history: History,
-    tuning: Tuning,
+    pub(crate) history: History,
+    pub(crate) tuning: Tuning,
     newest: Arc<Mutex<Option<StateSnapshot>>>,
     /// A checkpoint was requested.
     checkpoint_requested: Arc<AtomicBool>,
+    /// The log's time at the newest checkpoint that was saved, or else at this member's start.
+    saved_time: Arc<AtomicU64>,
 }
 
 impl SnapshotStore {
@@ -69,6 +72,7 @@ impl SnapshotStore {
             tuning,
             newest: Arc::default(),
             checkpoint_requested: Arc::default(),
+            saved_time: Arc::new(AtomicU64::new(rt::wall().0)),
         }
     }
 
@@ -85,7 +89,44 @@ impl SnapshotStore {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn index(&self) -> u64 {
+    pub(crate) fn saved_time(&self) -> Millis {
+        Millis(self.saved_time.load(Ordering::Relaxed))
+    }
+
+    /// Seals the active segment and writes a checkpoint that includes its entries. A start then
+    /// needs none of them.
+    pub(crate) async fn seal_and_checkpoint(
+        &self,
+        raft: &Raft,
+        shared: &MemberState,
+    ) -> io::Result<()> {
+        if self.log.has_unsealed_entries() {
+            self.log.seal().map_err(io::Error::other)?;
+        }
+        let last = self.log.reader().next().saturating_sub(1);
+        until_durable(&self.flush_queue).await?;
+        // Without a quorum, the last entries may never be committed.
+        rt::timeout(SEAL_WAIT_MAX, shared.applied.wait(last)).await;
+
+        let applied = shared.applied.reached();
+        let is_done = |metrics: &openraft::RaftMetrics<Types>| {
+            metrics.snapshot.map_or(0, |made| made.index) >= applied
+        };
+        // Raft ignores the request while it builds an earlier checkpoint.
+        let deadline = rt::now().after(MEMBERSHIP_WAIT_MAX);
+        loop {
+            self.request_checkpoint();
+            raft.trigger().snapshot().await.map_err(io::Error::other)?;
+            match raft.wait(Some(SEAL_WAIT_MAX)).metrics(is_done, "a checkpoint").await {
+                Ok(_) => return Ok(()),
+                Err(error) if rt::now() >= deadline => return Err(io::Error::other(error)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// The log index of the newest checkpoint, or 0.
+    pub(crate) fn index(&self) -> u64 {
         self.newest().and_then(|snapshot| snapshot.meta.last_log_id).map_or(0, |last| last.index)
     }
 
@@ -108,7 +149,11 @@ impl SnapshotStore {
         until_durable(&self.flush_queue).await?;
         // Save first: Raft purges the entries that `newest` covers, and a restart without the
         // checkpoint would be slow.
-        let saving = self.checkpoints.clone().save(snapshot.clone()).map(|saved| {
+        let (saved_time, time) = (self.saved_time.clone(), snapshot.state.view().time());
+        let saving = self.checkpoints.clone().save(snapshot.clone()).map(move |saved| {
+            if saved.is_ok() {
+                saved_time.store(time.0, Ordering::Relaxed);
+            }
             if let Err(error) = saved {
                 tracing::warn!(
                     %error,
@@ -184,6 +229,10 @@ impl StateMachine {
             })
             .ok()
             .flatten();
+        if let Some(newest) = &newest {
+            snapshots.saved_time.store(newest.state.view().time().0, Ordering::Relaxed);
+        }
+        let newest = skip_damage(&snapshots.log, &snapshots.history, newest)?;
         let newest = rebuild(&snapshots.log, &snapshots.history, newest.as_ref())?.or(newest);
         let mut machine = Self {
             shared,
@@ -205,6 +254,7 @@ impl StateMachine {
         let members = snapshot.meta.last_membership.nodes().map(|(id, _)| *id).collect();
         self.shared.set_members(snapshot.highest_member, members);
         self.state = snapshot.state.clone();
+        self.shared.sizes.reset(&self.state.view());
         self.applied = snapshot.meta.last_log_id;
         self.membership = snapshot.meta.last_membership.clone();
         self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -268,6 +318,7 @@ impl StateMachine {
         }
         assert_eq!(commands.len(), applied.outcomes.len(), "each command has one outcome");
         self.note(&applied.events);
+        self.shared.sizes.note(&applied.events);
         batch.events.extend(applied.events);
         if !self.shared.pending.is_empty() {
             batch.outcomes.extend(commands.iter().map(|command| command.id).zip(applied.outcomes));

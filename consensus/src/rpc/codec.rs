@@ -2,12 +2,14 @@
 //!
 //! Version 1 has a version byte, a kind byte, then little-endian numbers. Log records are copied
 //! unchanged, and only rare messages use JSON. The decoder checks every length.
+use crate::disk_space::DiskLevel;
 use crate::raft::types::{
     Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// The codec's version, the first byte of every frame.
 pub(crate) const VERSION: u8 = 1;
@@ -72,6 +74,15 @@ pub(crate) enum Request {
         record: Bytes,
     },
     ReadIndex,
+    /// Asks for the last of these old entries.
+    Entries(Range<u64>),
+    /// Asks for a part of the newest base snapshot at one of these indexes.
+    Base {
+        indexes: Range<u64>,
+        offset: u64,
+    },
+    /// The sender's disk is full, and the cluster's writes must be limited to this level.
+    DiskFull(DiskLevel),
     Change(MembershipChange),
     /// Asks for the member's state hash at this log index.
     Hash {
@@ -89,6 +100,15 @@ pub(crate) enum Response {
     Appended,
     AppendedPart(Option<LogId>),
     Conflict,
+    /// An encoded `Excerpt`, or nothing.
+    Entries(Bytes),
+    /// A part of a base snapshot's file. It is empty after the file's end.
+    Base {
+        index: u64,
+        part: Bytes,
+    },
+    /// The level of the member's own disk.
+    DiskLevel(DiskLevel),
     HigherVote(Vote),
     Voted {
         vote: Vote,
@@ -252,6 +272,15 @@ impl Decoder {
         self.array().map(u64::from_le_bytes)
     }
 
+    fn disk_level(&mut self) -> Result<DiskLevel, Malformed> {
+        match self.number()? {
+            0 => Ok(DiskLevel::Available),
+            1 => Ok(DiskLevel::Full),
+            2 => Ok(DiskLevel::ReserveLow),
+            _ => Err(Malformed("an unknown level of disk space")),
+        }
+    }
+
     fn hash(&mut self) -> Result<u128, Malformed> {
         self.array().map(u128::from_le_bytes)
     }
@@ -353,6 +382,13 @@ pub(crate) fn encode_request(request: &Request) -> Bytes {
                 Encoder::new(6, 32 + record.len()).flag(epoch.is_some()).number(epoch.unwrap_or(0));
             out.bytes(record).done()
         }
+        Request::Entries(indexes) => {
+            Encoder::new(20, 16).number(indexes.start).number(indexes.end).done()
+        }
+        Request::Base { indexes, offset } => {
+            Encoder::new(21, 24).number(indexes.start).number(indexes.end).number(*offset).done()
+        }
+        Request::DiskFull(level) => Encoder::new(22, 8).number(*level as u64).done(),
         Request::ReadIndex => Encoder::new(7, 0).done(),
         // Numbers and strings always have a JSON form.
         Request::Change(change) => {
@@ -408,6 +444,9 @@ pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
             Request::Forward { epoch: flag.then_some(epoch), record: input.bytes()? }
         }
         7 => Request::ReadIndex,
+        20 => Request::Entries(input.number()?..input.number()?),
+        21 => Request::Base { indexes: input.number()?..input.number()?, offset: input.number()? },
+        22 => Request::DiskFull(input.disk_level()?),
         8 => Request::Change(
             serde_json::from_slice(&input.bytes()?)
                 .map_err(|_| Malformed("invalid membership change"))?,
@@ -423,6 +462,11 @@ pub(crate) fn encode_response(response: &Response) -> Bytes {
     match response {
         Response::Appended => Encoder::new(1, 0).done(),
         Response::AppendedPart(last) => Encoder::new(2, 24).log_id(last.as_ref()).done(),
+        Response::Entries(bytes) => Encoder::new(20, 8 + bytes.len()).bytes(bytes).done(),
+        Response::Base { index, part } => {
+            Encoder::new(21, 16 + part.len()).number(*index).bytes(part).done()
+        }
+        Response::DiskLevel(level) => Encoder::new(22, 8).number(*level as u64).done(),
         Response::Conflict => Encoder::new(3, 0).done(),
         Response::HigherVote(vote) => Encoder::new(4, 24).vote(vote).done(),
         Response::Voted { vote, granted, last } => {
@@ -472,6 +516,9 @@ pub(crate) fn decode_response(frame: Bytes) -> Result<Response, Malformed> {
         14 => Response::Refused(input.text()?),
         15 => Response::Acknowledged,
         16 => Response::Removed,
+        20 => Response::Entries(input.bytes()?),
+        21 => Response::Base { index: input.number()?, part: input.bytes()? },
+        22 => Response::DiskLevel(input.disk_level()?),
         _ => return Err(Malformed("an answer of unknown kind")),
     };
     input.end(response)

@@ -1,4 +1,6 @@
 //! The server side of requests from other members. It validates each request and always responds.
+use crate::disk_space;
+use crate::history::fetch::{serve_base, serve_entries};
 use crate::limits::READ_ROUND_MAX;
 use crate::membership::{ChangeError, change};
 use crate::raft::state_machine::Raft;
@@ -33,6 +35,9 @@ pub(crate) struct RpcServer {
     pub(crate) streams: Arc<AppendOrder>,
     pub(crate) incoming: Arc<SnapshotReceiver>,
     pub(crate) tick_pause: TickPause,
+    pub(crate) log: store::log::Log,
+    /// Bytes of history in one response.
+    pub(crate) part_bytes: usize,
 }
 
 fn refused(error: impl Display) -> Response {
@@ -109,6 +114,18 @@ impl RpcServer {
                 Ok(index) => Response::ReadIndex { index },
                 Err(error) => Response::NotAccepted(error),
             },
+            Request::Entries(indexes) => {
+                serve_entries(&self.shared, indexes, self.part_bytes).await
+            }
+            Request::Base { indexes, offset } => {
+                serve_base(&self.shared, indexes, offset, self.part_bytes).await
+            }
+            Request::DiskFull(level) => {
+                self.shared.disk_alarms.receive(from, level);
+                // The members may share one disk.
+                disk_space::measure(&self.shared, &self.log).await;
+                Response::DiskLevel(self.shared.disk_alarms.own())
+            }
             Request::Change(wanted) => self.change(wanted).await,
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
@@ -117,23 +134,22 @@ impl RpcServer {
                     self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).at(index);
                 Response::Hash { hash: hash.map(|hash| hash.0) }
             }
-            Request::MajorityHash { index, hash } => {
-                let theirs = StateHash(hash);
-                let known = self
-                    .shared
-                    .hashes
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .expect(index, theirs);
-                if let Err(own) = known {
-                    self.shared.mark_unhealthy(Health::Diverged {
-                        index,
-                        reason: format!("{own} here, {theirs} on a majority"),
-                    });
-                }
-                Response::Acknowledged
-            }
+            Request::MajorityHash { index, hash } => self.compare(index, hash),
         }
+    }
+
+    /// Stops this member if its hash at `index` is not the `hash` of a majority.
+    fn compare(&self, index: u64, hash: u128) -> Response {
+        let theirs = StateHash(hash);
+        let known =
+            self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).expect(index, theirs);
+        if let Err(own) = known {
+            self.shared.mark_unhealthy(Health::Diverged {
+                index,
+                reason: format!("{own} here, {theirs} on a majority"),
+            });
+        }
+        Response::Acknowledged
     }
 
     async fn append(&self, from: u64, append: AppendRequest) -> Response {

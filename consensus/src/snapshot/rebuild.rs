@@ -11,6 +11,29 @@ use store::base_snapshot::BaseSnapshot;
 use store::history::History;
 use store::log::Log;
 
+/// Returns a state that includes all entries that are known to be damaged: `newest`, or else a base
+/// snapshot. Then purges these entries, so that Raft never reads them.
+///
+/// # Errors
+/// The damage, if there is no such state.
+pub(crate) fn skip_damage(
+    log: &Log,
+    history: &History,
+    newest: Option<StateSnapshot>,
+) -> io::Result<Option<StateSnapshot>> {
+    let Some((last, error)) = log.reader().last_damaged() else { return Ok(newest) };
+    let snapshot = match newest.filter(|newest| last_index(newest) >= Some(last.index)) {
+        Some(newest) => newest,
+        None => {
+            let base = history.base_after(last.index).map_err(io_error)?;
+            let base = base.ok_or_else(|| io::Error::other(error))?;
+            StateSnapshot::of(base.state, base.chain, &base.note)?
+        }
+    };
+    log.purge(last, None).map_err(io::Error::other)?;
+    Ok(Some(snapshot))
+}
+
 /// Rebuilds the state at the last purged entry. Returns `None` if `newest` already covers that
 /// entry.
 ///
@@ -113,4 +136,13 @@ pub(crate) fn io_error(error: store::log_replay::HistoryError) -> io::Error {
         store::log_replay::HistoryError::Log(error) => io::Error::other(error),
         error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
     }
+}
+
+/// Runs work with the disk on a blocking thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    name: &'static str,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let done = rt::blocking(name, work).await;
+    done.map_err(|_| io::Error::other(format!("the task `{name}` was stopped")))?
 }

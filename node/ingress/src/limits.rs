@@ -24,3 +24,7 @@ pub(super) const API_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest pause after a failure. Each further failure doubles the pause.
 pub(super) const RETRY_FIRST: Duration = Duration::from_millis(100);
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
+/// A Service with at most this many backends gets all its endpoints in each of them. The backends
+/// of a namespace's other Services share `ENDPOINTS_SHARED` endpoints.
+pub(super) const BACKENDS_COMPLETE: usize = 8;
+pub(super) const ENDPOINTS_SHARED: usize = 32_768;

@@ -123,13 +123,17 @@ fn resolve_backends(
     index: &EndpointIndex,
     cluster_ips: bool,
 ) -> BTreeMap<String, BackendEndpoints> {
-    let backends = table.backends.iter().filter_map(|(name, backend)| {
-        let endpoints = index.endpoints(&backend.service, &backend.port);
-        let cluster_address = backend.cluster_address.filter(|_| cluster_ips);
-        (!endpoints.is_empty()).then(|| {
-            (name.clone(), BackendEndpoints { endpoints, http2: backend.http2, cluster_address })
-        })
-    });
+    let endpoints = index.of_backends(&table.backends.values().collect::<Vec<_>>());
+    let backends =
+        table.backends.iter().zip(endpoints).filter_map(|((name, backend), endpoints)| {
+            let cluster_address = backend.cluster_address.filter(|_| cluster_ips);
+            (!endpoints.is_empty()).then(|| {
+                (
+                    name.clone(),
+                    BackendEndpoints { endpoints, http2: backend.http2, cluster_address },
+                )
+            })
+        });
     backends.collect()
 }
 

@@ -25,7 +25,7 @@ pub fn main(target: Option<&str>) -> i32 {
     if let Some(other) = target {
         return match fetch(other) {
             Ok(page) => {
-                print!("{page}");
+                println!("{}", page.trim_end_matches('\n'));
                 0
             }
             Err(error) => {

@@ -1,5 +1,8 @@
 //! Implements the agent's interfaces on Linux: runtimes and their shim, images, the pod network,
 //! Service proxies, the DNS server and volumes. It takes no decisions about pods.
+#[macro_use]
+mod print;
+
 pub mod agent;
 mod conntrack;
 mod context;

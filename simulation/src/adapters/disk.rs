@@ -8,12 +8,15 @@ use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::disk::{Disk, DiskError};
+use store::disk::{Disk, DiskError, DiskSpace};
 
 /// The unit of atomic writes. A torn write loses whole blocks, or keeps only a prefix of its bytes.
 const BLOCK_BYTES: usize = 512;
+/// The size that a disk reports.
+const TOTAL_BYTES: u64 = 64 << 30;
 /// A disk device. It outlives the processes of its node.
 #[derive(Clone)]
 pub struct Device(Arc<Mutex<DiskState>>);
@@ -68,6 +71,8 @@ struct File {
     /// become durable.
     pending_syncs: Vec<(Nanos, usize)>,
     kept: usize,
+    /// The length up to which the file can grow without free space.
+    reserved: usize,
 }
 
 /// The files of a disk: names and bytes.
@@ -107,10 +112,9 @@ impl Device {
         for (name, bytes) in files {
             let id = state.files_made;
             state.files_made += 1;
-            state.files.insert(
-                id,
-                File { bytes: bytes.clone(), pending_syncs: Vec::new(), kept: bytes.len() },
-            );
+            state
+                .files
+                .insert(id, File { bytes: bytes.clone(), kept: bytes.len(), ..File::default() });
             state.names.insert(name.clone(), id);
             state.durable_names.insert(name.clone(), id);
         }
@@ -193,6 +197,36 @@ impl Device {
         let id = *state.random.pick(&full);
         let Some(file) = state.files.get_mut(&id) else { return false };
         let at = usize::try_from(state.random.below(file.bytes.len() as u64)).unwrap_or(0);
+        file.bytes[at] ^= 1 << state.random.below(8);
+        state.world.note("bit flipped", id, at as u64);
+        true
+    }
+
+    /// Flips one random bit in a segment that a durable checkpoint has made unnecessary. Returns
+    /// false if there is no such segment.
+    pub fn flip_bit_in_history(&self) -> bool {
+        let mut state = self.lock();
+        state.settle();
+        let state = &mut *state;
+        let durable = state.durable_names.iter().filter_map(|(name, id)| {
+            let file = state.files.get(id).filter(|file| file.kept > 0)?;
+            Some((name, *id, &file.bytes[..file.kept]))
+        });
+        let index = |(name, ..): (&String, _, _)| name.strip_prefix("checkpoint-")?.parse().ok();
+        let Some(checkpoint): Option<u64> = durable.clone().filter_map(index).max() else {
+            return false;
+        };
+        let segments: Vec<_> = durable.filter(|(name, ..)| name.starts_with("segment-")).collect();
+        let is_covered =
+            |bytes| store::log::first_index_of(bytes).is_some_and(|first| first <= checkpoint + 1);
+        let old = segments.iter().rposition(|(.., bytes)| is_covered(bytes)).unwrap_or(0);
+        if old == 0 {
+            return false;
+        }
+
+        let (_, id, bytes) = *state.random.pick(&segments[..old]);
+        let at = usize::try_from(state.random.below(bytes.len() as u64)).unwrap_or(0);
+        let Some(file) = state.files.get_mut(&id) else { return false };
         file.bytes[at] ^= 1 << state.random.below(8);
         state.world.note("bit flipped", id, at as u64);
         true
@@ -314,6 +348,15 @@ impl DiskState {
         Ok(self.files.get_mut(id).expect("every directory entry has a file"))
     }
 
+    /// Frees the space that is allocated after the end of a file.
+    fn release(&mut self, name: &str) -> Result<(), DiskError> {
+        let file = self.file(name)?;
+        let freed = file.reserve_left();
+        file.reserved = 0;
+        self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes + freed);
+        Ok(())
+    }
+
     fn change(
         &mut self,
         what: &'static str,
@@ -341,6 +384,10 @@ impl DirectoryChange {
 }
 
 impl File {
+    fn reserve_left(&self) -> usize {
+        self.reserved.saturating_sub(self.bytes.len())
+    }
+
     /// Applies a power loss to the unsynced bytes: keeps all, none or a prefix, or zeroes random
     /// blocks.
     fn tear(&mut self, random: &mut RandomStream) {
@@ -407,9 +454,10 @@ impl Disk for SimulatedDisk {
         let mut state = self.state()?;
         state.file(name)?;
         state.write("disk append", name, bytes.len())?;
-        let free_bytes = state.free_bytes.unwrap_or(usize::MAX);
-        let fits = bytes.len().min(free_bytes);
-        state.free_bytes = state.free_bytes.map(|free_bytes| free_bytes - fits);
+        let reserved = state.file(name)?.reserve_left().min(bytes.len());
+        let taken = (bytes.len() - reserved).min(state.free_bytes.unwrap_or(usize::MAX));
+        state.free_bytes = state.free_bytes.map(|free_bytes| free_bytes - taken);
+        let fits = reserved + taken;
         if state.misdirect && fits > 0 {
             state.misdirected_append(name, &bytes[..fits])?;
         } else {
@@ -441,6 +489,7 @@ impl Disk for SimulatedDisk {
         let mut state = self.state()?;
         state.file(name)?;
         state.write("disk truncate", name, 0)?;
+        state.release(name)?;
         let id = state.names.get(name).copied().unwrap_or_default();
         state.silent_loss |=
             state.missed.iter().any(|(file, at)| *file == id && *at as u64 >= length);
@@ -465,6 +514,26 @@ impl Disk for SimulatedDisk {
         let id = state.names.get(name).copied().unwrap_or_default();
         state.silent_loss |= state.missed.contains(&(id, 0));
         state.change("disk remove", name, DirectoryChange::Remove(name.to_owned()))
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        let free_bytes = self.state().ok()?.free_bytes.map_or(TOTAL_BYTES, |bytes| bytes as u64);
+        Some(DiskSpace { total_bytes: TOTAL_BYTES, free_bytes })
+    }
+
+    fn reserve(&self, name: &str, bytes: Range<u64>) -> Result<(), DiskError> {
+        let mut state = self.state()?;
+        let file = state.file(name)?;
+        let allocated = file.reserved.max(file.bytes.len());
+        let needed = usize::try_from(bytes.end).unwrap_or(usize::MAX).saturating_sub(allocated);
+        let left = state.free_bytes.map(|free_bytes| free_bytes.checked_sub(needed));
+        state.free_bytes = left.map(|left| left.ok_or(DiskError::Full)).transpose()?;
+        state.file(name)?.reserved = allocated + needed;
+        Ok(())
+    }
+
+    fn release(&self, name: &str) -> Result<(), DiskError> {
+        self.state()?.release(name)
     }
 
     fn simulated_latency(&self) -> Duration {

@@ -22,7 +22,8 @@ pub(super) const DISK_STALL: Fault = Fault {
     undo: |_, _| {},
 };
 
-/// The write that does not fit is cut short. A member that stopped serving is restarted at the end.
+/// The log goes on in its reserve. A member that could not save a snapshot from the leader has
+/// stopped serving, and is restarted at the end.
 pub(super) const DISK_FULL: Fault = Fault {
     name: "disk-full",
     description: "a member's disk is full after AMOUNT more bytes",
@@ -57,7 +58,7 @@ pub(super) const DISK_FULL: Fault = Fault {
 pub(super) const BIT_ROT: Fault = Fault {
     name: "bit-rot",
     description: "AMOUNT bits flip on a member's disk; the member restarts, and is replaced if it \
-        finds damage (one member per run)",
+        finds damage in what it needs (one member per run)",
     rate: 100,
     lasts: (50, 25_000),
     amount_max: BITS_MAX,
@@ -75,6 +76,30 @@ pub(super) const BIT_ROT: Fault = Fault {
     },
     undo: |cluster, step| {
         for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
+            cluster.down(node, false);
+            cluster.up(node);
+        }
+    },
+};
+
+/// The checkpoint stands for the hourly one. Without a restart, only a read of the past, a lagging
+/// follower or the regular verification finds the damage.
+pub(crate) const HISTORY_ROT: Fault = Fault {
+    name: "history-rot",
+    description: "a member writes a checkpoint, and AMOUNT bits flip in the segments before it; if \
+        AMOUNT is even, the member restarts at the end",
+    rate: 100,
+    lasts: (50, 25_000),
+    amount_max: BITS_MAX,
+    sets_state: false,
+    // Watchers of the log must find each event on some member.
+    draw: |random, size| {
+        let member = Process::Member(draw_number(random, size.members));
+        (!size.members_only()).then(|| (vec![member], random.between(1, BITS_MAX)))
+    },
+    begin: |cluster, step| step.nodes().for_each(|node| cluster.damage_history(node, step.amount)),
+    undo: |cluster, step| {
+        for node in step.nodes().filter(|_| step.amount.is_multiple_of(2)) {
             cluster.down(node, false);
             cluster.up(node);
         }

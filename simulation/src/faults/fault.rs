@@ -42,6 +42,8 @@ pub(crate) trait FaultTarget {
     /// Selects this member as the only one whose disk may corrupt data. Returns false if another
     /// member was selected or a member was lost.
     fn allow_corruption(&self, member: Node) -> bool;
+    /// Makes a member write a checkpoint, and then flips `bits` bits in its older segments.
+    fn damage_history(&self, member: Node, bits: u64);
     /// Reboots an agent's machine, which stops all its containers.
     fn reboot(&self, agent: Node);
     /// The machine of an agent gets another address.

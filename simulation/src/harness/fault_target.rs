@@ -58,6 +58,10 @@ impl FaultTarget for Harness {
         may && *inner.corruptible.get_or_insert(member) == member
     }
 
+    fn damage_history(&self, member: Node, bits: u64) {
+        self.checkpoint_and_flip_bits(member, bits);
+    }
+
     fn down(&self, node: Node, power: bool) {
         *self.lock().down.entry(node).or_insert(0) += 1;
         self.kill(node, power);

@@ -132,7 +132,7 @@ impl LogClient {
             }
             Some(Ok(LogResponse::Read(Some(found)))) => Attempt::Answered(LogResult::Read(found)),
             Some(Ok(LogResponse::Submitted(Err(
-                SubmitError::Unavailable(_) | SubmitError::TooLarge(_),
+                SubmitError::Unavailable(_) | SubmitError::TooLarge(_) | SubmitError::NoSpace(_),
             )))) => Attempt::NotDone,
             Some(Err(TransportError::Unreachable(_))) => Attempt::NotDone,
             _ => Attempt::Unknown,

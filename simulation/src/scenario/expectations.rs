@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 34] = [
+pub const COUNTERS: [&str; 35] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -54,6 +54,7 @@ pub const COUNTERS: [&str; 34] = [
     "log watches resumed",
     "pods preempted",
     "pod groups bound",
+    "bits flipped in history",
 ];
 
 impl Expectation {

@@ -19,7 +19,7 @@ fn arguments(kind: &str) -> &'static str {
     match kind {
         "stop" | "crash" | "pause" | "suspend" | "isolate" | "disk-stall" | "replace"
         | "misdirected-write" | "ignored-fsync" => "m1",
-        "bit-rot" => "m1 8",
+        "bit-rot" | "history-rot" => "m1 8",
         "reboot" | "reinstall" | "failing-volumes" | "no-pod-network" | "address-change" => "n2",
         "full-volumes" | "hung-volumes" | "failing-network-plugin" => "n2",
         "cut" => "m1 m2",

@@ -1,8 +1,11 @@
 //! A `Disk` over one directory of the file system. It caches file handles, but no data.
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, DiskSpace};
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,7 +49,12 @@ impl RealDisk {
             }
             Err(TryLockError::Error(error)) => return Err(from(error)),
         }
-        lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(from)?;
+        match lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(from)
+        {
+            // The process id serves only an error message, and a member starts on a full disk.
+            Ok(()) | Err(DiskError::Full) => {}
+            Err(error) => return Err(error),
+        }
         let directory = File::open(path).map_err(from)?;
         directory.sync_all().map_err(from)?;
         Ok(Self {
@@ -205,6 +213,28 @@ impl Disk for RealDisk {
         std::fs::remove_file(self.path.join(name)).map_err(|error| disk_error(name, &error))?;
         self.handles().remove(name);
         self.sync_directory()
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        // Some file systems have no size, and the next write reports a failed disk.
+        let found = nix::sys::statvfs::fstatvfs(&self.directory).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+        let (total_bytes, free_bytes) = (bytes(found.blocks()), bytes(found.blocks_available()));
+        (total_bytes > 0).then_some(DiskSpace { total_bytes, free_bytes })
+    }
+
+    fn reserve(&self, name: &str, bytes: Range<u64>) -> Result<(), DiskError> {
+        self.writable()?;
+        let [offset, length] = [bytes.start, bytes.end - bytes.start].map(u64::cast_signed);
+        match fallocate(&*self.file(name)?, FallocateFlags::FALLOC_FL_KEEP_SIZE, offset, length) {
+            Ok(()) | Err(Errno::EOPNOTSUPP) => Ok(()),
+            Err(error) => Err(disk_error(name, &error.into())),
+        }
+    }
+
+    fn release(&self, name: &str) -> Result<(), DiskError> {
+        self.writable()?;
+        self.file(name)?.set_len(self.len(name)?).map_err(|error| disk_error(name, &error))
     }
 }
 

@@ -66,6 +66,9 @@ pub enum LogError {
         /// The log index that was requested.
         index: u64,
     },
+    /// The disk is full and the reserve is used up. Nothing was written, so a flush may be retried.
+    #[error("the disk is full and the log's reserve is used up: free space on the disk")]
+    NoSpace,
     /// The log refuses writes after an earlier error, until it is opened again.
     #[error("the log refuses writes after an error ({0}): fix its cause and restart the member")]
     Failed(Box<LogError>),
@@ -85,11 +88,11 @@ impl LogError {
         }
     }
 
-    /// Whether existing bytes are corrupt.
+    /// Whether existing bytes are corrupt, or a segment between others is missing.
     #[must_use]
     pub fn damaged(&self) -> bool {
         match self {
-            Self::Damaged { .. } | Self::Disk(DiskError::Damaged(_)) => true,
+            Self::Damaged { .. } | Self::Hole { .. } | Self::Disk(DiskError::Damaged(_)) => true,
             Self::Failed(error) => error.damaged(),
             _ => false,
         }

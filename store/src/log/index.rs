@@ -1,8 +1,11 @@
 //! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches.
 //! This module does no I/O.
 use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
+use crate::log::damage::{self, Damage};
 use crate::log::error::LogError;
+use crate::log::fetched::FetchedFile;
 use crate::log::frame::{self, ALIGN, ChainHash, Frame, FrameHeader, Kind, Position};
+use crate::log::reserve::Reserve;
 use crate::log::segment::{SegmentHeader, close};
 use model::revision::Millis;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +21,19 @@ pub(crate) struct Segment {
     pub(crate) offsets: Option<Offsets>,
     /// The value of `LogIndex::clock` when the offsets were last used.
     pub(crate) used: u64,
+    pub(crate) damage: Option<Damage>,
+}
+
+impl Segment {
+    pub(crate) fn new(name: String, header: SegmentHeader, bytes: u64) -> Self {
+        Self { name, header, bytes, offsets: None, used: 0, damage: None }
+    }
+
+    /// Whether the header was read from the file. If that failed, the file counts as empty, and its
+    /// header has only a lower bound of its entries.
+    pub(crate) fn has_header(&self) -> bool {
+        self.bytes > 0
+    }
 }
 
 /// Where entries `first ..` of a segment begin, in units of `ALIGN` bytes.
@@ -51,6 +67,8 @@ pub(crate) struct WriteBatch {
     pub(crate) bytes: Vec<u8>,
     pub(crate) frames: u32,
     pub(crate) operations: Vec<Operation>,
+    /// The batch starts a segment, if the disk has space for one.
+    pub(crate) seals: bool,
 }
 
 /// A change that a batch makes to a segment's offsets.
@@ -72,8 +90,12 @@ pub(crate) struct Recent {
 #[derive(Debug, Default)]
 pub(crate) struct LogIndex {
     pub(crate) segments: Vec<Segment>,
-    /// First entry that can be read.
+    /// Files of entries from other members, ordered by their ends.
+    pub(crate) fetched: Vec<FetchedFile>,
+    /// First entry that can be read from `segments`.
     pub(crate) start: u64,
+    pub(crate) is_active_damaged: bool,
+    pub(crate) reserve: Reserve,
     /// The log's state after all appends, including unflushed ones. `batch` is the number of the
     /// next batch.
     pub(crate) now: SegmentHeader,
@@ -101,7 +123,14 @@ impl LogIndex {
             let header = SegmentHeader { gap: false, ..self.now.clone() };
             self.now.batch += 1;
             let bytes = std::mem::take(&mut self.spare);
-            self.pending.push_back(WriteBatch { header, bytes, frames: 0, operations: Vec::new() });
+            let operations = Vec::new();
+            self.pending.push_back(WriteBatch {
+                header,
+                bytes,
+                frames: 0,
+                operations,
+                seals: false,
+            });
         }
         self.pending.back_mut().expect("a batch was just begun if there was none")
     }
@@ -172,6 +201,12 @@ impl LogIndex {
             &[],
         );
         self.now.committed = committed;
+    }
+
+    /// Makes the next flush start a segment.
+    pub(crate) fn seal(&mut self) {
+        self.batch(true).seals = true;
+        self.committed(self.now.committed);
     }
 
     /// Discards the entries after `last`. `time` and `chain` belong to `last`.
@@ -249,35 +284,55 @@ impl LogIndex {
         assert!(!self.recent.is_empty() || self.recent_bytes == 0, "an empty cache has no bytes");
     }
 
-    /// The segment that holds `index`, as a position in `segments`.
-    pub(crate) fn segment_of(&self, index: u64) -> Option<usize> {
-        if index < self.start || index >= self.now.next {
-            return None;
-        }
-        self.segments.iter().rposition(|segment| segment.header.next <= index)
+    /// Returns the file from which the entry at `index` is read, and marks it as used.
+    pub(crate) fn file_of(&mut self, index: u64) -> Option<&Segment> {
+        let is_own = (self.start..self.now.next).contains(&index);
+        let fetched = self.fetched.iter_mut().filter(|fetched| fetched.entries.contains(&index));
+        let fetched = fetched.map(|fetched| &mut fetched.file);
+        let fetched = fetched.min_by_key(|file| file.damage.is_some());
+        let file = match fetched {
+            Some(file) if file.damage.is_none() || !is_own => file,
+            _ if is_own => self.segments.iter_mut().rfind(|file| file.header.next <= index)?,
+            _ => return None,
+        };
+        self.clock += 1;
+        file.used = self.clock;
+        Some(file)
     }
 
-    /// Caches the offsets of a segment. If the cache is full, drops the least recently used ones.
-    pub(crate) fn learn(&mut self, sequence: u64, offsets: Offsets) {
+    /// Caches the offsets of a sealed file, and records its damage. If the cache is full, drops the
+    /// least recently used offsets.
+    pub(crate) fn learn(&mut self, name: &str, offsets: Offsets, damage: Option<Damage>) {
         self.clock += 1;
-        let clock = self.clock;
         let active = self.segments.len().saturating_sub(1);
-        if let Some(segment) =
-            self.segments[..active].iter_mut().find(|segment| segment.header.sequence == sequence)
-        {
-            (segment.offsets, segment.used) = (Some(offsets), clock);
+        let fetched = self.fetched.iter_mut().map(|fetched| &mut fetched.file);
+        let mut files: Vec<&mut Segment> = fetched.chain(&mut self.segments[..active]).collect();
+        if let Some(file) = files.iter_mut().find(|file| file.name == name) {
+            if let (Some(damage), None) = (&damage, &file.damage) {
+                damage::warn(damage);
+            }
+            (file.offsets, file.used, file.damage) = (Some(offsets), self.clock, damage);
         }
-        let known = self.segments[..active].iter_mut().filter(|segment| segment.offsets.is_some());
-        let mut known: Vec<&mut Segment> = known.collect();
-        if known.len() > SEGMENT_INDEXES_MAX {
-            known.sort_by_key(|segment| segment.used);
-            known[0].offsets = None;
+
+        files.retain(|file| file.offsets.is_some());
+        if files.len() > SEGMENT_INDEXES_MAX {
+            files.sort_by_key(|file| file.used);
+            files[0].offsets = None;
         }
     }
 
-    pub(crate) fn touch(&mut self, segment_of: usize) {
-        self.clock += 1;
-        self.segments[segment_of].used = self.clock;
+    /// The first retained entry: that of the segments, or of fetched entries that lead up to them.
+    pub(crate) fn first(&self) -> u64 {
+        let earlier = self.fetched.iter().rev().map(|fetched| &fetched.entries);
+        earlier.fold(self.start, |first, entries| {
+            if entries.end >= first { first.min(entries.start) } else { first }
+        })
+    }
+
+    /// The position of the segment that follows the last snapshot from a leader, or 0. No replay
+    /// can use the segments before it.
+    pub(crate) fn last_gap(&self) -> usize {
+        self.segments.iter().rposition(|segment| segment.header.gap).unwrap_or(0)
     }
 
     /// The first entry that can be read, given the segments there are.

@@ -3,9 +3,8 @@
 use crate::disk::{Disk, DiskError};
 use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
 use crate::log::error::LogError;
-use crate::log::frame::{self, ChainHash, Frame, FrameError, Kind, Position};
-use crate::log::index::{LogIndex, Offsets};
-use crate::log::segment::{SegmentHeader, scan};
+use crate::log::frame::{self, ChainHash, Frame, FrameError, Position};
+use crate::log::index::LogIndex;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Bytes read for one entry before its length is known.
@@ -29,10 +28,19 @@ impl Reader {
         self.log_index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The first entry that can be read; equal to `next` if there is none.
+    /// The first retained entry; equal to `next` if there is none.
     #[must_use]
     pub fn start(&self) -> u64 {
-        self.log_index().start
+        self.log_index().first()
+    }
+
+    /// The index at which the log continued after the last snapshot from a leader, unless retention
+    /// has deleted that segment.
+    #[must_use]
+    pub fn gap_end(&self) -> Option<u64> {
+        let log_index = self.log_index();
+        let header = &log_index.segments.get(log_index.last_gap())?.header;
+        header.gap.then_some(header.next)
     }
 
     /// The index that the next entry takes.
@@ -92,16 +100,17 @@ impl Reader {
             None => None,
             Some(EntryLocation::Memory(found)) => Some(*found),
             Some(EntryLocation::Disk { segment, offset }) => {
-                Some(self.read(&segment, offset, index)?)
+                let read = self.read(&segment, offset, index);
+                Some(read.inspect_err(|error| self.note_failed_read(&segment, error))?)
             }
         })
     }
 
     /// Returns the existing entries in `from..to`. Their payloads total at most `bytes_max`, unless
-    /// the first alone is larger.
+    /// the first alone is larger. They end before an entry that cannot be read.
     ///
     /// # Errors
-    /// The same as `entry`.
+    /// The same as `entry`, for the first entry.
     pub fn entries(
         &self,
         from: u64,
@@ -112,15 +121,11 @@ impl Reader {
         let mut bytes = 0;
         let mut window = Window::default();
         for index in from..to.min(self.next()) {
-            let entry = match self.locate(index)? {
-                None => break,
-                Some(EntryLocation::Memory(entry)) => *entry,
-                Some(EntryLocation::Disk { segment, offset }) => {
-                    match window.get(self, &segment, offset, index)? {
-                        Some(entry) => entry,
-                        None => self.read(&segment, offset, index)?,
-                    }
-                }
+            let entry = match self.next_entry(&mut window, index) {
+                Ok(Some(entry)) => entry,
+                Err(error) if found.is_empty() => return Err(error),
+                // The call that starts at this entry gets the error.
+                Ok(None) | Err(_) => break,
             };
             bytes += entry.0.payload.len();
             if bytes > bytes_max && !found.is_empty() {
@@ -131,9 +136,25 @@ impl Reader {
         Ok(found)
     }
 
+    fn next_entry(
+        &self,
+        window: &mut Window,
+        index: u64,
+    ) -> Result<Option<(Frame, ChainHash)>, LogError> {
+        match self.locate(index)? {
+            None => Ok(None),
+            Some(EntryLocation::Memory(entry)) => Ok(Some(*entry)),
+            Some(EntryLocation::Disk { segment, offset }) => {
+                let read = window.get(self, &segment, offset, index).transpose();
+                let read = read.unwrap_or_else(|| self.read(&segment, offset, index));
+                read.inspect_err(|error| self.note_failed_read(&segment, error)).map(Some)
+            }
+        }
+    }
+
     fn locate(&self, index: u64) -> Result<Option<EntryLocation>, LogError> {
         loop {
-            let (sequence, name, bytes, header) = {
+            let name = {
                 let mut log_index = self.log_index();
                 if let Some(recent) = log_index.recent.get(&index) {
                     return Ok(Some(EntryLocation::Memory(Box::new((
@@ -141,64 +162,22 @@ impl Reader {
                         recent.chain,
                     )))));
                 }
-                if index < log_index.start {
+                if index < log_index.start && index < log_index.first() {
                     return Err(LogError::NotRetained { index });
                 }
-                let Some(segment_of) = log_index.segment_of(index) else { return Ok(None) };
-                log_index.touch(segment_of);
-                let segment = &log_index.segments[segment_of];
-                match &segment.offsets {
-                    Some(offsets) => {
-                        let locate =
-                            |offset| EntryLocation::Disk { segment: segment.name.clone(), offset };
-                        return Ok(offsets.get(index).map(locate));
-                    }
-                    None => (
-                        segment.header.sequence,
-                        segment.name.clone(),
-                        segment.bytes,
-                        segment.header.clone(),
-                    ),
+                let Some(file) = log_index.file_of(index) else { return Ok(None) };
+                if let Some(damage) = file.damage.as_ref().filter(|damage| damage.from <= index) {
+                    return Err(damage.error.clone());
                 }
+                if let Some(offsets) = &file.offsets {
+                    let locate =
+                        |offset| EntryLocation::Disk { segment: file.name.clone(), offset };
+                    return Ok(offsets.get(index).map(locate));
+                }
+                file.name.clone()
             };
-            let offsets = self
-                .index_segment(&name, bytes, &header)
-                .map_err(|error| missing_as_not_retained(error, index))?;
-            self.log_index().learn(sequence, offsets);
+            self.verify(&name)?;
         }
-    }
-
-    /// Reads a whole sealed segment to learn where its entries are.
-    fn index_segment(
-        &self,
-        name: &str,
-        bytes: u64,
-        header: &SegmentHeader,
-    ) -> Result<Offsets, LogError> {
-        let bytes = self.disk.read_at(name, 0, usize::try_from(bytes).unwrap_or(usize::MAX))?;
-        let damaged = |offset, what: &str| LogError::Damaged {
-            segment: name.to_owned(),
-            offset,
-            what: what.to_owned(),
-        };
-        let (found, start) = SegmentHeader::read(name, &bytes)?
-            .ok_or_else(|| damaged(0, "the segment header is damaged"))?;
-        if found != *header {
-            return Err(damaged(0, "the segment header has changed"));
-        }
-        let mut offsets = Offsets { first: header.next, at: Vec::new() };
-        let end = scan(name, &bytes, start, header.batch, &mut |head, offset| {
-            if head.kind.is_entry() {
-                offsets.push(offset as u64);
-            } else if head.kind == Kind::Truncate {
-                offsets.truncate(truncated_to(head.flags, head.index));
-            }
-            Ok(())
-        })?;
-        if end.torn {
-            return Err(damaged(end.whole as u64, "a sealed segment ends within a batch"));
-        }
-        Ok(offsets)
     }
 
     fn read(&self, segment: &str, offset: u64, index: u64) -> Result<(Frame, ChainHash), LogError> {

@@ -1,6 +1,8 @@
 //! Recovers an existing log: finds the last complete batch, removes a torn write after it, and
-//! refuses a damaged log.
+//! refuses a log whose last segment is damaged.
+use crate::base_snapshot;
 use crate::disk::Disk;
+use crate::log::damage::{self, Damage, damaged};
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
 use crate::log::index::{LogIndex, Offsets, Segment};
@@ -15,11 +17,6 @@ pub(crate) fn recover(
 ) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
     sequences.sort_unstable();
-    for pair in sequences.windows(2) {
-        if pair[1] != pair[0] + 1 {
-            return Err(LogError::Hole { before: name(pair[1]) });
-        }
-    }
     // A crash during the creation of a segment leaves the last file without a complete header.
     let mut begun: Option<(u64, Vec<u8>)> = None;
     loop {
@@ -32,7 +29,7 @@ pub(crate) fn recover(
         let bytes = read_whole(disk, &name(last))?;
         match SegmentHeader::read(&name(last), &bytes)? {
             Some((header, start)) => {
-                let mut log_index = read_headers(disk, &sequences[..sequences.len() - 1])?;
+                let mut log_index = read_headers(disk, &sequences, &header)?;
                 let end = read_last(&mut log_index, last, &header, start, &bytes)?;
                 match cluster {
                     Some(wanted) if wanted != log_index.now.cluster => {
@@ -63,6 +60,9 @@ pub(crate) fn recover(
             None if begun.is_none() => {
                 begun = Some((last, bytes));
                 sequences.pop();
+                if sequences.last().is_some_and(|before| before + 1 != last) {
+                    return Err(LogError::Hole { before: name(last) });
+                }
             }
             None => {
                 return Err(LogError::Damaged {
@@ -111,27 +111,63 @@ fn read_whole(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, LogError> {
     Ok(disk.read_at(name, 0, length)?)
 }
 
-/// Reads only the headers of the sealed segments. Their entries are read on demand.
-fn read_headers(disk: &dyn Disk, sequences: &[u64]) -> Result<LogIndex, LogError> {
+/// Reads only the headers of the sealed segments. Their entries are read on demand. `last` is the
+/// header of the last of `sequences`.
+fn read_headers(
+    disk: &dyn Disk,
+    sequences: &[u64],
+    last: &SegmentHeader,
+) -> Result<LogIndex, LogError> {
     let mut log_index = LogIndex::default();
-    for &sequence in sequences {
-        let name = name(sequence);
-        let bytes = disk.read_at(&name, 0, 4096)?;
-        let Some((header, _)) = SegmentHeader::read(&name, &bytes)? else {
-            return Err(LogError::Damaged {
-                segment: name,
-                offset: 0,
-                what: "the segment header is damaged".into(),
-            });
-        };
-        let length = disk.len(&name)?;
-        push(
-            &mut log_index,
-            sequence,
-            Segment { name, header, bytes: length, offsets: None, used: 0 },
-        )?;
+    for pair in sequences.windows(2) {
+        let (sequence, following) = (pair[0], pair[1]);
+        match read_header(disk, &name(sequence)) {
+            Ok(segment) => push(&mut log_index, sequence, segment)?,
+            Err(error) if error.lost() => {
+                push_unreadable(disk, &mut log_index, sequence, last, error)?
+            }
+            Err(error) => return Err(error),
+        }
+        if following != sequence + 1 {
+            let error = LogError::Hole { before: name(following) };
+            push_unreadable(disk, &mut log_index, sequence + 1, last, error)?;
+        }
     }
     Ok(log_index)
+}
+
+pub(crate) fn read_header(disk: &dyn Disk, name: &str) -> Result<Segment, LogError> {
+    let bytes = disk.read_at(name, 0, 4096)?;
+    let (header, _) = SegmentHeader::read(name, &bytes)?
+        .ok_or_else(|| damaged(name, 0, "the segment header is damaged"))?;
+    Ok(Segment::new(name.to_owned(), header, disk.len(name)?))
+}
+
+/// Adds a sealed segment that is missing or has a damaged header. It may have begun with a
+/// truncation, so it takes the place of all earlier entries that are not known to be committed.
+fn push_unreadable(
+    disk: &dyn Disk,
+    log_index: &mut LogIndex,
+    sequence: u64,
+    last: &SegmentHeader,
+    error: LogError,
+) -> Result<(), LogError> {
+    let header = match log_index.segments.last().map(|before| &before.header) {
+        Some(before) => {
+            let committed = before.committed.max(before.purged).map_or(0, |last| last.index + 1);
+            let next = committed.max(LogIndex::first_readable(&log_index.segments));
+            SegmentHeader { sequence, next, gap: false, ..before.clone() }
+        }
+        None => {
+            let base = base_snapshot::list(disk)?.first().map(|base| base.index + 1);
+            let next = base.filter(|_| sequence > 1).unwrap_or(0);
+            SegmentHeader { cluster: last.cluster, sequence, next, ..SegmentHeader::default() }
+        }
+    };
+    let damage = Damage { from: header.next, error };
+    damage::warn(&damage);
+    let segment = Segment { damage: Some(damage), ..Segment::new(name(sequence), header, 0) };
+    push(log_index, sequence, segment)
 }
 
 fn push(log_index: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
@@ -204,19 +240,14 @@ fn read_last(
     })?;
     now.batch = end.batch;
     let whole = end.whole as u64;
-    let last = Segment {
-        name: segment,
-        header: header.clone(),
-        bytes: whole,
-        offsets: Some(offsets),
-        used: 0,
-    };
+    let last = Segment { offsets: Some(offsets), ..Segment::new(segment, header.clone(), whole) };
     push(log_index, sequence, last)?;
     log_index.start = LogIndex::first_readable(&log_index.segments);
     log_index.flushed = end.batch - 1;
     // Deleted segments had been purged, even if the purge frame did not reach the disk.
     let first =
         log_index.segments.iter().rev().find(|segment| segment.header.next == log_index.start);
+    let first = first.filter(|segment| segment.has_header());
     now.purged = now.purged.max(first.and_then(|segment| segment.header.last()));
     now.sequence = sequence;
     log_index.now = now;

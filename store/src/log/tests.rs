@@ -1,11 +1,18 @@
 //! Flushed entries survive every crash, and the log never returns damaged data.
+mod damage;
+
 use super::*;
 use crate::disk::memory::MemoryDisk;
 use crate::log::frame::Kind;
 use bytes::Bytes;
 
-const SMALL: Options =
-    Options { cluster: Some(7), segment_bytes: 2_048, cache_bytes: 0, read_only: false };
+const SMALL: Options = Options {
+    cluster: Some(7),
+    segment_bytes: 2_048,
+    cache_bytes: 0,
+    reserve_bytes: 0,
+    read_only: false,
+};
 
 fn open(disk: &MemoryDisk) -> Result<Log, LogError> {
     Log::open(Arc::new(disk.clone()), SMALL)
@@ -33,8 +40,15 @@ fn entries(range: std::ops::Range<u64>, term: u64) -> Vec<Frame> {
 
 fn all(log: &Log) -> Result<Vec<Frame>, LogError> {
     let reader = log.reader();
-    let found = reader.entries(reader.start(), reader.next(), usize::MAX)?;
-    Ok(found.into_iter().map(|(frame, _)| frame).collect())
+    let mut found = Vec::new();
+    loop {
+        let more =
+            reader.entries(reader.start() + found.len() as u64, reader.next(), usize::MAX)?;
+        if more.is_empty() {
+            return Ok(found);
+        }
+        found.extend(more.into_iter().map(|(frame, _)| frame));
+    }
 }
 
 /// Batches of three entries until `count`.
@@ -226,7 +240,7 @@ fn out_of_order_entries_and_logs_of_other_clusters_are_refused() {
     assert!(Log::open(Arc::new(disk.clone()), Options { cluster: None, ..SMALL }).is_ok());
     let mut files = disk.contents();
     files.remove("segment-0000000000000002.log");
-    let hole = open(&MemoryDisk::from(files)).err();
+    let hole = open(&MemoryDisk::from(files)).and_then(|log| all(&log)).err();
     assert_eq!(hole, Some(LogError::Hole { before: "segment-0000000000000003.log".into() }));
 }
 

@@ -2,6 +2,7 @@
 use crate::failure::Failure;
 use crate::flags::join_token::TOKEN_VARIABLE;
 use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::LazyLock;
@@ -15,6 +16,8 @@ const RESTART_MAX: Duration = Duration::from_secs(30);
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
 /// How long children may take to stop before they are killed.
 const STOP_WAIT: Duration = Duration::from_secs(10);
+/// A child's log is rotated at this size. One older file is kept.
+const LOG_BYTES_MAX: u64 = 10 * 1024 * 1024;
 
 /// The command line and log file of a child.
 pub(crate) struct ProcessSpec {
@@ -91,7 +94,10 @@ impl ChildProcess {
     }
 
     /// Restarts an exited child once its backoff has passed, and describes the exit.
+    /// It also keeps the child's log short.
     pub(crate) fn restart_if_due(&mut self) -> Option<String> {
+        // The next call tries again.
+        let _ = rotate_log(&self.process.log);
         let ended = self.exit_message()?;
         let uptime = rt::now().since(self.started);
         if uptime > BACKOFF_RESET {
@@ -164,7 +170,45 @@ fn spawn(process: &ProcessSpec) -> Result<Child, Failure> {
     command.process_group(0).kill_on_drop(true).spawn().map_err(bad)
 }
 
+/// Copies the end of a large log to `NAME.log.1`, and empties the log. The child keeps the file
+/// open, so it cannot be renamed.
+fn rotate_log(path: &Path) -> std::io::Result<()> {
+    if std::fs::metadata(path)?.len() < LOG_BYTES_MAX {
+        return Ok(());
+    }
+    let mut log = std::fs::OpenOptions::new().read(true).write(true).open(path)?;
+    log.seek(SeekFrom::End(-LOG_BYTES_MAX.cast_signed()))?;
+    let copied = std::fs::File::create(path.with_extension("log.1"))
+        .and_then(|mut older| std::io::copy(&mut (&log).take(2 * LOG_BYTES_MAX), &mut older));
+    // The log is emptied even if the disk has no space for the copy.
+    log.set_len(0).and(copied.map(|_| ()))
+}
+
 pub(crate) fn last_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+
+    #[test]
+    fn a_large_log_is_emptied_and_its_end_is_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (path, older) = (dir.path().join("m1.log"), dir.path().join("m1.log.1"));
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(&path);
+        let mut log = log.expect("opens");
+        for length in [LOG_BYTES_MAX - 100, 3 * LOG_BYTES_MAX] {
+            assert!(!older.exists());
+            log.set_len(length).and_then(|()| log.write_all(b"\nold\n")).expect("writes");
+            rotate_log(&path).expect("rotates");
+        }
+
+        log.write_all(b"new\n").expect("writes");
+        assert_eq!(std::fs::read_to_string(&path).expect("reads"), "new\n");
+        assert_eq!(older.metadata().expect("it exists").len(), LOG_BYTES_MAX);
+        assert_eq!(last_line(&older), "old");
+    }
 }

@@ -1,0 +1,142 @@
+//! Keeps damage to old files from costing more than their history. It writes regular checkpoints
+//! and base snapshots, verifies old files, and fetches what is missing from other members.
+use crate::config::Tuning;
+use crate::disk_space::DiskLevel;
+use crate::history::fetch::Fetcher;
+use crate::limits::{BASE_INTERVAL_FACTOR, VERIFY_ROUND_BYTES};
+use crate::raft::state_machine::{Raft, SnapshotStore};
+use crate::snapshot::rebuild::{blocking, io_error, save_base};
+use crate::state::MemberState;
+use openraft_rt::WatchReceiver as _;
+use std::io;
+use std::sync::Arc;
+use store::history::History;
+use store::log::Log;
+
+/// The retention task runs it, so that no file is deleted meanwhile.
+pub(crate) struct Maintenance {
+    pub(crate) me: u64,
+    pub(crate) shared: Arc<MemberState>,
+    pub(crate) raft: Raft,
+    pub(crate) log: Log,
+    pub(crate) history: History,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) tuning: Tuning,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) schedule: Schedule,
+}
+
+/// What is due next.
+pub(crate) struct Schedule {
+    checkpoint_at: rt::Instant,
+    verification_at: rt::Instant,
+    /// The files that the current verification has not read yet, with their sizes.
+    unverified: Vec<(OldFile, u64)>,
+}
+
+enum OldFile {
+    Entries(String),
+    Base(u64),
+}
+
+impl Schedule {
+    pub(crate) fn new(tuning: &Tuning) -> Self {
+        let (now, unverified) = (rt::now(), Vec::new());
+        Self { checkpoint_at: now.after(tuning.checkpoint_every), verification_at: now, unverified }
+    }
+}
+
+impl Maintenance {
+    /// Does what is due, and verifies some old files.
+    pub(crate) async fn round(&mut self) -> io::Result<()> {
+        self.verify().await?;
+        if self.shared.disk_alarms.own() != DiskLevel::Available {
+            return Ok(());
+        }
+
+        let reader = self.log.reader();
+        let damaged = reader.last_damaged().map(|(last, _)| last.index);
+        let is_due = rt::now() >= self.schedule.checkpoint_at && self.log.has_unsealed_entries();
+        if is_due || reader.is_active_segment_damaged() || damaged > Some(self.snapshots.index()) {
+            self.schedule.checkpoint_at = rt::now().after(self.tuning.checkpoint_every);
+            self.snapshots.seal_and_checkpoint(&self.raft, &self.shared).await?;
+        }
+
+        self.save_base_if_due(damaged).await?;
+        // A follower that needs the damaged entries then gets a snapshot.
+        if let Some(last) =
+            damaged.filter(|last| self.log.purged().is_none_or(|at| at.index < *last))
+        {
+            self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Fetches one missing file. Returns whether there may be more to fetch at once.
+    pub(crate) async fn fetch(&mut self, bytes_max: Option<u64>) -> io::Result<bool> {
+        if self.shared.disk_alarms.own() != DiskLevel::Available {
+            return Ok(false);
+        }
+        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        let others: Vec<u64> = membership.voter_ids().filter(|id| *id != self.me).collect();
+        self.fetcher.step(&others, bytes_max).await
+    }
+
+    async fn verify(&mut self) -> io::Result<()> {
+        let schedule = &mut self.schedule;
+        if schedule.unverified.is_empty() && rt::now() >= schedule.verification_at {
+            schedule.verification_at = rt::now().after(self.tuning.verify_every);
+            let base_bytes = self.history.base_bytes().unwrap_or(VERIFY_ROUND_BYTES);
+            let bases = self.history.base_indexes().into_iter();
+            let bases = bases.map(|index| (OldFile::Base(index), base_bytes));
+            let files = self.log.reader().sealed_files().into_iter();
+            let files = files.map(|(name, bytes)| (OldFile::Entries(name), bytes));
+            schedule.unverified = bases.chain(files).rev().collect();
+        }
+        let (mut files, mut bytes, history) = (Vec::new(), 0, self.history.clone());
+        while bytes < VERIFY_ROUND_BYTES
+            && let Some((file, size)) = schedule.unverified.pop()
+        {
+            files.push(file);
+            bytes += size;
+        }
+        if files.is_empty() && !history.has_damaged_bases() {
+            return Ok(());
+        }
+
+        blocking("verify", move || {
+            for file in files {
+                match file {
+                    OldFile::Entries(name) => {
+                        history.reader().verify(&name).map_err(io::Error::other)?
+                    }
+                    OldFile::Base(index) => history.verify_base(index).map_err(io_error)?,
+                }
+            }
+            history.delete_damaged_bases().map_err(io_error)
+        })
+        .await
+    }
+
+    /// Saves the newest checkpoint as a base snapshot, from which history goes on after damage.
+    /// `damaged` is the last entry that is known to be damaged.
+    async fn save_base_if_due(&self, damaged: Option<u64>) -> io::Result<()> {
+        let (index, base) = (self.snapshots.index(), self.history.base_indexes().pop());
+        if index <= base.unwrap_or(0) {
+            return Ok(());
+        }
+        let is_needed = base.is_none() && self.log.reader().start() > 0
+            || damaged.is_some_and(|last| base < Some(last) && last <= index);
+        let since_base = self.log.bytes_from(base.map_or(0, |base| base + 1));
+        let log_bytes = since_base.saturating_sub(self.log.bytes_from(index + 1));
+        let base_bytes = self.history.base_bytes().map_err(io_error)?;
+        let base_bytes = base_bytes.max(self.shared.sizes.total_bytes()).max(1);
+        if !is_needed && log_bytes < BASE_INTERVAL_FACTOR * base_bytes {
+            return Ok(());
+        }
+
+        let Some(newest) = self.snapshots.newest() else { return Ok(()) };
+        let history = self.history.clone();
+        blocking("base", move || save_base(&history, &newest)).await
+    }
+}

@@ -1,0 +1,289 @@
+//! Limits the bytes of the state, in all (etcd: `--quota-backend-bytes`) and for each namespace,
+//! and the bytes that a namespace writes to the log. The member that submits a command checks it
+//! against its own view, so the limits are not part of the fold, and hold for every author.
+mod priority;
+
+use crate::disk_space::DiskLevel;
+use crate::limits::{
+    NAMESPACE_BYTES, NAMESPACE_DAILY_BYTES, OBJECT_OVERHEAD_BYTES, STATE_BYTES, UPKEEP_PARTS,
+};
+use crate::state::MemberState;
+use crate::submit::SubmitError;
+use crate::write_limits::priority::Priority;
+use model::command::{Change, Command};
+use model::object::Object;
+use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use store::view::View;
+
+const DAY_MS: u128 = 24 * 3_600 * 1_000;
+
+/// Limits of what the cluster stores. `None` is unlimited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteLimits {
+    /// Bytes of all objects.
+    pub state_bytes: Option<u64>,
+    /// Bytes of the objects of one namespace.
+    pub namespace_bytes: Option<u64>,
+    /// Bytes of object versions that one namespace may write at once, and again on each day.
+    pub namespace_daily_bytes: Option<u64>,
+}
+
+impl Default for WriteLimits {
+    fn default() -> Self {
+        Self {
+            state_bytes: Some(STATE_BYTES),
+            namespace_bytes: Some(NAMESPACE_BYTES),
+            namespace_daily_bytes: Some(NAMESPACE_DAILY_BYTES),
+        }
+    }
+}
+
+/// The sizes of the state, kept up to date from the events of the fold.
+#[derive(Default)]
+pub(crate) struct StateSizes {
+    pub(crate) limits: WriteLimits,
+    inner: Mutex<Sizes>,
+}
+
+#[derive(Default)]
+struct Sizes {
+    total: Usage,
+    namespaces: BTreeMap<Arc<str>, Usage>,
+    refused_writes: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    stored: u64,
+    /// The growth of this member's commands that are not applied yet.
+    pending: u64,
+    /// The bytes written lately, as of `written_at`. They shrink by the daily limit each day.
+    written: u64,
+    written_at: Millis,
+}
+
+/// An admitted command. Its growth counts against the limits until this is dropped.
+pub(crate) struct Admitted<'a> {
+    sizes: &'a StateSizes,
+    growth: Vec<(Arc<str>, u64)>,
+}
+
+/// Admits a command, or refuses it because a disk is full or a limit is reached.
+pub(crate) fn admit<'a>(
+    shared: &'a MemberState,
+    command: &Command,
+) -> Result<Admitted<'a>, SubmitError> {
+    shared.sizes.admit(&shared.published.view(), shared.disk_alarms.cluster(), command)
+}
+
+impl StateSizes {
+    pub(crate) fn new(limits: WriteLimits) -> Self {
+        Self { limits, inner: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Sizes> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.lock().total.stored
+    }
+
+    pub(crate) fn refused_writes(&self) -> u64 {
+        self.lock().refused_writes
+    }
+
+    /// The namespace with the most bytes, and their number.
+    pub(crate) fn largest_namespace(&self) -> Option<(Arc<str>, u64)> {
+        let sizes = self.lock();
+        let namespaces = sizes.namespaces.iter().filter(|(name, _)| !name.is_empty());
+        let (name, usage) = namespaces.max_by_key(|(_, usage)| usage.stored)?;
+        Some((name.clone(), usage.stored))
+    }
+
+    /// Counts the objects of a restored state.
+    pub(crate) fn reset(&self, view: &View) {
+        let mut sizes = self.lock();
+        sizes.total.stored = 0;
+        for usage in sizes.namespaces.values_mut() {
+            usage.stored = 0;
+        }
+        for object in view.all() {
+            sizes.total.stored += size_of(object);
+            sizes.update(&object.key.namespace, &self.limits, |usage| {
+                usage.stored += size_of(object)
+            });
+        }
+    }
+
+    /// Counts the changes of applied entries.
+    pub(crate) fn note(&self, events: &[Arc<WatchEvent>]) {
+        let mut sizes = self.lock();
+        for event in events {
+            let before = event.before.as_deref().map_or(0, size_of);
+            let is_deleted = event.event_type == EventType::Deleted;
+            let after = if is_deleted { 0 } else { size_of(&event.object) };
+            sizes.total.stored = sizes.total.stored + after - before;
+            sizes.update(&event.object.key.namespace, &self.limits, |usage| {
+                usage.stored = usage.stored + after - before;
+                usage.written = usage.written_lately(event.time, &self.limits) + after;
+                usage.written_at = event.time;
+            });
+        }
+    }
+
+    fn admit(
+        &self,
+        view: &View,
+        disk: DiskLevel,
+        command: &Command,
+    ) -> Result<Admitted<'_>, SubmitError> {
+        let growth = growth_of(view, command);
+        let mut sizes = self.lock();
+        let refusal = |priority| {
+            refusal_for_disk(disk, priority)
+                .or_else(|| sizes.refusal(&self.limits, &growth, priority))
+        };
+        // Most commands are admitted whatever their priority, which is more work to find.
+        if refusal(Priority::Ordinary).is_some()
+            && let Some(reason) = refusal(Priority::of(view, command))
+        {
+            sizes.refused_writes += 1;
+            return Err(SubmitError::NoSpace(reason));
+        }
+
+        let mut growth = growth;
+        growth.retain(|(_, bytes)| *bytes > 0);
+        for (namespace, bytes) in &growth {
+            sizes.total.pending += bytes;
+            sizes.update(namespace, &self.limits, |usage| usage.pending += bytes);
+        }
+        Ok(Admitted { sizes: self, growth })
+    }
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        for (namespace, bytes) in &self.growth {
+            let mut sizes = self.sizes.lock();
+            sizes.total.pending -= bytes;
+            sizes.update(namespace, &self.sizes.limits, |usage| usage.pending -= bytes);
+        }
+    }
+}
+
+impl Sizes {
+    /// Changes the usage of a namespace. Forgets an empty one, unless it has written much.
+    fn update(
+        &mut self,
+        namespace: &Arc<str>,
+        limits: &WriteLimits,
+        change: impl FnOnce(&mut Usage),
+    ) {
+        let usage = match self.namespaces.get_mut(namespace) {
+            Some(usage) => usage,
+            None => self.namespaces.entry(namespace.clone()).or_default(),
+        };
+        change(usage);
+        let has_written_much =
+            limits.namespace_daily_bytes.is_some_and(|max| usage.written > max / 2);
+        if usage.stored + usage.pending == 0 && !has_written_much {
+            self.namespaces.remove(namespace);
+        }
+    }
+
+    fn refusal(
+        &self,
+        limits: &WriteLimits,
+        growth: &[(Arc<str>, u64)],
+        priority: Priority,
+    ) -> Option<String> {
+        let exceeded = |limit: Option<u64>, bytes: u64| {
+            limit.filter(|limit| match priority {
+                Priority::Ordinary => bytes > *limit,
+                Priority::Upkeep => bytes > limit.saturating_add(limit / UPKEEP_PARTS),
+                Priority::Essential => false,
+            })
+        };
+        let exceeded_by = |limit: Option<u64>, usage: &Usage, growth: u64| {
+            if growth == 0 { None } else { exceeded(limit, usage.stored + usage.pending + growth) }
+        };
+
+        let total_growth = growth.iter().map(|(_, bytes)| bytes).sum();
+        if let Some(limit) = exceeded_by(limits.state_bytes, &self.total, total_growth) {
+            return Some(format!(
+                "the cluster's objects would exceed their limit of {limit} bytes: delete objects, \
+                 or raise --state-bytes on all members"
+            ));
+        }
+        for (namespace, bytes) in growth.iter().filter(|(namespace, _)| !namespace.is_empty()) {
+            let usage = self.namespaces.get(namespace).copied().unwrap_or_default();
+            if let Some(limit) = exceeded_by(limits.namespace_bytes, &usage, *bytes) {
+                return Some(format!(
+                    "the objects of namespace {namespace} would exceed their limit of {limit} \
+                     bytes: delete objects, or raise --namespace-bytes on all members"
+                ));
+            }
+            let daily = limits.namespace_daily_bytes;
+            if exceeded(daily, usage.written).is_some()
+                && let Some(limit) = exceeded(daily, usage.written_lately(rt::wall(), limits))
+            {
+                return Some(format!(
+                    "namespace {namespace} has used its {limit} bytes of history a day: write less \
+                     often, or raise --namespace-daily-bytes on all members"
+                ));
+            }
+        }
+        None
+    }
+}
+
+impl Usage {
+    fn written_lately(&self, now: Millis, limits: &WriteLimits) -> u64 {
+        let Some(daily) = limits.namespace_daily_bytes else { return 0 };
+        let elapsed_ms = u128::from(now.0.saturating_sub(self.written_at.0));
+        let expired = u64::try_from(elapsed_ms * u128::from(daily) / DAY_MS).unwrap_or(u64::MAX);
+        self.written.saturating_sub(expired)
+    }
+}
+
+fn refusal_for_disk(disk: DiskLevel, priority: Priority) -> Option<String> {
+    let needed = match disk {
+        DiskLevel::Available => Priority::Ordinary,
+        DiskLevel::Full => Priority::Upkeep,
+        DiskLevel::ReserveLow => Priority::Essential,
+    };
+    (priority < needed).then(|| {
+        "the disk of a member is full, so the cluster takes only deletions: free space on it \
+         (`rutter status` names the member)"
+            .to_owned()
+    })
+}
+
+/// The bytes by which a command grows each namespace that it writes to; 0 if it does not.
+fn growth_of(view: &View, command: &Command) -> Vec<(Arc<str>, u64)> {
+    let mut changes: BTreeMap<&Arc<str>, (u64, u64)> = BTreeMap::new();
+    for write in &command.writes {
+        let after = match &write.change {
+            Change::Put(body) => body.text.len() as u64 + OBJECT_OVERHEAD_BYTES,
+            Change::Delete => 0,
+            Change::Check | Change::Splice(_) => continue,
+        };
+        let (added, removed) = changes.entry(&write.key.namespace).or_default();
+        *added += after;
+        *removed += view.get_key(&write.key).map_or(0, |before| size_of(before));
+    }
+    let growth = changes.into_iter();
+    growth.map(|(name, (added, removed))| (name.clone(), added.saturating_sub(removed))).collect()
+}
+
+/// The bytes of the object's body, and a fixed number for the fields that the fold inserts.
+fn size_of(object: &Object) -> u64 {
+    object.bytes.len() as u64 - u64::from(object.hole.1 - object.hole.0) + OBJECT_OVERHEAD_BYTES
+}
+
+#[cfg(test)]
+mod tests;

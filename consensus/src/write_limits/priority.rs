@@ -1,0 +1,77 @@
+//! Ranks a command by how much the cluster needs it when space is short.
+use crate::limits::{DELETION_GROWTH_BYTES_MAX, LEASE_BYTES_MAX};
+use model::command::{Change, Command, Write};
+use model::object::{Body, Object, raw};
+use store::view::View;
+
+/// A command of a higher priority is admitted wherever one of a lower priority is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    /// Refused at a limit, and while a disk is full.
+    Ordinary,
+    /// Keeps running what exists: updates by controllers, leader elections, and `kube-system`. It
+    /// may exceed a limit by a part of it, and use half of the reserve.
+    Upkeep,
+    /// Never refused: the steps of a deletion, and the reports of nodes and members.
+    Essential,
+}
+
+const EVENTS: &str = "events";
+const LEASES: &str = "leases.coordination.k8s.io";
+
+impl Priority {
+    pub(super) fn of(view: &View, command: &Command) -> Self {
+        let is_by = |prefix: &str| command.actor.starts_with(prefix);
+        if command.writes.is_empty() || is_by("system:rutter:") {
+            return Self::Essential;
+        }
+
+        // Events share a command with the writes that they describe.
+        let writes = command.writes.iter().map(|write| (write, view.get_key(&write.key)));
+        let writes: Vec<_> = writes
+            .filter(|(write, _)| &*write.key.resource != EVENTS || write.change == Change::Delete)
+            .map(|(write, before)| (write, before.map(AsRef::as_ref)))
+            .collect();
+        let all = |check: &dyn Fn(&Write, Option<&Object>) -> bool| {
+            !writes.is_empty() && writes.iter().all(|(write, before)| check(write, *before))
+        };
+        let creates_nothing =
+            all(&|write, before| before.is_some() || !matches!(write.change, Change::Put(_)));
+        let deletes = writes.iter().any(|(write, before)| is_deletion_step(write, *before));
+
+        if creates_nothing && (deletes || is_by("system:node:")) {
+            Self::Essential
+        } else if creates_nothing && (is_by("system:controller:") || is_by("system:kube-scheduler"))
+            || all(&is_upkeep)
+        {
+            Self::Upkeep
+        } else {
+            Self::Ordinary
+        }
+    }
+}
+
+/// Whether the write deletes its object, begins that, or removes a finalizer afterwards. Each
+/// object has only a few such steps.
+fn is_deletion_step(write: &Write, before: Option<&Object>) -> bool {
+    let Some(before) = before else { return false };
+    let Change::Put(body) = &write.change else { return write.change == Change::Delete };
+    let is_small = body.text.len() <= before.bytes.len() + DELETION_GROWTH_BYTES_MAX;
+    let is_step = before.facet.deleting.is_none() || removes_finalizer(before, body);
+    body.facet.deleting.is_some() && is_small && is_step
+}
+
+fn removes_finalizer(before: &Object, after: &Body) -> bool {
+    let count = |json: &[u8]| {
+        raw::get(json, &["metadata", "finalizers"]).map_or(0, |list| raw::items(list).count())
+    };
+    count(&after.text) < count(&before.bytes)
+}
+
+fn is_upkeep(write: &Write, before: Option<&Object>) -> bool {
+    let is_small = matches!(&write.change, Change::Put(body) if body.text.len() <= LEASE_BYTES_MAX);
+    &*write.key.namespace == "kube-system"
+        || before.is_some_and(|before| {
+            before.facet.deleting.is_some() || &*write.key.resource == LEASES && is_small
+        })
+}

@@ -1,0 +1,107 @@
+//! Damages the members' history, and records how they cope with that and with full disks.
+use super::Harness;
+use crate::evidence::storage::{MemberHistory, StorageEvidence};
+use crate::faults::{FaultTarget as _, HISTORY_ROT};
+use crate::invariants::history_kept;
+use crate::run::until;
+use crate::world::trace::Node;
+use consensus::{Health, Member, Tuning};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Small enough that some runs with a full disk use it up.
+pub(super) const RESERVE_BYTES: u64 = 256 << 10;
+/// How often members verify their old files in a run that damages them.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
+/// How long members may take to fetch their history after the cluster has converged.
+const FETCH_MAX: Duration = Duration::from_secs(400);
+
+#[derive(Default)]
+pub(super) struct StorageRecord {
+    stops: BTreeSet<String>,
+}
+
+impl Harness {
+    /// Whether a fault of this run may damage old entries.
+    pub(crate) fn damages_history(&self) -> bool {
+        let kinds = [HISTORY_ROT.name, "bit-rot", "misdirected-write"];
+        self.scenario.plan.iter().any(|step| kinds.contains(&step.fault.name))
+    }
+
+    pub(super) fn with_verification(&self, tuning: Tuning) -> Tuning {
+        if self.damages_history() {
+            Tuning { verify_every: VERIFY_INTERVAL, ..tuning }
+        } else {
+            tuning
+        }
+    }
+
+    pub(super) fn checkpoint_and_flip_bits(&self, node: Node, bits: u64) {
+        let (Some(member), harness) = (self.member(node), self.clone()) else { return };
+        self.world.spawn_on(node, "history rot", async move {
+            // If it fails, the bits flip before an earlier checkpoint.
+            let _ = member.checkpoint().await;
+            let flipped =
+                (0..bits).filter(|_| harness.devices[&node].flip_bit_in_history()).count();
+            *harness.lock().outcomes.entry("bits flipped in history").or_insert(0) +=
+                flipped as u64;
+        });
+    }
+
+    /// Records the members whose log has failed for lack of space.
+    pub(crate) fn record_full_disks(&self) {
+        for node in self.members() {
+            if let Some(Health::Disk(error)) =
+                self.member(node).map(|member| member.status().health)
+                && error.contains("is full")
+                && !error.contains("snapshot from the leader")
+            {
+                self.lock().storage.stops.insert(format!("member {}: {error}", node.0));
+            }
+        }
+    }
+
+    /// Gives the members time to find all damage, and to fetch what they lack.
+    pub(crate) async fn await_history(&self) {
+        if self.damages_history() {
+            rt::sleep(2 * VERIFY_INTERVAL).await;
+        }
+        let is_complete = || {
+            self.restart_failed();
+            history_kept::check_members(&self.histories())
+        };
+        // The invariant reports what is still missing.
+        let _ = until(FETCH_MAX, is_complete).await;
+    }
+
+    /// Call it after the members' logs were read, so that they know all their damage.
+    pub(crate) fn storage_evidence(&self) -> StorageEvidence {
+        let stops = std::mem::take(&mut self.lock().storage.stops);
+        StorageEvidence {
+            histories: self.histories(),
+            full_disk_stops: stops.into_iter().collect(),
+        }
+    }
+
+    fn histories(&self) -> Vec<MemberHistory> {
+        let running =
+            self.members().into_iter().filter_map(|node| Some((node, self.member(node)?)));
+        let running: Vec<(Node, Member)> = running.collect();
+        let is_readable = |index: &u64| {
+            let has =
+                |member: &Member| member.log(*index, *index).is_ok_and(|lines| !lines.is_empty());
+            running.iter().any(|(_, member)| has(member))
+        };
+        let history = |(node, member): &(Node, Member)| {
+            let damaged = member.damaged_entries();
+            MemberHistory {
+                member: *node,
+                oldest_revision: member.oldest().0,
+                keeps_all: self.tuning(*node).keep == Tuning::default().keep,
+                is_damaged: !damaged.is_empty(),
+                lacks: damaged.iter().map(|entries| entries.end - 1).find(is_readable),
+            }
+        };
+        running.iter().map(history).collect()
+    }
+}
