@@ -135,6 +135,28 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
     }
 }
 
+/// The server has no operations, so an authorized request gets 404.
+#[tokio::test]
+async fn a_backup_needs_the_right_to_all_objects_and_its_keys_need_all_rights() {
+    let server = standalone().await;
+    let on_all = |verbs| json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": verbs}]);
+    for (name, rules, log, keys) in [
+        ("monitor", json!([{"nonResourceURLs": ["*"], "verbs": ["get"]}]), 403, 403),
+        ("lister", on_all(json!(["list"])), 403, 403),
+        ("reader", on_all(json!(["get", "list"])), 404, 403),
+        ("owner", on_all(json!(["*"])), 404, 404),
+    ] {
+        made(&server, &format!("{RBAC}/clusterroles"), role(name, rules)).await;
+        let bound = binding(name, ("ClusterRole", name), subject(name));
+        made(&server, &format!("{RBAC}/clusterrolebindings"), bound).await;
+        for (part, code) in [("base", log), ("entries", log), ("keys", keys), ("keys/", keys)] {
+            let path = format!("/rutter/v1/backup/{part}");
+            let reply = by(&server, &user(name), "GET", &path, Value::Null).await;
+            assert_eq!(reply.code, code, "{name} {part}: {}", reply.body);
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_denial_names_user_verb_resource_and_namespace() {
     let (server, ann) = (with_editor().await, user("ann"));

@@ -1,5 +1,6 @@
 //! The subcommands of `rutter`. Each module has its flags and a function that runs it.
 pub(crate) mod asof;
+pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod cloud;
 pub(crate) mod control;
@@ -11,6 +12,7 @@ pub(crate) mod manual;
 pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod purge;
+pub(crate) mod recover;
 pub(crate) mod replay;
 pub(crate) mod simulate;
 pub(crate) mod status;

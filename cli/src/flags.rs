@@ -7,5 +7,6 @@ pub(crate) mod images;
 pub(crate) mod join_token;
 pub(crate) mod network;
 pub(crate) mod parts;
+pub(crate) mod passphrase;
 pub(crate) mod registration;
 pub(crate) mod retention;

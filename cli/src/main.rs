@@ -66,6 +66,10 @@ enum Command {
     /// Only root can read the kubeconfig of the systemd service. To merge it into that of another
     /// user: `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
     Kubeconfig(commands::kubeconfig::Export),
+    /// Copies the cluster's log and keys into a directory, once or continuously.
+    Backup(commands::backup::BackupFlags),
+    /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
+    Recover(commands::recover::Recover),
     /// Replays the log of a stopped member and prints the resulting revision and state hash.
     Replay(replay::Replay),
     /// Runs deterministic simulations of clusters with injected faults.
@@ -201,6 +205,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
             Ok(())
         }
         Command::Manual { folder } => manual::pages(Cli::command(), folder, cli.output),
+        Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
+        Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
         Command::Replay(replay) => replay::run(replay, cli.output),
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Token(token) => token::run(token, cli.output).await,

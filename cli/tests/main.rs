@@ -33,6 +33,7 @@ mod parts;
 mod random_kills;
 mod readme_tour;
 mod real_faults;
+mod recovery;
 mod runtime_classes;
 mod space;
 mod tokens;

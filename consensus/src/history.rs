@@ -216,6 +216,11 @@ impl Watch {
         filter: WatchFilter,
         from: Revision,
     ) -> Result<Self, RevisionTooOld> {
+        // The client may know objects that a recovery has lost.
+        let floor = shared.published.view().cluster().floor;
+        if from <= floor && floor > Revision(0) {
+            return Err(RevisionTooOld { oldest: floor.next() });
+        }
         let source = match shared.hub.watch(filter.clone(), from) {
             Ok(watcher) => EventSource::Live(watcher),
             Err(_) if shared.history().is_some() => EventSource::Past(from, None),

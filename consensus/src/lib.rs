@@ -3,11 +3,11 @@
 //!
 //! This crate does not interpret commands, and exposes no type of openraft.
 #![warn(missing_docs)]
+mod backup;
 mod config;
 mod disk_space;
 mod divergence;
 mod history;
-mod import;
 mod limits;
 mod member;
 mod membership;
@@ -22,10 +22,12 @@ mod storage_metrics;
 mod submit;
 mod write_limits;
 
+pub use backup::export::ExportError;
+pub use backup::import::import_log;
+pub use backup::log::{AppendError, BackupLog};
 pub use config::{RetentionPolicy, Tuning};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};
-pub use import::import_log;
 pub use member::raft_node::{Role, Status};
 pub use member::start::{Options, StartError};
 pub use member::{LeadershipWatch, Member};
@@ -33,9 +35,11 @@ pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
 pub use state::clock::ClockReading;
 
+pub use backup::recovery::{Damage, Extent, Moment, Recovery, RecoveryError};
 pub use read_index::Unavailable;
 pub use rpc::server::wrong_member_response;
 pub use rpc::transport::{NoTransport, Transport, TransportError};
+pub use snapshot::LogEnd;
 pub use snapshot::checkpoint::{Checkpoint, CheckpointStore};
 pub use state::{Health, Leadership};
 pub use submit::SubmitError;

@@ -132,6 +132,12 @@ pub(crate) const UPKEEP_PARTS: u64 = 4;
 pub(crate) const DELETION_GROWTH_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of a Lease whose renewal counts as upkeep.
 pub(crate) const LEASE_BYTES_MAX: usize = 4 * 1024;
+/// Revisions between two checkpoints of a backup, or half the number of objects if that is more.
+pub(crate) const BACKUP_CHECKPOINT_REVISIONS: u64 = 20_000;
+/// A backup writes a base snapshot when its log has grown by this many bytes, and by this multiple
+/// of the previous snapshot's size.
+pub(crate) const BACKUP_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
+pub(crate) const BACKUP_BASE_FACTOR: u64 = 4;
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;
 /// How often the leader compares state hashes with the other members.

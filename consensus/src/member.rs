@@ -3,6 +3,7 @@ pub(crate) mod raft_node;
 pub(crate) mod standalone;
 pub(crate) mod start;
 
+use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
 use crate::history::{Watch, find_change, lines, oldest, view_at, view_at_time};
 use crate::member::raft_node::{RaftNode, Role, Status};
@@ -13,6 +14,7 @@ use crate::raft::runtime::WatchReceiver;
 use crate::raft::types::MemberInfo;
 use crate::read_index::Unavailable;
 use crate::rpc::codec::MembershipChange;
+use crate::snapshot::LogEnd;
 use crate::state::clock::ClockReading;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::{SubmitError, timestamps};
@@ -24,6 +26,7 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
+use store::log::frame::ChainHash;
 use store::replay::Line;
 use store::time_jumps::TimeJump;
 use store::view::{StateHash, View};
@@ -396,6 +399,49 @@ impl Member {
             Backend::Raft(node) => node.log(from, to),
             Backend::Standalone(standalone) => standalone.log(from, to),
         }
+    }
+
+    /// Waits until this member's view holds the entry at `index`. The caller sets the time limit.
+    pub async fn applied(&self, index: u64) {
+        self.shared.applied.wait(index).await;
+    }
+
+    /// The hash of the log up to the applied entry at `index`, or `None` if it cannot be read. An
+    /// old entry is read from the disk.
+    #[must_use]
+    pub fn chain_at(&self, index: u64) -> Option<ChainHash> {
+        let log = self.node().ok()?.log.store();
+        log.reader().chain_at(index).ok().flatten()
+    }
+
+    /// Encodes the base snapshot from which a copy of the log begins. The call blocks.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn export_base(&self) -> Result<Bytes, ExportError> {
+        let reader = self.node().map_err(export::unreadable)?.log.store().reader();
+        self.shared.history().map_or(Ok(Bytes::new()), |history| export::base(history, reader))
+    }
+
+    /// Encodes some megabytes of the entries after `end`, up to the applied entry at `last`. The
+    /// call blocks.
+    ///
+    /// # Errors
+    /// If this member's log does not continue the copy.
+    pub fn export_entries(&self, end: LogEnd, last: u64) -> Result<Bytes, ExportError> {
+        let node = self.node().map_err(export::unreadable)?;
+        export::entries(node.log.store().reader(), end, last)
+    }
+
+    /// Whether the member `id` was removed from the cluster.
+    #[must_use]
+    pub fn was_removed(&self, id: u64) -> bool {
+        self.shared.was_removed(id)
+    }
+
+    /// Stops serving for ever, because the cluster was recovered without this member.
+    pub fn mark_removed(&self) {
+        self.shared.mark_unhealthy(Health::Removed);
     }
 
     /// Seals the log's segment, writes a checkpoint of the applied state and waits until it is

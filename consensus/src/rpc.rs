@@ -2,5 +2,6 @@
 pub(crate) mod append_order;
 pub(crate) mod append_timeout;
 pub(crate) mod codec;
+mod lost_entries;
 pub(crate) mod server;
 pub(crate) mod transport;

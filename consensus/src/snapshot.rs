@@ -7,10 +7,12 @@ pub(crate) mod checkpoint;
 pub(crate) mod rebuild;
 pub(crate) mod receive;
 
-use crate::raft::types::SnapshotMeta;
+use crate::raft::entry::entry_of;
+use crate::raft::types::{Payload, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
-use store::log::frame::ChainHash;
+use store::apply::apply_entry;
+use store::log::frame::{ChainHash, Frame};
 use store::snapshot;
 use store::state::State;
 
@@ -18,6 +20,27 @@ const MAGIC: [u8; 8] = *b"RUTTERRS";
 const VERSION: u32 = 1;
 /// Limit of the metadata's size. Each member needs a few hundred bytes.
 const NOTE_BYTES_MAX: u32 = 1024 * 1024;
+
+/// The end of a copy of the log. The default is the end of an empty copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The index of the first entry that the copy lacks.
+    pub next: u64,
+    /// The hash of the log before that entry.
+    pub chain: ChainHash,
+}
+
+impl LogEnd {
+    /// The end of `log`.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn of(log: &store::log::Log) -> Result<Self, store::log::error::LogError> {
+        let next = log.reader().next();
+        let chain = next.checked_sub(1).map(|last| log.reader().chain_at(last)).transpose()?;
+        Ok(Self { next, chain: chain.flatten().unwrap_or_default() })
+    }
+}
 
 /// A snapshot in memory. Cloning it is cheap.
 #[derive(Clone, Default)]
@@ -56,6 +79,28 @@ impl StateSnapshot {
             return Err(invalid_data("the snapshot's metadata belongs to another state"));
         }
         Ok(Self { meta: note.meta, state, chain, highest_member: note.highest_member })
+    }
+
+    /// Where a log continues after this snapshot.
+    pub(crate) fn end(&self) -> LogEnd {
+        LogEnd { next: self.meta.last_log_id.map_or(0, |last| last.index + 1), chain: self.chain }
+    }
+
+    /// Applies the next entry of the log. `chain` is the log's hash after it.
+    ///
+    /// # Errors
+    /// If the entry cannot be decoded. The snapshot is then unchanged.
+    pub(crate) fn apply(&mut self, frame: Frame, chain: ChainHash) -> io::Result<()> {
+        let entry = entry_of(frame.clone())?;
+        apply_entry(&mut self.state, frame.index, frame.record()).map_err(io::Error::other)?;
+        if let Payload::Membership(members) = entry.payload {
+            let highest = members.nodes().map(|(id, _)| *id).max().unwrap_or(0);
+            self.highest_member = self.highest_member.max(highest);
+            self.meta.last_membership = StoredMembership::new(Some(entry.log_id), members);
+        }
+        self.meta.last_log_id = Some(entry.log_id);
+        self.chain = chain;
+        Ok(())
     }
 
     pub(crate) fn write(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -53,6 +53,12 @@ pub enum Health {
     },
     /// The cluster has a format that this program cannot read. A later version can go on.
     Outdated(String),
+    /// The leader lacks a committed entry, because a member has started from an older copy of its
+    /// directory. This member may have the only copy of acknowledged writes.
+    Ahead {
+        /// The log index of such an entry.
+        index: u64,
+    },
     /// The member was removed from the cluster, and cannot join again with the same id.
     Removed,
     /// The member was asked to stop, or Raft had a fatal error.
@@ -243,6 +249,9 @@ impl MemberState {
                 "the members' states differ at log index {index} and no majority agrees ({error})"
             )),
             Health::Outdated(error) => Some(error.clone()),
+            Health::Ahead { index } => {
+                Some(format!("the leader lacks log entry {index}, which was committed"))
+            }
             Health::Removed => Some("this member was removed from the cluster".into()),
             Health::Stopped(error) => Some(format!("this member has stopped: {error}")),
         }

@@ -4,4 +4,5 @@ mod formats;
 mod history;
 mod net;
 mod quorum;
+mod recovery;
 mod retention;

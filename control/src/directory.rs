@@ -1,5 +1,7 @@
 //! A member's data directory: its identity and the cluster's CA. Files are replaced atomically and
 //! are readable only by their owner. The log in it belongs to `store`.
+pub(crate) mod recovery;
+
 use crate::error::ControlError;
 use link::authority::{Authority, Identity, Key};
 use model::cluster::Format;
@@ -243,14 +245,8 @@ impl Directory {
     /// If a file cannot be removed.
     pub fn reset(&self) -> Result<(), ControlError> {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
-        for name in ["log", "state"] {
-            match std::fs::remove_dir_all(self.path.join(name)) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(self.io_error(name, &error));
-                }
-                _ => {}
-            }
-        }
+        self.remove_folder("log")?;
+        self.remove_folder("state")?;
         [AUTHORITY, AUTHORITY_KEY, IDENTITY].into_iter().try_for_each(|name| self.remove(name))
     }
 
@@ -314,7 +310,7 @@ impl Directory {
         self.write(KUBECONFIG, text)
     }
 
-    fn read(&self, name: &str) -> Result<Option<String>, ControlError> {
+    pub(crate) fn read(&self, name: &str) -> Result<Option<String>, ControlError> {
         match std::fs::read_to_string(self.path.join(name)) {
             Ok(text) => Ok(Some(text)),
             Err(why) if why.kind() == std::io::ErrorKind::InvalidData => {
@@ -329,7 +325,7 @@ impl Directory {
     }
 
     /// Replaces a file atomically and durably.
-    fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
         let temporary = self.path.join(format!("{name}.new"));
         let write = || {
             let mut file = std::fs::OpenOptions::new()

@@ -31,6 +31,15 @@ pub enum ControlError {
     /// The cluster has a format that this program cannot read.
     #[error("{0}")]
     Outdated(String),
+    /// The leader lacks entries that this member knows to be committed.
+    #[error(
+        "the leader lacks the committed log entry {index}, so a member was started from an \
+        older copy of its directory; this member may have the only copy of acknowledged writes"
+    )]
+    Ahead { index: u64 },
+    /// `command` has begun to change the directory, and has not finished.
+    #[error("{}: `{command}` has not finished", path.display())]
+    Recovering { path: PathBuf, command: String },
     /// The API cannot be served.
     #[error("{0}")]
     Api(String),
@@ -60,9 +69,15 @@ impl ControlError {
     pub fn next(&self, name: &str) -> String {
         match self {
             Self::Lost(_) => format!(
-                "replace this member: run `rutter member replace {name}` at another member; keep \
-                 this directory for diagnosis"
+                "replace this member: run `rutter member replace {name}` at another member, and keep \
+                 this directory for diagnosis; without a majority of other members, run `rutter \
+                 recover`"
             ),
+            Self::Ahead { .. } => format!(
+                "to keep those writes, stop the other members and run `rutter recover --dir` here; \
+                 to drop them, run `rutter member replace {name}` at another member"
+            ),
+            Self::Recovering { .. } => "wait for that command, or run it again".to_owned(),
             Self::Disputed(_) => {
                 format!(
                     "start the members that are down, then restart {name}: the majority decides \

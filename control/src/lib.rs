@@ -3,6 +3,7 @@
 mod admin_kubeconfig;
 mod audit;
 mod authentication;
+pub mod backup;
 mod bootstrap;
 mod checkpoints;
 mod clocks;
@@ -22,6 +23,7 @@ pub mod nodes;
 pub mod operator;
 mod parts;
 pub mod peers;
+pub mod recovery;
 pub mod stop;
 mod submit;
 mod wait_for_release;

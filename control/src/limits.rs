@@ -145,6 +145,28 @@ pub const SCALING_STEP_MAX: usize = 8;
 /// The shortest and the longest pause between two trials of more nodes for the pending pods.
 pub const SCALING_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
+/// How long a backup's request waits for a majority, and then for the next entry.
+pub const BACKUP_QUORUM_WAIT_MAX: Duration = Duration::from_millis(500);
+pub const BACKUP_WAIT_MAX: Duration = Duration::from_millis(500);
+/// PBKDF2's iterations for a backup's passphrase (OWASP, 2023), and the most that are accepted.
+pub const PASSPHRASE_ITERATIONS: std::num::NonZeroU32 =
+    std::num::NonZeroU32::new(600_000).expect("it is not zero");
+pub const PASSPHRASE_ITERATIONS_MAX: u32 = 20_000_000;
+/// How long `rutter recover` waits for an answer of each member. QUIC sends its first packet again
+/// after a second.
+pub const PEER_ANSWER_WAIT: Duration = Duration::from_millis(1_500);
+/// The member ids that a cluster may have given out without the recovered log knowing it.
+pub const UNKNOWN_MEMBER_IDS_MAX: u64 = 1_000;
+/// A recovery raises the revision by at least this much, and to at least this many revisions for
+/// each second since 1970.
+pub const FLOOR_STEP_MIN: u64 = 1_000_000_000;
+pub const FLOOR_REVISIONS_A_SECOND: u64 = 100_000;
+/// The first and the longest pause between two attempts to tell the former members of a recovery,
+/// and the time after which the attempts end.
+pub const FORMER_MEMBER_PAUSES: (Duration, Duration) =
+    (Duration::from_secs(1), Duration::from_secs(60));
+pub const FORMER_MEMBERS_TOLD_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+
 /// Keys of controllers that wait for admission webhooks or policies: in all, and in one namespace.
 /// Further keys are decided again after a growing pause.
 pub const WAITING_KEYS_MAX: usize = 1_024;

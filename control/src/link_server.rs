@@ -56,6 +56,7 @@ fn describe(health: Health) -> MemberHealth {
             format!("the members differ at log index {index}: {reason}")
         }
         Health::Outdated(reason) => reason,
+        Health::Ahead { index } => format!("the leader lacks its committed log entry {index}"),
         Health::Removed => "it was removed".to_owned(),
         Health::Stopped(reason) => format!("stopped: {reason}"),
     })
@@ -170,7 +171,8 @@ impl LinkServer {
             let ids = u128::from_be_bytes(ids);
             let (from, to) = ((ids >> 64) as u64, ids as u64);
             let Some(request) = receiver.frame().await? else { return Ok(()) };
-            let answer = if to == self.member.id() {
+            // A member from before a recovery learns here that it is removed.
+            let answer = if to == self.member.id() || self.member.was_removed(from) {
                 self.member.serve(from, request).await
             } else {
                 consensus::wrong_member_response(to)
@@ -186,6 +188,10 @@ impl LinkServer {
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
             MemberRequest::Clock => MemberResponse::Clock(rt::wall()),
+            MemberRequest::Recovered { generation } => {
+                crate::recovery::former_members::hear(&self.member, from, generation);
+                MemberResponse::Status(Box::new(self.status()))
+            }
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
             MemberRequest::Usage(subjects) => {
                 MemberResponse::Usage(self.node_services()?.nodes.samples_as_leader(&subjects))

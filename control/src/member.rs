@@ -50,6 +50,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
     Box::pin(async move {
         link::peer::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
+        directory.check_not_recovering()?;
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
                 check_start_mode(config, &identity, credentials.authority_pem())?;
@@ -71,6 +72,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let disk =
             wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
         let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.to_string()))?);
+        directory.check_not_recovered_since(&identity)?;
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         let is_empty = log.reader().last().is_none() && log.purged().is_none();
         if identity.entered && is_empty {
@@ -118,6 +120,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         }
         let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
+        wired.operator.backups.open(&directory);
         let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
         wired.begin(server.address(), config.disable.clone());
         let administrator =
@@ -183,6 +186,7 @@ impl RunningMember {
                          ({why})"
                     ));
                 }
+                Health::Ahead { index } => return ControlError::Ahead { index },
                 Health::Removed => {
                     if let Err(why) = self.directory.mark_removed(&self.identity) {
                         tracing::warn!(
@@ -358,12 +362,7 @@ fn open_log(
     cluster: &str,
     keep_bytes: Option<u64>,
 ) -> Result<Log, ControlError> {
-    let mut id = [0; 16];
-    id.copy_from_slice(&blake3::hash(cluster.as_bytes()).as_bytes()[..16]);
-    let mut options = store::log::Options {
-        cluster: Some(u128::from_le_bytes(id)),
-        ..store::log::Options::default()
-    };
+    let mut options = crate::directory::recovery::log_options(cluster);
     // Retention deletes whole segments, so a small limit needs small segments.
     let small = keep_bytes.map_or(u64::MAX, |bytes| bytes / KEPT_SEGMENTS_MIN);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.total_bytes);

@@ -37,6 +37,9 @@ pub enum MemberRequest {
     State { index: u64 },
     /// Requests the newest usage samples from the leader. Answered by `MemberResponse::Usage`.
     Usage(Vec<UsageSubject>),
+    /// The cluster was recovered, so members of earlier generations are removed. Answered by
+    /// `MemberResponse::Status`.
+    Recovered { generation: u64 },
 }
 
 #[derive(Clone, Serialize, Deserialize)]

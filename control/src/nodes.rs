@@ -10,6 +10,7 @@ mod outdated_agent;
 mod policies;
 mod report;
 mod requests;
+mod resume;
 mod routes;
 mod sessions;
 mod stream_relay;
@@ -154,7 +155,8 @@ impl Nodes {
         let late = || closed("timed out waiting for the node's hello message");
         let (mut sender, receiver, hello) =
             rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
-        let Some(FromNode::Hello { node: named, seen, version, features, seen_features }) = hello
+        let Some(FromNode::Hello { node: own, seen, version, features, seen_features, position }) =
+            hello
         else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
@@ -162,16 +164,18 @@ impl Nodes {
         if version.len() > VERSION_BYTES_MAX {
             return Err(FrameError::Malformed("the node's version is too long".into()).into());
         }
-        if named != node {
+        if own != node {
             return Err(LinkError::ForeignCluster(format!(
-                "its certificate is for node {node}, but it claims to be {named}"
+                "its certificate is for node {node}, but it claims to be {own}"
             )));
         }
+        let seen = resume::revision(&self.member, node, seen, position).await;
         if self.member.leading().is_none()
             || self.table.is_suspended()
             || self.table.count() >= SESSIONS_MAX
         {
-            sender.json(&ToNode::Elsewhere { leader: self.leader_address() }).await?;
+            let generation = self.member.view().cluster().generation;
+            sender.json(&ToNode::Elsewhere { leader: self.leader_address(), generation }).await?;
             sender.finish().await?;
             // The node disconnects when it has read the redirect.
             let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
@@ -271,6 +275,7 @@ impl Nodes {
             full,
             cluster_domain: CLUSTER_DOMAIN.into(),
             features: features.clone(),
+            generation: view.cluster().generation,
         };
         enqueue(outbox, json(&welcome)?).await?;
         let mut feed = Feed::new(node, &self.routes);
@@ -280,10 +285,11 @@ impl Nodes {
         let mut policies = PolicyFeed::new(node);
         policies.extend(&view, &feed, &mut updates);
         watches.follow(&self.member, policies.resources(), view.revision())?;
+        let position = resume::position(&self.member, view.index());
         drop(view);
         enqueue_updates(outbox, features, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
-        enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
+        enqueue(outbox, json(&ToNode::Through { revision: through.0, position })?).await?;
         let mut outdated = OutdatedAgent::detect(node, features);
         loop {
             if let Some(agent) = &mut outdated {
@@ -297,6 +303,7 @@ impl Nodes {
             let mut updates = feed.changed(&view, keys);
             policies.extend(&view, &feed, &mut updates);
             watches.follow(&self.member, policies.resources(), view.revision())?;
+            let index = view.index();
             drop(view);
             let has_updates = !updates.is_empty();
             enqueue_updates(outbox, features, updates).await?;
@@ -304,7 +311,8 @@ impl Nodes {
                 || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN)
             {
                 (through, sent_at) = (watches.through(), rt::now());
-                enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
+                let position = resume::position(&self.member, index);
+                enqueue(outbox, json(&ToNode::Through { revision: through.0, position })?).await?;
             }
         }
     }

@@ -38,6 +38,7 @@ pub struct Operator {
     pub peers: Peers,
     pub timings: SchedulerTimings,
     pub explainer: why::Explainer,
+    pub backups: crate::backup::source::BackupSource,
     /// Whether the operation `load` exists.
     pub serves_load_generator: bool,
 }
@@ -53,6 +54,9 @@ impl Operator {
     async fn answer(&self, operation: Operation) -> Result<OperationOutput, Status> {
         if let Some(pod) = explained_pod(&operation.verb).filter(|_| !operation.change) {
             return Ok(OperationOutput::Value(value(&self.explainer.report(&pod).await?)));
+        }
+        if let Some(part) = operation.verb.strip_prefix("backup/").filter(|_| !operation.change) {
+            return self.backups.serve(part, &operation).await;
         }
         let text = |name: &str| {
             let asked = operation

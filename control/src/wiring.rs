@@ -127,6 +127,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             timings: Default::default(),
             explainer: Explainer::new(member.clone()),
             serves_load_generator: parts.load_generator,
+            backups: crate::backup::source::BackupSource::new(member.clone(), &identity.cluster),
         };
         let (node_streams, operations) =
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
@@ -194,6 +195,11 @@ impl WiredMember {
         self.tasks.push(rt::spawn("aggregation", {
             let (checks, stop) = (aggregation::run(self.api.clone()), stop.clone());
             async move { stop.unless(checks).await.unwrap_or_default() }
+        }));
+        self.tasks.push(rt::spawn("former members", {
+            let (peers, stop) = (self.operator.peers.clone(), stop.clone());
+            let telling = crate::recovery::former_members::tell(member.clone(), peers);
+            async move { stop.unless(telling).await.unwrap_or_default() }
         }));
         let measuring = AutoscalerMetrics {
             member: member.clone(),

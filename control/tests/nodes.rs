@@ -69,6 +69,7 @@ fn settings(data: &str) -> Value {
 
 fn hello(node: &str, seen: u64) -> FromNode {
     FromNode::Hello {
+        position: None,
         node: node.into(),
         seen,
         version: "test".into(),
@@ -117,7 +118,7 @@ impl Agent {
             ToNode::Token { id, result } => {
                 format!("token {id} {}", result.err().unwrap_or_default())
             }
-            ToNode::Elsewhere { leader } => format!("elsewhere {leader:?}"),
+            ToNode::Elsewhere { leader, .. } => format!("elsewhere {leader:?}"),
             ToNode::Pong { sent } => format!("pong {sent}"),
         }
     }

@@ -37,7 +37,7 @@ async fn ask(running: &RunningMember, verb: &str, change: bool, body: Value) -> 
         Operation { actor: "ann".into(), verb: verb.into(), change, body, ..Operation::default() };
     match running.operator().call(operation).await {
         Ok(OperationOutput::Value(value)) => value,
-        Ok(OperationOutput::Lines(_)) => panic!("lines"),
+        Ok(_) => panic!("not JSON"),
         Err(status) => panic!("{status}"),
     }
 }
@@ -189,7 +189,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
             Ok(OperationOutput::Value(value)) => {
                 Ok(value["token"].as_str().expect("a token").to_owned())
             }
-            Ok(OperationOutput::Lines(_)) => panic!("lines"),
+            Ok(_) => panic!("not JSON"),
             Err(status) => Err(status.message.clone()),
         }
     };

@@ -43,6 +43,7 @@ pub use actions::{PodInterfaces, RemoveError};
 pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
 pub use session::identity::NodeIdentity;
+pub use session::known_log::GenerationFile;
 pub use session::renewal::{Renewal, join_cluster};
 
 use crate::dns::ClusterDns;
@@ -71,6 +72,7 @@ use network_sync::NetworkInterfaces;
 use offline::OfflineEvent;
 use pressure::ResourceMeter;
 use session::dial::dial;
+use session::known_log::KnownLog;
 use session::{Seen, SessionEnd, run_session};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -113,6 +115,7 @@ pub struct Agent {
     state_file: Arc<dyn StateFile>,
     /// `None`: the node's certificate is not renewed.
     renewal: Option<Arc<Renewal>>,
+    generation_file: Option<GenerationFile>,
     /// `None`: the node serves no metrics.
     kubelet_port: Option<Arc<dyn KubeletPort>>,
     /// The name of the container runtime, for display.
@@ -162,6 +165,7 @@ impl Agent {
             sessions,
             state_file,
             renewal: None,
+            generation_file: None,
             kubelet_port: None,
             runtime,
             interfaces: Arc::new(interfaces),
@@ -175,6 +179,12 @@ impl Agent {
     #[must_use]
     pub fn with_renewal(self, renewal: Renewal) -> Self {
         Self { renewal: Some(Arc::new(renewal)), ..self }
+    }
+
+    /// Makes the agent remember the cluster's generation across restarts.
+    #[must_use]
+    pub fn with_generation_file(self, file: GenerationFile) -> Self {
+        Self { generation_file: Some(file), ..self }
     }
 
     /// Makes the agent serve the node's metrics.
@@ -253,6 +263,7 @@ impl Agent {
         let mut addresses = self.members.clone();
         let mut next = 0;
         let mut features = Features::default();
+        let log = &mut KnownLog::load(self.generation_file.clone()).await;
         // Since the last session with a leader: rounds over all members, and redirects.
         let (mut rounds, mut redirects) = (0_u32, 0_u32);
         loop {
@@ -268,20 +279,16 @@ impl Agent {
                         rt::spawn("certificate", renewal.run(session.clone()));
                     }
                     let mut connected = false;
-                    let ended = run_session(
-                        &session,
-                        self.name(),
-                        Seen { revision: revision.load(Ordering::SeqCst), features: &mut features },
-                        inbox,
-                        outgoing,
-                        |shared| {
+                    let revision = revision.load(Ordering::SeqCst);
+                    let seen = Seen { revision, features: &mut features, log };
+                    let ended =
+                        run_session(&session, self.name(), seen, inbox, outgoing, |shared| {
                             self.set_leader(&session, shared);
                             tracing::info!(member = address, "connected to the leader");
                             connected = true;
                             let _ = events.send(LoopEvent::Connected);
-                        },
-                    )
-                    .await;
+                        });
+                    let ended = ended.await;
                     session.close("the agent is reconnecting");
                     drop(streams);
                     if connected {

@@ -160,3 +160,5 @@ pub const ATTACH_WAIT_SILENT: Duration = Duration::from_secs(30);
 pub const VOLUME_UPKEEP_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Characters of a plug-in's message that an error repeats.
 pub const PLUGIN_MESSAGE_MAX: usize = 1_000;
+/// How long a new session waits until the cluster's generation is saved.
+pub(crate) const GENERATION_SAVE_MAX: Duration = Duration::from_secs(2);

@@ -7,6 +7,7 @@ pub(crate) mod counters;
 pub mod log;
 pub mod log_calls;
 pub mod member_logs;
+mod recovery;
 pub(crate) mod scheduling;
 pub mod storage;
 pub mod versions;
@@ -100,6 +101,25 @@ pub enum Transition {
     Follows,
 }
 
+/// What the invariant `recovery` judges.
+#[derive(Clone, Debug, Default)]
+pub struct RecoveryEvidence {
+    pub time: Nanos,
+    pub generation: u64,
+    pub floor: u64,
+    /// The highest revision that a member had published before the recovery.
+    pub revision_before: u64,
+    /// The revisions after the recovered state that the cluster had published.
+    pub revisions_lost: u64,
+    /// The watches that began at a revision from before the recovery.
+    pub old_watches: Vec<ApiWatch>,
+    /// The generations that each node had saved, in the order in which they were observed.
+    pub saved_generations: Vec<(String, Vec<u64>)>,
+    /// The former members that were told of their removal, and those that still run.
+    pub removed: u64,
+    pub not_removed: Vec<String>,
+}
+
 /// The input of the log invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -131,4 +151,6 @@ pub struct Evidence {
     /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,
+    /// `None` if the cluster was not recovered.
+    pub recovery: Option<RecoveryEvidence>,
 }

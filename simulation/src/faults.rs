@@ -9,6 +9,7 @@ mod node;
 mod node_network;
 mod offline;
 mod process;
+mod recovery;
 mod versions;
 mod webhook;
 
@@ -19,14 +20,14 @@ use crate::world::random::RandomStream;
 pub(crate) use clocks::WRONG_CLOCKS;
 pub(crate) use disk::HISTORY_ROT;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
-pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
+pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
 pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 51] = [
+pub const ALL: [&Fault; 54] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -78,6 +79,9 @@ pub const ALL: [&Fault; 51] = [
     &versions::ROLLING_UPGRADE,
     &clocks::WRONG_CLOCKS,
     &disk::HISTORY_ROT,
+    &recovery::LOST_MAJORITY,
+    &recovery::DAMAGED_SURVIVOR,
+    &recovery::RESTORE,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

@@ -10,6 +10,7 @@ mod fault_target;
 pub(crate) mod ingress;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
+mod recovery;
 mod storage;
 mod versions;
 pub(crate) mod watch_client;
@@ -102,6 +103,7 @@ pub(crate) struct Harness {
 pub(crate) struct NodeHost {
     pub(crate) machine: Machine,
     state_file: SimulatedStateFile,
+    generation_file: SimulatedStateFile,
     network: SimulatedPodNetwork,
     services: SimulatedServices,
     routes: Applied<DesiredRoutes>,
@@ -134,6 +136,7 @@ struct HarnessState {
     /// For each member, the term in which it was leading when last observed.
     led: BTreeMap<Node, Option<u64>>,
     versions: Versions,
+    recovery: recovery::RecoveryState,
 }
 
 struct RunningProcess {
@@ -182,6 +185,7 @@ impl Harness {
             set_clock(&[agent, machine]);
             let host = NodeHost {
                 state_file: SimulatedStateFile::default(),
+                generation_file: SimulatedStateFile::default(),
                 machine: Machine::new(world, machine, scenario.failure_rates).sharing(&load),
                 network: SimulatedPodNetwork::default(),
                 services: SimulatedServices::default(),
@@ -318,13 +322,14 @@ impl Harness {
 
     /// The state before the first log entry.
     pub(crate) fn initial_state(&self) -> State {
-        self.scenario.from.as_ref().map(|backup| backup.initial_state().clone()).unwrap_or_default()
+        let backup = || self.scenario.from.as_ref().map(|backup| backup.initial_state().clone());
+        self.lock().recovery.begun.clone().or_else(backup).unwrap_or_default()
     }
 
     fn first_index(&self) -> u64 {
-        match self.scenario.from.as_ref().map(|backup| backup.initial_state().view().index()) {
-            Some(index) if index > 0 => index + 1,
-            _ => 0,
+        match self.initial_state().view().index() {
+            0 => 0,
+            index => index + 1,
         }
     }
 
@@ -340,13 +345,9 @@ impl Harness {
     }
 
     async fn start_member(&self, node: Node, life: u32) {
+        let Some(founder) = self.is_founder(node) else { return };
         let disk = self.devices[&node].open();
-        let options = store::log::Options {
-            segment_bytes: self.scenario.segment_bytes,
-            reserve_bytes: storage::RESERVE_BYTES,
-            ..store::log::Options::default()
-        };
-        let log = match Log::open(disk.clone(), options) {
+        let log = match Log::open(disk.clone(), self.log_options()) {
             Ok(log) => log,
             Err(error) if error.lost() => {
                 let error = error.to_string();
@@ -364,13 +365,13 @@ impl Harness {
                 error.into(),
             );
         }
-        let (id, name) = (u64::from(node.0), name(node));
+        let (id, name) = (self.member_id(node), name(node));
         let members = self.members().into_iter().map(link).collect();
         let identity = MemberIdentity {
             cluster: CLUSTER.into(),
             name: name.clone(),
             id,
-            founder: node == FOUNDER,
+            founder,
             members,
             replaces: node.0.checked_sub(REPLACEMENT_OFFSET).filter(|id| *id > 0).map(u64::from),
             removed: false,
@@ -382,7 +383,7 @@ impl Harness {
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         let parts = MemberParts {
-            info: info(node),
+            info: consensus::MemberInfo { id, ..info(node) },
             identity,
             authority: Some(self.authority.clone()),
             log,
@@ -403,6 +404,10 @@ impl Harness {
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
+        if self.keep_former(node, life, &wired.member) {
+            // Its clients would see the history that the recovery has lost.
+            return wired.begin(api(node), Vec::new());
+        }
         if self.scenario.uses_log_endpoints() {
             self.log_endpoints.open(node, wired.member.clone());
         }
@@ -520,7 +525,9 @@ impl Harness {
             pull_records: node::agent::PullRecords::default(),
             logs: "logs".into(),
         };
-        node::agent::Agent::new(parts).run().await;
+        let (file, cluster) = (Arc::new(host.generation_file.clone()), CLUSTER.into());
+        let generation = node::agent::GenerationFile { file, cluster };
+        node::agent::Agent::new(parts).with_generation_file(generation).run().await;
     }
 
     /// Restarts a failed process after a delay, as a service manager does.
@@ -567,6 +574,7 @@ impl Harness {
     /// Acts as the operator. Agents of deleted Nodes join again. The member with the faulty disk is
     /// replaced if it reports a damaged log, and restarted if it is otherwise unhealthy.
     pub(crate) fn restart_failed(&self) {
+        self.continue_recovery();
         self.rejoin_deleted_nodes();
         let corruptible = {
             let inner = self.lock();
@@ -694,16 +702,9 @@ impl Harness {
             history.observe(ObservedState { time, member: node, life, index, revision, hash })
         });
         let leads = member.leading();
-        let (next, led) = {
-            let mut inner = self.lock();
-            (
-                inner
-                    .observed_records
-                    .last()
-                    .map_or_else(|| self.first_index(), |last| last.index + 1),
-                inner.led.insert(node, leads).unwrap_or_default(),
-            )
-        };
+        let led = self.lock().led.insert(node, leads).unwrap_or_default();
+        let next = self.lock().observed_records.last().map(|last| last.index + 1);
+        let next = next.unwrap_or_else(|| self.first_index());
         if next <= index {
             self.observe_versions(&member, next, index);
             let records = between(&member, next, index);

@@ -41,6 +41,7 @@ mod pod_group;
 mod pod_stays_ended;
 mod preemption;
 mod record_version;
+mod recovery;
 mod resource_quota;
 mod revision_monotonic;
 mod rollout_surge;
@@ -137,6 +138,11 @@ pub const ALL: &[Invariant] = &[
         "members fetch the history that they lack, or that is damaged, if another member has it"
     ),
     invariant!(full_disk, "a full disk never fails a member's log"),
+    invariant!(
+        recovery,
+        "after a recovery no revision goes back, watchers list again, no node follows an old \
+         majority, and the former members stop"
+    ),
     invariant!(pod_bound_once, "a pod is bound to one node, once"),
     invariant!(
         node_capacity,

@@ -113,6 +113,9 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     let disks = if capture.disks { harness.disks() } else { BTreeMap::new() };
     evidence.members.panics = world.panics();
     evidence.members.fold();
+    if let Some(recovery) = harness.recovery_evidence() {
+        evidence.begin_at(recovery);
+    }
     evidence.commands = commands::read(&evidence.members);
     let mut violations = invariants::check(&evidence);
     let (trace, time) = (world.with_trace(|trace| trace.clone()), world.time());

@@ -89,6 +89,15 @@ impl Checkpoint {
         Ok(Self { database, saved: State::default() })
     }
 
+    /// Opens an existing checkpoint for `load`, without changing a file.
+    ///
+    /// # Errors
+    /// If the directory has no readable database.
+    pub fn open_read_only(path: &Path) -> Result<Self, CheckpointError> {
+        let database = DB::open_for_read_only(&Options::default(), path, false)?;
+        Ok(Self { database, saved: State::default() })
+    }
+
     /// Opens the checkpoint in `path`. If that fails, deletes it and creates an empty one.
     ///
     /// # Errors

@@ -195,13 +195,18 @@ impl History {
         self.first_readable(self.bases().into_iter().rev().filter(|base| base.index <= index))
     }
 
-    /// Returns the view at exactly `revision`, or `None` for a future revision. Its index and time
-    /// are those of the entry that created the revision, which may have made later ones too.
+    /// Returns the view at exactly `revision`, or `None` for a future or skipped revision. Its
+    /// index and time are those of the entry that created the revision, which may have made later
+    /// ones too.
     ///
     /// # Errors
     /// `NotRetained` if the revision is too old.
     pub fn view_at(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
         let Some((view, events)) = self.entry_of(revision)? else { return Ok(None) };
+        // A recovery has skipped this revision. The cluster before it may have used it.
+        if events.first().is_some_and(|first| first.revision > revision) {
+            return Ok(None);
+        }
         let mut state = State { view, ..State::default() };
         for event in events.iter().rev().take_while(|event| event.revision > revision) {
             match &event.before {

@@ -20,6 +20,7 @@ mod index;
 pub mod reader;
 mod recovery;
 pub mod reserve;
+pub mod salvage;
 mod segment;
 mod torn_write;
 

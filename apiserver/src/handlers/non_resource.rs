@@ -23,6 +23,7 @@ use store::view::View;
 
 /// Prometheus' text format.
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 pub struct NonResourceRequest<'a> {
     pub http: &'a Request,
@@ -50,6 +51,9 @@ pub async fn authorize(
     if let Some(pod) = trim_path(path).strip_prefix("/rutter/v1/").and_then(explained_pod) {
         return authorize_why(state, user, &pod).await;
     }
+    if let Some(part) = trim_path(path).strip_prefix("/rutter/v1/backup/") {
+        return authorize_backup(state, user, part).await;
+    }
     let method = method.as_str().to_ascii_lowercase();
     let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
     authorization::authorize(
@@ -62,6 +66,20 @@ pub async fn authorize(
         },
     )
     .await
+}
+
+/// The log reveals every object with its past, and the keys give every right. Many roles for
+/// monitoring may get all URLs, so that is not enough.
+async fn authorize_backup(
+    state: &ServerState,
+    user: &UserInfo,
+    part: &str,
+) -> Result<Arc<str>, Status> {
+    let verb = if matches!(part, "base" | "entries") { "list" } else { "*" };
+    let all = AuthorizationAttributes { verb, group: "*", resource: "*", ..Default::default() };
+    let rule = authorization::authorize(state, user, &all).await?;
+    authorization::history::authorize(state, user, &all).await?;
+    Ok(rule)
 }
 
 /// The explanation of a pod reveals the pod, its Events, its past and the nodes, so the user must
@@ -264,5 +282,6 @@ async fn serve_operation(
     match operator.call(operation).await? {
         OperationOutput::Value(value) => Ok(Response::value(200, &value)),
         OperationOutput::Lines(lines) => Ok(Response::new(200, TEXT, Content::Chunks(lines))),
+        OperationOutput::Bytes(bytes) => Ok(Response::new(200, BINARY, Content::Whole(bytes))),
     }
 }

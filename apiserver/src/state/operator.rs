@@ -1,6 +1,6 @@
 //! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the
-//! log. `control` implements it. Requests are authorized before they arrive here: `why` by what it
-//! reveals, the others as URLs.
+//! log. `control` implements it. Requests are authorized before they arrive here: `why` and
+//! `backup` by what they reveal, the others as URLs.
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -35,6 +35,8 @@ pub enum OperationOutput {
     Value(Value),
     /// A stream of lines, used for the log.
     Lines(BoxStream<'static, Bytes>),
+    /// Binary data, used for backups.
+    Bytes(Bytes),
 }
 
 pub trait Operator: Send + Sync {

@@ -88,6 +88,11 @@ fn normalize_moment(when: &str) -> Result<String, Failure> {
     Ok(written)
 }
 
+/// Parses WHEN.
+pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
+    Ok(api::as_of::AsOf::parse(&normalize_moment(when)?).expect("a normalized moment is valid"))
+}
+
 /// The revision of `moment`, from the cluster of the kubeconfig at `path`.
 async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> {
     let mut config = kubeconfig::log_in(path)?;

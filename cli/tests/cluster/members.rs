@@ -156,6 +156,10 @@ impl Members {
         }
     }
 
+    pub(crate) fn pid(&self, name: &str) -> nix::unistd::Pid {
+        nix::unistd::Pid::from_raw(i32::try_from(self.running[name].id()).expect("a pid"))
+    }
+
     /// Stops the member with SIGKILL or SIGTERM.
     pub(crate) fn stop(&mut self, name: &str, kill: bool) {
         let mut child = self.running.remove(name).expect("the process runs");

@@ -12,6 +12,7 @@ use crate::rpc::codec::{
     AppendRequest, MembershipChange, Request, Response, VoteRequest, decode_request,
     encode_response,
 };
+use crate::rpc::lost_entries::contradicted;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::state::{Health, MemberState};
 use crate::submit::{ProposalResult, Submitter};
@@ -30,6 +31,7 @@ use store::view::StateHash;
 pub(crate) struct RpcServer {
     pub(crate) shared: Arc<MemberState>,
     pub(crate) raft: Raft,
+    pub(crate) log: store::log::Log,
     pub(crate) submitter: Submitter,
     pub(crate) reader: ReadIndexClient,
     pub(crate) streams: Arc<AppendOrder>,
@@ -162,6 +164,10 @@ impl RpcServer {
         };
         if !(start..).zip(&append.entries).all(|(index, entry)| entry.log_id.index == index) {
             return refused("the entries are not consecutive");
+        }
+        if let Some(index) = contradicted(&self.log, &append) {
+            self.shared.mark_unhealthy(Health::Ahead { index });
+            return refused("the leader lacks committed entries");
         }
         let rpc = AppendEntriesRequest {
             vote: append.vote,

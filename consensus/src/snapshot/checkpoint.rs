@@ -114,7 +114,7 @@ impl Checkpoints {
         receiver.await.map_err(|_| io::Error::other("the checkpoint was not finished"))?
     }
 
-    fn write(&self, snapshot: &StateSnapshot) -> io::Result<()> {
+    pub(crate) fn write(&self, snapshot: &StateSnapshot) -> io::Result<()> {
         if let Some(store) = &self.store {
             return store.save(&Checkpoint {
                 state: snapshot.state.clone(),

@@ -1,12 +1,8 @@
 //! Rebuilds a state from the log. A member needs this when its checkpoint is lost, and retention
 //! needs it to write a base snapshot.
 use crate::limits::READ_BYTES_MAX;
-use crate::raft::entry::entry_of;
-use crate::raft::types::{Payload, StoredMembership};
 use crate::snapshot::StateSnapshot;
-use openraft::entry::RaftEntry as _;
 use std::io;
-use store::apply::apply_entry;
 use store::base_snapshot::BaseSnapshot;
 use store::history::History;
 use store::log::Log;
@@ -100,18 +96,8 @@ pub(crate) fn state_at(
             ));
         }
         for (frame, chain) in part {
-            apply_entry(&mut snapshot.state, frame.index, frame.record())
-                .map_err(io::Error::other)?;
-            let entry = entry_of(frame)?;
-            let id = entry.log_id();
-            if let Payload::Membership(members) = entry.payload {
-                let highest = members.nodes().map(|(id, _)| *id).max().unwrap_or(0);
-                snapshot.highest_member = snapshot.highest_member.max(highest);
-                snapshot.meta.last_membership = StoredMembership::new(Some(id), members);
-            }
-            snapshot.meta.last_log_id = Some(id);
-            snapshot.chain = chain;
-            next = id.index + 1;
+            next = frame.index + 1;
+            snapshot.apply(frame, chain)?;
         }
     }
     Ok(snapshot)

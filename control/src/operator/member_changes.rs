@@ -174,8 +174,8 @@ fn require_quorum(
     };
     Err(conflict(format!(
         "without {} only {healthy} of {of} voting members would answer, and {needed} are needed: \
-         nothing was changed; start or add \
-         others first",
+         nothing was changed; start or add others first; if they are lost for good, see `rutter \
+         help recover`",
         leaving.name
     )))
 }

@@ -27,6 +27,10 @@ pub enum FromNode {
         /// the member sends all objects.
         #[serde(default)]
         seen_features: Features,
+        /// The position of the `Through` that named `seen`, or of a later one. If the member's log
+        /// does not have it, the member sends all objects.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        position: Option<LogPosition>,
     },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
@@ -86,6 +90,13 @@ impl FromNode {
     }
 }
 
+/// An entry of the log, and the hash of the log up to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPosition {
+    pub index: u64,
+    pub chain: String,
+}
+
 /// What a CSI driver says about its node (CSI: `NodeGetInfo`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -132,10 +143,15 @@ pub enum ToNode {
         /// The features that both the member and the node have.
         #[serde(default)]
         features: Features,
+        /// The cluster's generation, which grows with each recovery.
+        #[serde(default)]
+        generation: u64,
     },
     /// This member is not the leader. The node should try `leader` first.
     Elsewhere {
         leader: Option<String>,
+        #[serde(default)]
+        generation: u64,
     },
     /// The full state of an object that this node needs.
     Set {
@@ -151,6 +167,9 @@ pub enum ToNode {
     /// All changes up to `revision` have been sent.
     Through {
         revision: u64,
+        /// No object that was sent is newer than this.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        position: Option<LogPosition>,
     },
     /// The result of a `Status` or `Removed`. `revision` is 0 after an error.
     Reported {

@@ -230,6 +230,12 @@ async fn open_agent(
         pull_records: PullRecords::new(pull_file, config.images.sharing),
         logs: layout.pod_logs(),
     });
+    create_private_dir(&dir.join("generation"))?;
+    let file = Arc::new(DiskStateFile::new(&dir.join("generation")));
+    let agent = agent.with_generation_file(node::agent::GenerationFile {
+        file,
+        cluster: identity.cluster.clone(),
+    });
     let renewal = Renewal::new(dir, endpoint, identity, config.token.clone());
     Ok((agent.with_renewal(renewal).with_kubelet_port(port), serving))
 }

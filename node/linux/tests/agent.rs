@@ -89,6 +89,7 @@ async fn with_pod<T>(
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
         assert!(matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. }))));
         let welcome = ToNode::Welcome {
+            generation: 0,
             member: "m".into(),
             full: true,
             cluster_domain: "cluster.local".into(),
@@ -98,9 +99,12 @@ async fn with_pod<T>(
             "metadata": {"name": "n"},
             "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}},
         });
-        for message in
-            [welcome, set("nodes", &node), set("pods", pod), ToNode::Through { revision: 1 }]
-        {
+        for message in [
+            welcome,
+            set("nodes", &node),
+            set("pods", pod),
+            ToNode::Through { revision: 1, position: None },
+        ] {
             sender.json(&message).await.expect("sends");
         }
         test(&mut sender, &mut receiver).await
@@ -249,6 +253,7 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
         let welcome = ToNode::Welcome {
+            generation: 0,
             member: "m".into(),
             full: true,
             cluster_domain: "local".into(),
@@ -265,7 +270,7 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
                 "metadata": {"namespace": "d", "name": name, "uid": name},
                 "spec": {"containers": [container], "imagePullSecrets": secrets},
             });
-            for message in [set("pods", &pod), ToNode::Through { revision }] {
+            for message in [set("pods", &pod), ToNode::Through { revision, position: None }] {
                 sender.json(&message).await.expect("sends");
             }
             let outcome = loop {

@@ -115,7 +115,13 @@ impl PodState {
     /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes
     /// can show.
     pub(crate) fn update(&mut self, object: core_v1::Pod<'_>) -> bool {
-        self.deleted = false;
+        // A recovery has taken back the deletion. The pod terminates first, and then starts anew.
+        let was_ending =
+            self.pod.as_ref().is_ok_and(|pod| pod.metadata.deletion_timestamp.is_some());
+        self.deleted = was_ending && !object.metadata().deletion_timestamp().is_set();
+        if self.deleted {
+            return false;
+        }
         let was_waiting = self.pending_resize.take().is_some();
         let (mut pod, requests) = (Pod::read(object.json()).map(Arc::new), Requests::of(object));
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)

@@ -2,8 +2,10 @@
 //! directions.
 pub(crate) mod dial;
 pub(crate) mod identity;
+pub(crate) mod known_log;
 pub(crate) mod renewal;
 
+use known_log::KnownLog;
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::message::{Feature, Features, FromNode, ToNode};
@@ -27,6 +29,7 @@ pub(crate) struct Seen<'a> {
     pub(crate) revision: u64,
     /// The features of which the node has all objects. The session updates them.
     pub(crate) features: &'a mut Features,
+    pub(crate) log: &'a mut KnownLog,
 }
 
 /// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of
@@ -57,18 +60,26 @@ async fn exchange_messages(
     let (mut sender, mut receiver) = session.open().await?;
     let hello = FromNode::Hello {
         node: node.into(),
-        seen: seen.revision,
+        seen: if seen.log.is_past_position { 0 } else { seen.revision },
         version: env!("CARGO_PKG_VERSION").into(),
         features: Features::supported(),
         seen_features: seen.features.clone(),
+        position: seen.log.position.clone(),
     };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
     let first = first.ok_or_else(|| closed("the member did not answer in time"))??;
     let first = first.ok_or_else(|| closed("the member gave no answer"))?;
     let features = match &first {
-        ToNode::Elsewhere { leader } => return Ok(SessionEnd::Redirected(leader.clone())),
-        ToNode::Welcome { features, .. } => features.clone(),
+        ToNode::Elsewhere { leader, generation } => {
+            seen.log.check(*generation)?;
+            return Ok(SessionEnd::Redirected(leader.clone()));
+        }
+        ToNode::Welcome { features, generation, .. } => {
+            seen.log.check(*generation)?;
+            seen.log.follow(*generation).await;
+            features.clone()
+        }
         _ => {
             let problem = "the first message of a member must be Welcome";
             return Err(FrameError::Malformed(problem.into()).into());
@@ -92,18 +103,20 @@ async fn exchange_messages(
     *seen.features = seen.features.shared_with(&features);
     let on_bookmark = || seen.features.clone_from(&features);
     let exchanging =
-        rt::race(receive(receiver, inbox, on_bookmark), send(sender, outbox, &features));
+        rt::race(receive(receiver, inbox, seen.log, on_bookmark), send(sender, outbox, &features));
     Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
 async fn receive(
     mut receiver: Receiver,
     inbox: &mpsc::Sender<ToNode>,
+    log: &mut KnownLog,
     mut on_bookmark: impl FnMut(),
 ) -> LinkError {
     loop {
         match receiver.json::<ToNode>().await {
             Ok(Some(message)) => {
+                log.note(&message);
                 let is_bookmark = matches!(message, ToNode::Through { .. });
                 if inbox.send(message).await.is_err() {
                     return LinkError::Closed("the agent is stopping".into());
@@ -147,16 +160,74 @@ mod tests {
         let member = async {
             let (mut sender, _receiver) = theirs.accept().await.expect("a stream");
             let (member, cluster_domain) = ("m".into(), "d".into());
-            let welcome = ToNode::Welcome { member, full: true, cluster_domain, features };
+            let welcome =
+                ToNode::Welcome { member, full: true, cluster_domain, features, generation: 0 };
             for message in std::iter::once(&welcome).chain(messages) {
                 sender.json(message).await.expect("sends");
                 incoming.recv().await.expect("arrives");
             }
             theirs.close("done");
         };
-        let seen = Seen { revision: 1, features: seen };
+        let seen = Seen { revision: 1, features: seen, log: &mut KnownLog::default() };
         futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()), member)
             .await;
+    }
+
+    /// Runs a session in which the member sends `messages`. Returns the revision of the node's
+    /// hello, and how the session ended.
+    async fn hear(log: &mut KnownLog, messages: &[ToNode]) -> (u64, SessionEnd) {
+        let (ours, theirs) = link::memory::pair(Peer::Node("n".into()), Peer::Member("m".into()));
+        let (inbox, _incoming) = mpsc::channel(8);
+        let (_outbox, mut outgoing) = mpsc::channel(1);
+        let member = async {
+            let (mut sender, mut receiver) = theirs.accept().await.expect("a stream");
+            let Ok(Some(FromNode::Hello { seen, .. })) = receiver.json().await else { panic!() };
+            for message in messages {
+                sender.json(message).await.expect("sends");
+            }
+            sender.finish().await.expect("finishes");
+            seen
+        };
+        let seen = Seen { revision: 1, features: &mut Features::default(), log };
+        futures::future::join(member, run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()))
+            .await
+    }
+
+    fn welcome(generation: u64) -> ToNode {
+        let text = r#"{"welcome":{"member":"m","full":true,"cluster_domain":"d","generation":G}}"#;
+        serde_json::from_str(&text.replace('G', &generation.to_string())).expect("decodes")
+    }
+
+    #[tokio::test]
+    async fn a_member_of_an_earlier_generation_is_not_followed() {
+        let mut log = KnownLog::default();
+        let elsewhere = |generation| ToNode::Elsewhere { leader: Some("a".into()), generation };
+        for (first, is_refused) in [
+            (welcome(5), false),
+            (welcome(0), true),
+            (elsewhere(4), true),
+            (elsewhere(5), false),
+            (welcome(6), false),
+            (welcome(5), true),
+        ] {
+            let shown = format!("{first:?}");
+            let (_, end) = hear(&mut log, &[first]).await;
+            let refused = matches!(end, SessionEnd::Failed(LinkError::ForeignCluster(_)));
+            assert_eq!(refused, is_refused, "{shown}: {end:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_with_objects_beyond_its_bookmark_asks_for_all_objects() {
+        let mut log = KnownLog::default();
+        let [resource, namespace, name] = ["pods", "n", "p"].map(String::from);
+        assert_eq!(
+            hear(&mut log, &[welcome(0), ToNode::Gone { resource, namespace, name }]).await.0,
+            1
+        );
+        let bookmark = ToNode::Through { revision: 2, position: None };
+        assert_eq!(hear(&mut log, &[welcome(0), bookmark]).await.0, 0);
+        assert_eq!(hear(&mut log, &[]).await.0, 1);
     }
 
     #[tokio::test]
@@ -164,7 +235,8 @@ mod tests {
         let mut seen = Features::default();
         run(&mut seen, Features::supported(), &[]).await;
         assert_eq!(seen, Features::default(), "the resync was interrupted");
-        run(&mut seen, Features::supported(), &[ToNode::Through { revision: 2 }]).await;
+        run(&mut seen, Features::supported(), &[ToNode::Through { revision: 2, position: None }])
+            .await;
         assert_eq!(seen, Features::supported());
         run(&mut seen, Features::default(), &[]).await;
         assert_eq!(seen, Features::default());

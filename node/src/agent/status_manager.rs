@@ -122,6 +122,13 @@ impl StatusManager {
         }
     }
 
+    /// Makes all statuses due, because a recovery may have lost acknowledged reports.
+    pub(super) fn forget_acknowledgements(&mut self) {
+        for reports in self.reports.values_mut() {
+            reports.acknowledged = None;
+        }
+    }
+
     pub(super) fn remove(&mut self, uid: &str) {
         self.reports.remove(uid);
     }

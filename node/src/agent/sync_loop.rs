@@ -253,6 +253,9 @@ impl SyncLoop {
                 self.context.defaults.domain = cluster_domain;
                 self.new_session = true;
                 self.statuses.begin_session();
+                if full {
+                    self.statuses.forget_acknowledgements();
+                }
                 for state in self.pods.iter_mut() {
                     state.tokens.forget_requests();
                 }
@@ -268,7 +271,7 @@ impl SyncLoop {
                 cache.remove(&key);
                 self.handle_change(&key);
             }
-            ToNode::Through { revision } => self.handle_bookmark(revision),
+            ToNode::Through { revision, .. } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
                 self.statuses.handle_response(id, result, &mut self.pods);
             }
@@ -403,13 +406,26 @@ impl SyncLoop {
                 }
             }
             _ if state.deleted => {
+                let key = state.key();
                 self.pods.remove(uid);
                 self.statuses.remove(uid);
+                self.restart_returned_pod(&key, uid);
                 self.volumes.reclaim(&self.pods, &self.context);
             }
             _ => {}
         }
         self.report_status(uid);
+    }
+
+    /// Starts a removed pod again if a recovery has brought its object back.
+    fn restart_returned_pod(&mut self, key: &ObjectKey, uid: &str) {
+        if self.context.cache.get(key).is_some_and(|pod| Pod::new(pod).metadata().uid() == uid) {
+            self.handle_change(key);
+            // In a new session, the first bookmark admits the pod.
+            if !self.new_session {
+                self.pods.admit_new_pods(&mut self.context);
+            }
+        }
     }
 
     fn report_status(&mut self, uid: &str) {

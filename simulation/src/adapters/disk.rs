@@ -120,6 +120,17 @@ impl Device {
         }
     }
 
+    /// Replaces all files with durable ones.
+    pub fn replace_files(&self, files: &Files) {
+        let mut state = self.lock();
+        state.files.clear();
+        state.names.clear();
+        state.durable_names.clear();
+        state.changes.clear();
+        drop(state);
+        self.preload(files);
+    }
+
     /// Opens the disk for a new process.
     #[must_use]
     pub fn open(&self) -> Arc<dyn Disk> {

@@ -13,6 +13,15 @@ use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
 
+fn count_recovery(evidence: &Evidence) -> [(&'static str, u64); 3] {
+    let recovery = evidence.recovery.as_ref();
+    [
+        ("recoveries", u64::from(recovery.is_some())),
+        ("revisions lost", recovery.map_or(0, |recovery| recovery.revisions_lost)),
+        ("former members removed", recovery.map_or(0, |recovery| recovery.removed)),
+    ]
+}
+
 /// Counts events under their names in `expectations::COUNTERS`, and faults under the names of their
 /// kinds.
 pub(crate) fn count(
@@ -24,6 +33,7 @@ pub(crate) fn count(
     for step in &scenario.plan {
         *counts.entry(step.fault.name).or_insert(0) += 1;
     }
+    counts.extend(count_recovery(evidence));
     let events = &evidence.members.reference.events;
     let of = |resource: &str, act: EventType| {
         events

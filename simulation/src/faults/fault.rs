@@ -20,6 +20,13 @@ pub(crate) const AGENTS: u16 = 1_000;
 /// The smallest cluster that survives the loss of a member.
 pub(crate) const MEMBERS_MIN: u16 = 3;
 
+/// What a cluster is recovered from.
+#[derive(Clone, Copy)]
+pub(crate) enum Disaster {
+    Survivor { member: Node, flipped_bits: u64 },
+    Restore { paused: Node },
+}
+
 /// The operations that faults perform on a cluster.
 pub(crate) trait FaultTarget {
     fn world(&self) -> &World;
@@ -44,6 +51,17 @@ pub(crate) trait FaultTarget {
     fn allow_corruption(&self, member: Node) -> bool;
     /// Makes a member write a checkpoint, and then flips `bits` bits in its older segments.
     fn damage_history(&self, member: Node, bits: u64);
+    /// Starts or continues a backup.
+    fn back_up(&self);
+    /// Recovers the cluster, as `rutter recover` does.
+    fn recover(&self, disaster: Disaster);
+    /// Applies `change` to the links between `member` and the other members.
+    fn change_member_links(&self, member: Node, change: fn(&Network, Node, Node)) {
+        let between = |one: Node, other: Node| {
+            one.0.max(other.0) < AGENTS && (one == member || other == member)
+        };
+        self.change_links(&between, change);
+    }
     /// Reboots an agent's machine, which stops all its containers.
     fn reboot(&self, agent: Node);
     /// The machine of an agent gets another address.

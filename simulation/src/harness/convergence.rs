@@ -111,7 +111,7 @@ pub(crate) fn check_members(harness: &Harness) -> Result<(), String> {
     let entered: BTreeSet<u64> =
         members.iter().map(|membership_entry| membership_entry.info.id).collect();
     let wanted: BTreeSet<u64> =
-        harness.members().into_iter().map(|node| u64::from(node.0)).collect();
+        harness.members().into_iter().map(|node| harness.member_id(node)).collect();
     if entered != wanted {
         return Err(format!("the members are {entered:?}, expected {wanted:?}"));
     }

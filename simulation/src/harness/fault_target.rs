@@ -8,7 +8,7 @@ use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volumes::VolumeFault;
 use crate::adapters::webhook::SimulatedWebhooks;
 use crate::evidence::Transition;
-use crate::faults::{AGENTS, FaultTarget, MEMBERS_MIN, PlannedFault, REPLACEMENT_OFFSET};
+use crate::faults::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::World;
 use crate::world::trace::Node;
 use consensus::Health;
@@ -31,6 +31,7 @@ impl FaultTarget for Harness {
             let mut inner = self.lock();
             // Only one member may lose data in a run.
             if inner.lost.is_some()
+                || inner.recovery.begun.is_some()
                 || inner.corruptible.is_some_and(|corruptible| corruptible != member)
             {
                 return;
@@ -54,12 +55,21 @@ impl FaultTarget for Harness {
 
     fn allow_corruption(&self, member: Node) -> bool {
         let mut inner = self.lock();
-        let may = inner.lost.is_none() && self.scenario.size.members >= MEMBERS_MIN;
+        let is_intact = inner.lost.is_none() && inner.recovery.begun.is_none();
+        let may = is_intact && self.scenario.size.members >= MEMBERS_MIN;
         may && *inner.corruptible.get_or_insert(member) == member
     }
 
     fn damage_history(&self, member: Node, bits: u64) {
         self.checkpoint_and_flip_bits(member, bits);
+    }
+
+    fn back_up(&self) {
+        self.continue_backup();
+    }
+
+    fn recover(&self, disaster: Disaster) {
+        self.recover_from(disaster);
     }
 
     fn down(&self, node: Node, power: bool) {
@@ -149,6 +159,7 @@ impl FaultTarget for Harness {
         if let Some(host) = self.hosts.get(&agent) {
             host.machine.reinstall();
             host.state_file.lock().content = None;
+            host.generation_file.lock().content = None;
             host.network.reinstall();
             host.services.reinstall();
             host.routes.reinstall();

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 35] = [
+pub const COUNTERS: [&str; 38] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -55,6 +55,9 @@ pub const COUNTERS: [&str; 35] = [
     "pods preempted",
     "pod groups bound",
     "bits flipped in history",
+    "recoveries",
+    "revisions lost",
+    "former members removed",
 ];
 
 impl Expectation {

@@ -82,8 +82,8 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
         None if used => Err(Failure::new(
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
             format!(
-                "restore {dir}/members from a backup, or start over: run `rutter purge --dir \
-                 {dir}` and delete the directory"
+                "run `rutter recover --from BACKUP --to {dir}`, or start over: run `rutter purge \
+                 --dir {dir}` and delete the directory"
             ),
         )),
         Some(last) if *last > layout.members => {
@@ -124,7 +124,11 @@ pub(crate) async fn await_ready(
                 READY_WAIT.as_secs(),
                 last_line(&log)
             );
-            let next = format!("see {}; a majority of the members must be running", log.display());
+            let next = format!(
+                "see {}; if a majority of the members is lost, run `rutter recover --dir {}`",
+                log.display(),
+                layout.dir.display()
+            );
             return Err(Failure::new(what, next));
         }
         rt::sleep(POLL).await;

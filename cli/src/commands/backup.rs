@@ -1,0 +1,269 @@
+//! `rutter backup`: copies a cluster's log and keys into a directory, over HTTPS from any member.
+use crate::client::{ApiClient, Connection};
+use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
+use crate::flags::passphrase::PassphraseFlag;
+use crate::{kubeconfig, output};
+use bytes::Bytes;
+use control::backup::{Backup, BackupError, Header, Progress};
+use hyper::Method;
+use model::backoff::doubling;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The pause after a complete copy. The member then waits for the next entry.
+const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
+/// The first and the longest pause after all members have failed.
+const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+/// The first and the longest timeout of a request. It grows while requests time out.
+const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(120));
+/// The timeout of the request for a base snapshot, which holds all objects.
+const BASE_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// A single backup waits this long for a member that has a quorum.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The intervals of progress in text: while the backup catches up, and while it follows.
+const PROGRESS_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupFlags {
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    /// The backup's directory. An existing backup is continued.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Keep copying until the command is stopped.
+    #[arg(long)]
+    follow: bool,
+    /// Leave out the keys. Such a copy can be replayed and simulated, but not recovered.
+    #[arg(long, conflicts_with = "passphrase_file")]
+    no_keys: bool,
+    #[command(flatten)]
+    passphrase: PassphraseFlag,
+}
+
+/// Why an attempt has failed.
+enum Setback {
+    /// The member does not answer, or cannot serve at the moment.
+    Unavailable(Failure),
+    /// The member has no quorum, so it may lack acknowledged writes.
+    NoQuorum,
+    /// The member refuses, but another one may not.
+    Refused(Failure),
+    Final(Failure),
+}
+
+impl From<BackupError> for Setback {
+    fn from(error: BackupError) -> Self {
+        Self::Final(failure(&error))
+    }
+}
+
+fn failure(error: &BackupError) -> Failure {
+    Failure::new(error, error.next())
+}
+
+pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failure> {
+    let passphrase = (!flags.no_keys).then(|| flags.passphrase.read()).transpose()?;
+    let kubeconfig = flags.cluster.path()?;
+    ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
+    let backup = Backup::open(&flags.to, passphrase.as_deref()).map_err(|error| failure(&error))?;
+
+    let mut client = Client { backup, kubeconfig, connection: None, turn: 0, timeouts: 0 };
+    let stopped = async {
+        crate::stopped().await;
+        if flags.follow {
+            return Ok(());
+        }
+        Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
+    };
+    let result = rt::race(stopped, client.copy(flags.follow, output)).await;
+    client.backup.close().await;
+    result
+}
+
+struct Client {
+    backup: Backup,
+    kubeconfig: PathBuf,
+    connection: Option<Connection>,
+    /// Selects the server: 0 is that of the kubeconfig, and the members' addresses follow.
+    turn: usize,
+    /// Requests that have timed out since the backup was last complete.
+    timeouts: u32,
+}
+
+impl Client {
+    async fn copy(&mut self, follow: bool, output: Output) -> Result<(), Failure> {
+        let mut printer = Printer { output, last: None };
+        // Since the last success: attempts, those that were refused in a row, and its time.
+        let (mut attempts, mut refusals, mut succeeded) = (0, 0, rt::now());
+        loop {
+            let asked = rt::now();
+            let setback = match self.step().await {
+                Ok(complete) => {
+                    let behind = complete.then(|| rt::now().since(asked));
+                    printer.print(self.backup.progress(), behind, follow);
+                    (attempts, refusals, succeeded) = (0, 0, rt::now());
+                    match (complete, follow) {
+                        (false, _) => {}
+                        (true, false) => return Ok(()),
+                        (true, true) => rt::sleep(FOLLOW_PAUSE).await,
+                    }
+                    continue;
+                }
+                Err(setback) => setback,
+            };
+
+            let servers = self.backup.apis().len() + 1;
+            (self.connection, self.turn) = (None, (self.turn + 1) % servers);
+            attempts += 1;
+            refusals = if matches!(setback, Setback::Refused(_)) { refusals + 1 } else { 0 };
+            let is_patient = follow && !self.backup.is_empty();
+            let failure = match setback {
+                Setback::Final(failure) => return Err(failure),
+                Setback::Refused(failure) if refusals >= servers => return Err(failure),
+                Setback::NoQuorum => {
+                    let what = "no member has a quorum, so the backup may lack the last writes";
+                    let failure = Failure::new(what, "see `rutter status`");
+                    if !follow && rt::now().since(succeeded) > QUORUM_WAIT_MAX {
+                        return Err(failure);
+                    }
+                    failure
+                }
+                Setback::Unavailable(failure) | Setback::Refused(failure) => {
+                    let has_waited = servers == 1 || rt::now().since(succeeded) > QUORUM_WAIT_MAX;
+                    if !is_patient && has_waited {
+                        return Err(failure);
+                    }
+                    failure
+                }
+            };
+            if attempts % servers == 0 {
+                tracing::warn!(error = failure.what, "the backup is falling behind, will retry");
+                printer.last = None;
+                let round = u32::try_from(attempts / servers - 1).unwrap_or(u32::MAX);
+                rt::sleep(doubling(RETRY_PAUSES.0, round, RETRY_PAUSES.1)).await;
+            }
+        }
+    }
+
+    /// Stores the next entries. Returns whether the backup is then complete.
+    async fn step(&mut self) -> Result<bool, Setback> {
+        if self.backup.is_empty() {
+            let (header, base) = self.fetch("/rutter/v1/backup/base", BASE_TIMEOUT).await?;
+            self.backup.store_base(&header, &base)?;
+        }
+        let (header, entries) = self.fetch(&self.backup.entries_request(), self.timeout()).await?;
+        let is_empty = entries.is_empty();
+        let complete = self.backup.store_entries(&header, entries)?;
+        if !header.current && is_empty {
+            return Err(Setback::NoQuorum);
+        }
+        if complete {
+            self.timeouts = 0;
+        }
+        Ok(complete)
+    }
+
+    fn timeout(&self) -> Duration {
+        doubling(TIMEOUTS.0, self.timeouts, TIMEOUTS.1)
+    }
+
+    /// Gets a part of the log, and then the keys if they have changed.
+    async fn fetch(&mut self, path: &str, limit: Duration) -> Result<(Header, Bytes), Setback> {
+        let response = self.get(path, limit).await?;
+        let (header, body) = self.backup.split(response)?;
+        if self.backup.needs_keys(&header) {
+            let keys = self.get("/rutter/v1/backup/keys", self.timeout()).await?;
+            self.backup.receive_keys(&keys)?;
+        }
+        Ok((header, body))
+    }
+
+    async fn get(&mut self, path: &str, limit: Duration) -> Result<Bytes, Setback> {
+        let late = || Failure::new("a member does not answer in time", "see `rutter status`");
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => {
+                let connected = rt::timeout(self.timeout(), self.target()?.connect()).await;
+                self.timeouts += u32::from(connected.is_none());
+                connected.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?
+            }
+        };
+        let response = rt::timeout(limit, connection.call(Method::GET, path, None)).await;
+        self.timeouts += u32::from(response.is_none());
+        let (code, body) = response.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?;
+        self.connection = Some(connection);
+        if code == 200 {
+            return Ok(body);
+        }
+
+        let status: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let message = status["message"].as_str();
+        let what = message.map_or_else(|| format!("HTTP status {code}"), str::to_owned);
+        let anew = "keep this backup, and start a new one in another directory";
+        Err(match code {
+            409 => Setback::Final(Failure::new(
+                format!(
+                    "the cluster was recovered or restored without a part of this backup: \
+                     {what}"
+                ),
+                anew,
+            )),
+            410 => {
+                Setback::Refused(Failure::new(format!("the backup would have a gap: {what}"), anew))
+            }
+            401 | 403 => Setback::Refused(Failure::new(what, "use an administrator's kubeconfig")),
+            404 => Setback::Refused(Failure::new(what, "upgrade the members")),
+            _ => Setback::Unavailable(Failure::new(what, "see `rutter status`")),
+        })
+    }
+
+    /// Reads the kubeconfig each time, because its certificates are renewed.
+    fn target(&self) -> Result<ApiClient, Setback> {
+        let mut config = kubeconfig::log_in(&self.kubeconfig).map_err(Setback::Unavailable)?;
+        if let Some(api) = self.turn.checked_sub(1).and_then(|at| self.backup.apis().get(at)) {
+            config.server = format!("https://{api}");
+        }
+        ApiClient::new(&config).map_err(Setback::Unavailable)
+    }
+}
+
+struct Printer {
+    output: Output,
+    /// What was printed last, when, and whether the backup was complete.
+    last: Option<(Progress, rt::Instant, bool)>,
+}
+
+impl Printer {
+    /// `behind` bounds the age of the oldest write that a complete backup lacks. With --follow, JSON
+    /// has a line for each change.
+    fn print(&mut self, progress: Option<Progress>, behind: Option<Duration>, follow: bool) {
+        let (Some(progress), complete) = (progress, behind.is_some()) else { return };
+        let every = match (complete, self.output) {
+            (false, _) => PROGRESS_EVERY.0,
+            (true, Output::Text) => PROGRESS_EVERY.1,
+            (true, Output::Json) => Duration::ZERO,
+        };
+        if let Some((last, at, was_complete)) = &self.last
+            && (*was_complete || !complete)
+            && (*last == progress || rt::now().since(*at) < every)
+        {
+            return;
+        }
+
+        let megabytes = progress.bytes as f64 / 1e6;
+        let text = format!("up to revision {}, {megabytes:.1} MB", progress.revision);
+        let lag = match behind.map(|behind| behind.as_secs()) {
+            Some(0) if follow => "; less than a second behind".to_owned(),
+            Some(seconds) if follow => format!("; less than {} seconds behind", seconds + 1),
+            _ => String::new(),
+        };
+        match (complete, self.output) {
+            (true, _) => output::print(self.output, &json!(progress), |_| format!("{text}{lag}\n")),
+            (false, Output::Text) => eprintln!("{text}; catching up"),
+            (false, Output::Json) => {}
+        }
+        self.last = Some((progress, rt::now(), complete));
+    }
+}

@@ -1,0 +1,234 @@
+//! `rutter recover`: makes a cluster of one member from a surviving member or from a backup. It
+//! reads, says what is lost, asks, and only then changes a file.
+mod local_cluster;
+
+use crate::commands::asof::parse_moment;
+use crate::failure::{EXIT_USAGE, Failure, Output};
+use crate::flags::passphrase::PassphraseFlag;
+use crate::output;
+use api::as_of::AsOf;
+use control::recovery::directory::{Prepared, RecoverError, check_target};
+use control::recovery::{Extent, Moment, Report};
+use local_cluster::LocalCluster;
+use model::revision::{Millis, Revision};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["dir", "from"]))]
+pub(crate) struct Recover {
+    /// The directory of the surviving member, or of `rutter up`. It is changed in place.
+    #[arg(long, conflicts_with_all = ["to", "at", "name", "all_history", "passphrase_file"])]
+    dir: Option<PathBuf>,
+    /// The directory of `rutter backup`.
+    #[arg(long, value_name = "BACKUP", requires = "to")]
+    from: Option<PathBuf>,
+    /// An empty directory for the member, or the directory of `rutter up`.
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// The last moment to keep: a revision (48123), an age (15m) or a time (2026-12-18T14:02:11Z).
+    /// Default: the end of the backup.
+    #[arg(long, value_name = "WHEN")]
+    at: Option<String>,
+    /// The name of the member. Default: that of the backup's first member.
+    #[arg(long)]
+    name: Option<String>,
+    /// Copy the whole history of the backup, and not only that since its last snapshot. This takes
+    /// longer.
+    #[arg(long)]
+    all_history: bool,
+    #[command(flatten)]
+    passphrase: PassphraseFlag,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+    /// Only read, and say what would be lost. The cluster may be running.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+}
+
+/// The member that a recovery makes.
+struct Target {
+    name: String,
+    dir: PathBuf,
+    /// The cluster of `rutter up` to which it belongs.
+    local: Option<LocalCluster>,
+}
+
+impl From<RecoverError> for Failure {
+    fn from(error: RecoverError) -> Self {
+        Self::new(&error, error.next())
+    }
+}
+
+pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> {
+    let (prepared, target) = match (&flags.dir, flags.from.as_ref().zip(flags.to.as_ref())) {
+        (Some(dir), _) => read_member(dir, output)?,
+        (None, Some((from, to))) => read_backup(flags, from, to, output)?,
+        (None, None) => unreachable!("clap requires --dir, or --from and --to"),
+    };
+    let report = prepared.report(&target.name);
+    let losses = describe(&report, flags.from.is_some());
+    if flags.dry_run {
+        output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
+        return Ok(());
+    }
+
+    prepared.check_peers().await?;
+    if output == Output::Text {
+        output::write(output, &losses);
+    }
+    if !flags.yes {
+        confirm(output)?;
+        // A member may have started meanwhile.
+        prepared.check_peers().await?;
+    }
+    if let Some(local) = &target.local {
+        local.move_members_aside(&target.dir, flags.from.is_some())?;
+    }
+    let plan = prepared.write(&target.dir, &target.name).await?;
+
+    let start = match &target.local {
+        Some(local) => format!("Run `rutter up --dir {}` as before", local.dir.display()),
+        None => format!(
+            "Start {} with --dir {}, then add members with `rutter member add`",
+            target.name,
+            target.dir.display()
+        ),
+    };
+    let mut result = json!(report);
+    result["dir"] = json!(target.dir);
+    result["generation"] = plan.founder.id.into();
+    result["floor"] = plan.entry.floor.0.into();
+    output::print(output, &result, |_| {
+        format!("{start}.\nNodes, pods and tokens stay valid. Clients will list anew.\n")
+    });
+    Ok(())
+}
+
+fn progress(output: Output, dir: &Path) {
+    if output == Output::Text {
+        eprintln!("reading {}", crate::escape::escape(&dir.display().to_string()));
+    }
+}
+
+fn read_member(dir: &Path, output: Output) -> Result<(Prepared, Target), Failure> {
+    let local = LocalCluster::around(dir)?;
+    let candidates = match &local {
+        Some(local) if local.dir == dir => local.members(),
+        _ => vec![dir.to_owned()],
+    };
+    let mut best: Option<(Prepared, PathBuf)> = None;
+    let mut refusal = RecoverError::NoMember(dir.to_owned());
+    for dir in candidates {
+        progress(output, &dir);
+        match Prepared::of_member(&dir) {
+            Ok(read) if best.as_ref().is_some_and(|(best, _)| best.rank() >= read.rank()) => {}
+            Ok(read) => best = Some((read, dir)),
+            Err(error @ RecoverError::Running(_)) => return Err(error.into()),
+            Err(error) => refusal = error,
+        }
+    }
+    let (prepared, dir) = best.ok_or(refusal)?;
+    let name = prepared.name();
+    Ok((prepared, Target { name, dir, local }))
+}
+
+fn read_backup(
+    flags: &Recover,
+    from: &Path,
+    to: &Path,
+    output: Output,
+) -> Result<(Prepared, Target), Failure> {
+    let until = flags.at.as_deref().map(parse_moment).transpose()?.map(|at| match at {
+        AsOf::Revision(revision) => Moment::Revision(Revision(revision)),
+        AsOf::At(time) => Moment::Time(Millis(time)),
+        AsOf::Ago(ago) => Moment::Time(Millis(rt::wall().0.saturating_sub(ago))),
+    });
+    if let Some(name) = &flags.name {
+        link::peer::check_name(name)
+            .map_err(|error| Failure::new(error, "choose another --name"))?;
+    }
+    let passphrase = flags.passphrase.read()?;
+    let mut local = LocalCluster::around(to)?;
+    if local.is_none() {
+        check_target(to)?;
+    }
+
+    progress(output, from);
+    let extent = Extent { until, all_history: flags.all_history, ..Extent::default() };
+    let prepared = Prepared::of_backup(from, &passphrase, extent)?;
+    let is_local = |link: &str| link.starts_with("127.0.0.1:");
+    let was_local = prepared.members().iter().all(|member| is_local(&member.link));
+    if local.is_none() && was_local && flags.name.is_none() && !to.join("recovering").exists() {
+        local = Some(LocalCluster::new(to));
+    }
+    let target = match local {
+        Some(local) => {
+            local.check_cluster(prepared.cluster())?;
+            Target { name: "m1".into(), dir: local.dir.join("members/m1"), local: Some(local) }
+        }
+        None => {
+            let name = flags.name.clone().unwrap_or_else(|| prepared.name());
+            Target { name, dir: to.to_owned(), local: None }
+        }
+    };
+    Ok((prepared, target))
+}
+
+/// Says what is kept and what is lost.
+fn describe(report: &Report, is_backup: bool) -> String {
+    let Report { cluster, member, revision, time, objects, .. } = report;
+    let mut lines = vec![format!(
+        "Cluster {cluster} continues with {member} alone, at revision {revision} of {time}, with \
+         {objects} objects."
+    )];
+    if let Some(damage) = &report.damage {
+        lines.push(format!("The log is damaged: {}.", damage.error));
+        lines.push(match damage.entries {
+            0 => "The history is lost. No later entry was found.".to_owned(),
+            lost => format!(
+                "The history is lost, and so are at least {lost} later entries, up to {}.",
+                damage.until
+            ),
+        });
+    }
+    if let Some(later) = &report.left_out {
+        lines.push(format!(
+            "The changes up to revision {} of {} are lost: {} objects vanish, {} go back, and {} \
+             deleted ones return.",
+            later.revision, later.time, later.created, later.changed, later.deleted
+        ));
+        if !later.nodes.is_empty() {
+            lines.push(format!("These nodes must join again: {}.", later.nodes.join(", ")));
+        }
+    }
+    let former = match report.former_members.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => report.former_members.concat(),
+    };
+    if is_backup {
+        lines.push("What the cluster wrote after the end of the backup is lost.".into());
+    } else if !former.is_empty() {
+        lines.push(format!("What {former} wrote without {member} is lost."));
+    }
+    if !former.is_empty() {
+        lines.push(format!("{former} can never come back: if they run again, they are stopped."));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn confirm(output: Output) -> Result<(), Failure> {
+    if output == Output::Json {
+        let failure = Failure::new("--output json cannot ask", "add --yes or --dry-run");
+        return Err(failure.with_code(EXIT_USAGE));
+    }
+    output::write(output, "Go on? [y/N] ");
+    let mut answer = String::new();
+    // An answer that cannot be read is no.
+    let _ = std::io::stdin().read_line(&mut answer);
+    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(Failure::new("nothing was changed", "answer y, or add --yes"))
+}

@@ -1,0 +1,83 @@
+//! A recovery in the directory of `rutter up`. The other members' directories are moved aside, so
+//! that `rutter up` starts none of them, and adds new members instead.
+use crate::commands::up::lock::is_locked;
+use crate::commands::up::replace::move_dir_aside;
+use crate::failure::Failure;
+use control::directory::Directory;
+use control::recovery::directory::check_target;
+use node::agent::NodeIdentity;
+use std::path::{Path, PathBuf};
+
+pub(super) struct LocalCluster {
+    pub(super) dir: PathBuf,
+}
+
+impl LocalCluster {
+    pub(super) fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned() }
+    }
+
+    /// The cluster whose directory is `dir`, or has `dir` as a member.
+    ///
+    /// # Errors
+    /// If `rutter up` runs there.
+    pub(super) fn around(dir: &Path) -> Result<Option<Self>, Failure> {
+        let absolute = dir.canonicalize().unwrap_or_default();
+        let members = absolute.parent().filter(|parent| parent.ends_with("members"));
+        let outer = members.and_then(Path::parent).filter(|outer| outer.join("up.lock").exists());
+        let is_own = dir.join("up.lock").exists() || dir.join("members").is_dir();
+        let Some(dir) = (if is_own { Some(dir) } else { outer }) else { return Ok(None) };
+        if is_locked(dir) {
+            let what = format!("`rutter up` is running in {}", dir.display());
+            return Err(Failure::new(what, "stop it first"));
+        }
+        Ok(Some(Self::new(dir)))
+    }
+
+    /// The members' directories, without those that were moved aside.
+    pub(super) fn members(&self) -> Vec<PathBuf> {
+        let mut members = folders(&self.dir.join("members"));
+        members.retain(|member| member.extension().is_none());
+        members
+    }
+
+    /// Checks that no member and no node belongs to another cluster.
+    pub(super) fn check_cluster(&self, cluster: &str) -> Result<(), Failure> {
+        // A damaged identity names no cluster.
+        let members = self
+            .members()
+            .into_iter()
+            .filter_map(|member| Some(Directory::at(&member).unchecked_identity().ok()??.cluster));
+        let nodes = folders(&self.dir.join("nodes")).into_iter();
+        let nodes = nodes.filter_map(|node| Some(NodeIdentity::read(&node).ok()??.cluster));
+        let Some(other) = members.chain(nodes).find(|found| found != cluster) else {
+            return Ok(());
+        };
+        Err(Failure::new(
+            format!("the backup is of cluster {cluster}, but {} holds {other}", self.dir.display()),
+            "use that cluster's backup, or another directory",
+        ))
+    }
+
+    /// Renames each member's directory to `NAME.old`. `target` stays, unless it must make way for a
+    /// backup.
+    pub(super) fn move_members_aside(&self, target: &Path, is_backup: bool) -> Result<(), Failure> {
+        for member in self.members() {
+            let is_target =
+                member.file_name() == target.canonicalize().unwrap_or_default().file_name();
+            if !is_target || is_backup && check_target(&member).is_err() {
+                move_dir_aside(&member)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sorted by name. A missing directory has none.
+fn folders(dir: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut folders: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    folders.retain(|path| path.is_dir());
+    folders.sort();
+    folders
+}

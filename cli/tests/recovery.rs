@@ -1,0 +1,290 @@
+//! `rutter backup` and `rutter recover` with real processes.
+#![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
+
+use crate::cluster::members::{Members, replay};
+use crate::cluster::{Cluster, count_marked_processes, eventually, rutter, text};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+const PASSPHRASE: (&str, &str) = ("RUTTER_BACKUP_PASSPHRASE", "correct horse");
+const NAMES: [&str; 3] = ["m1", "m2", "m3"];
+
+/// `line` has the arguments, separated by spaces.
+fn command(dir: &Path, line: &str) -> Command {
+    let mut command = Command::new(rutter());
+    command.args(line.split(' ')).env(PASSPHRASE.0, PASSPHRASE.1).current_dir(dir);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// Returns the standard output of a success, or the standard error of a failure.
+fn run(dir: &Path, line: &str, answer: &str) -> Result<String, String> {
+    let mut child = command(dir, line).spawn().expect("rutter runs");
+    // The command may end without reading.
+    let _ = child.stdin.take().expect("it is piped").write_all(answer.as_bytes());
+    let output = child.wait_with_output().expect("rutter ends");
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn json(dir: &Path, line: &str) -> Value {
+    let printed = run(dir, &format!("{line} -o json"), "").expect(line);
+    serde_json::from_str(&printed).expect("JSON")
+}
+
+/// All files below `dir`, with their bytes.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        found.extend(files(&path));
+        found.insert(path.clone(), std::fs::read(path).unwrap_or_default());
+    }
+    found
+}
+
+/// Asserts that the command fails with `reason`, and changes no file of the `folders`.
+fn refuses(dir: &Path, line: &str, reason: &str, folders: &[&str]) {
+    let all = || folders.iter().map(|folder| files(&dir.join(folder))).collect::<Vec<_>>();
+    let before = all();
+    let error = run(dir, line, "n\n").expect_err(line);
+    assert!(error.lines().last().is_some_and(|last| last.contains(reason)), "{line}: {error}");
+    assert!(all() == before, "{line} has changed a file");
+}
+
+/// Replaces the numbers, times and ids of a transcript.
+fn general(transcript: &str) -> String {
+    let word = |word: &str| {
+        let bare = word.trim_end_matches(['.', ',', ':']);
+        let varies = bare.starts_with(|c: char| c.is_ascii_digit()) || bare.starts_with("rutter-");
+        if varies { format!("_{}", &word[bare.len()..]) } else { word.to_owned() }
+    };
+    let line = |line: &str| line.split(' ').map(word).collect::<Vec<_>>().join(" ") + "\n";
+    transcript.lines().map(line).collect()
+}
+
+/// A process that is killed with SIGKILL when this is dropped.
+struct Killed(Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn follow(dir: &Path) -> Killed {
+    let printed = std::fs::File::create(dir.join("backup.out")).expect("a file");
+    let mut command = command(dir, "backup --dir m1 --to backup --follow -o json");
+    Killed(command.stdout(printed).stderr(Stdio::inherit()).spawn().expect("rutter runs"))
+}
+
+/// Waits until the backup says that it has the cluster's state, and returns the revision.
+fn await_backup(members: &Members) -> u64 {
+    eventually("the backup has the cluster's state", || {
+        let (revision, hash) = members.agree("m1", 3);
+        let printed = std::fs::read_to_string(members.dir.path().join("backup.out")).ok()?;
+        let last: Value = serde_json::from_str(printed.lines().last()?).ok()?;
+        (last["revision"] == revision && last["hash"] == hash).then_some(revision)
+    })
+}
+
+/// Kills the leader in each round, and the backup in every second one, while a client writes.
+/// Returns the acknowledged names.
+fn write_under_kills(members: &mut Members, backup: &mut Killed, rounds: usize) -> Vec<String> {
+    let (dir, mut acknowledged) = (members.dir.path().to_owned(), Vec::new());
+    for round in 0..rounds {
+        let leader = eventually("a member leads", || {
+            let status = members.try_rutter("m1", &["status"]).stdout;
+            Some(serde_json::from_slice::<Value>(&status).ok()?["leader"].as_str()?.to_owned())
+        });
+        let other = NAMES.into_iter().find(|name| *name != leader).expect("there are three");
+        let (pid, shared) = (members.pid(&leader), &*members);
+        acknowledged.extend(std::thread::scope(|scope| {
+            let writing = scope.spawn(|| shared.create(other, &format!("r{round}"), 20, 100));
+            let size = || files(&dir.join("backup/log")).values().map(Vec::len).sum::<usize>();
+            let before = size();
+            while size() == before && !writing.is_finished() {
+                std::thread::sleep(std::time::Duration::from_millis(5));
+            }
+            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).expect("it runs");
+            if round % 2 == 1 {
+                backup.0.kill().and_then(|()| backup.0.wait()).expect("it runs");
+                *backup = follow(&dir);
+            }
+            writing.join().expect("the client ends")
+        }));
+        members.stop(&leader, true);
+        members.begin(&leader, &[]);
+        assert_eq!(backup.0.try_wait().expect("it can be polled"), None, "the backup runs");
+    }
+    acknowledged
+}
+
+/// `RUTTER_BACKUP_KILLS=200` kills the leader 200 times, and the backup 100 times.
+#[test]
+fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
+    let rounds =
+        std::env::var("RUTTER_BACKUP_KILLS").map_or(2, |text| text.parse().expect("a number"));
+    let mut members = Members::new(21_310, &[]);
+    members.found();
+    let dir = &members.dir.path().to_owned();
+    let mut backup = follow(dir);
+    await_backup(&members);
+    let kept = write_under_kills(&mut members, &mut backup, rounds);
+    assert!(!kept.is_empty());
+    let moment = await_backup(&members);
+    let lost = members.create("m1", "lost", 3, 10);
+    let end = await_backup(&members);
+    refuses(dir, "recover --from backup --to m4", "in use by another `rutter backup`", &["m4"]);
+    drop(backup);
+    assert_eq!(
+        replay(&dir.join("backup"), &[]).expect("replays")["hash"],
+        members.agree("m1", 3).1
+    );
+    let key = std::fs::read_to_string(dir.join("m1/authority.key")).expect("reads");
+    let secret = key.lines().nth(1).expect("a line of the key");
+    assert!(files(&dir.join("backup")).values().all(|bytes| !text(bytes).contains(secret)));
+
+    let restore = format!("recover --from backup --to m4 --name m4 --at {moment} --yes");
+    refuses(dir, &restore, "member m1 answers at 127.0.0.1:21411", &["backup", "m4"]);
+    members.stop("m1", true);
+    refuses(dir, "recover --dir m1 --yes", "member m2 answers", &["m1"]);
+    refuses(dir, "recover --dir m2 --yes", "is running", &[]);
+    members.stop("m2", true);
+    members.stop("m3", true);
+
+    // An interrupted recovery starts no member, and can be repeated.
+    let mut interrupted = Killed(command(dir, &restore).spawn().expect("rutter runs"));
+    while !dir.join("m4/log").exists() && interrupted.0.try_wait().expect("polls").is_none() {
+        std::thread::sleep(std::time::Duration::from_micros(200));
+    }
+    drop(interrupted);
+    if dir.join("m4/recovering").exists() {
+        members.start("m4");
+        assert!(
+            members.await_failure("m4", 1).contains("`rutter recover --from` has not finished")
+        );
+    } else {
+        std::fs::remove_dir_all(dir.join("m4")).expect("the recovery has ended");
+    }
+    assert_eq!(
+        general(&run(dir, &restore, "").expect("recovers")),
+        "Cluster _ continues with m4 alone, at revision _ of _, with _ objects.\n\
+         The changes up to revision _ of _ are lost: _ objects vanish, _ go back, and _ deleted \
+         ones return.\n\
+         What the cluster wrote after the end of the backup is lost.\n\
+         m1, m2 and m3 can never come back: if they run again, they are stopped.\n\
+         Start m4 with --dir m4, then add members with `rutter member add`.\n\
+         Nodes, pods and tokens stay valid. Clients will list anew.\n"
+    );
+
+    members.start("m2");
+    members.start("m3");
+    members.begin("m4", &[]);
+    let names = members.names("m4");
+    assert!(kept.iter().all(|name| names.contains(name)), "{names:?}");
+    assert!(lost.len() == 3 && lost.iter().all(|name| !names.contains(name)), "{names:?}");
+    assert_eq!(members.create("m4", "new", 1, 10).len(), 1);
+    assert!(members.agree("m4", 1).0 > end + 1_000_000_000);
+    let watch = format!("/api/v1/configmaps?watch=1&timeoutSeconds=60&resourceVersion={end}");
+    let events = text(&members.try_kubectl("m4", &["get", "--raw", &watch], "").stdout);
+    assert!(events.contains(r#""code":410"#), "{events}");
+    for name in ["m2", "m3"] {
+        assert!(members.await_failure(name, 3).contains("was removed"));
+    }
+    refuses(dir, "backup --dir m4 --to backup", "was recovered or restored without", &["backup"]);
+}
+
+#[test]
+fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
+    let (mut members, mut others) = (Members::new(21_320, &[]), Members::new(21_330, &[]));
+    members.begin("m1", &["--found"]);
+    others.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    members.create("m1", "kept", 1, 10);
+    let printed = run(dir, "backup --dir m1 --to backup", "").expect("backs up");
+    assert_eq!(general(&printed), "up to revision _, _ MB\n");
+    json(dir, "backup --dir m1 --to report --no-keys");
+    std::fs::write(dir.join("wrong"), "another passphrase\n").expect("writes");
+    let other = format!("backup --dir {} --to backup", others.home("m1").display());
+    for (line, reason) in [
+        (other.as_str(), "but the server belongs to cluster"),
+        ("backup --dir m1 --to backup --passphrase-file wrong", "the passphrase is wrong"),
+        ("backup --dir m1 --to backup --no-keys", "the backup has keys"),
+        ("backup --dir m1 --to m1 --no-keys", "m1 is not a backup"),
+        ("recover --from backup --to new --passphrase-file wrong", "the passphrase is wrong"),
+        ("recover --from backup --to new --at 1000000", "the backup ends before that moment"),
+        ("recover --from backup --to m1", "m1 is not empty"),
+        ("recover --from report --to new", "the backup has no keys"),
+    ] {
+        refuses(dir, line, reason, &["backup", "report", "new"]);
+    }
+    drop(others);
+    let segment = |number: u8| dir.join(format!("backup/log/segment-{number:016}.log"));
+    std::fs::copy(segment(1), segment(3)).expect("copies");
+    for line in ["backup --dir m1 --to backup", "recover --from backup --to new"] {
+        refuses(dir, line, "the log has a gap", &["backup", "new"]);
+    }
+
+    members.create("m1", "damaged", 1, 10);
+    members.create("m1", "later", 1, 10);
+    members.stop("m1", true);
+    for (path, mut bytes) in files(&dir.join("m1/log")) {
+        if let Some(at) = bytes.windows(9).position(|bytes| bytes == b"damaged-0") {
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).expect("writes");
+        }
+    }
+    members.start("m1");
+    assert!(members.await_failure("m1", 4).contains("run `rutter recover`"));
+    let report = json(dir, "recover --dir m1 --yes");
+    assert!(report["damage"]["entries"].as_u64() >= Some(2), "{report}");
+    members.begin("m1", &[]);
+    members.create("m1", "new", 1, 10);
+    let mut names = members.names("m1");
+    names.retain(|name| name.ends_with("-0"));
+    assert_eq!(names, ["kept-0", "new-0"]);
+}
+
+#[test]
+fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
+    let mut cluster = Cluster::start(21_340, &["--runtime", "process"]);
+    let dir = &cluster.dir.path().to_owned();
+    let mark = |name: &str| format!("MARK={name}-{}", std::process::id());
+    let run_pod = |cluster: &Cluster, name: &str| {
+        cluster.kubectl(&["run", name, "--image=rutter.dev/hello", "--env", &mark(name)]);
+        eventually("the pod runs", || (count_marked_processes(&mark(name)) == 1).then_some(()));
+    };
+    run_pod(&cluster, "kept");
+    refuses(dir, "recover --dir home", "`rutter up` is running", &[]);
+    cluster.stop();
+    for name in ["m1", "m3"] {
+        std::fs::remove_dir_all(dir.join("home/members").join(name)).expect("removes");
+    }
+    refuses(dir, "recover --dir home", "nothing was changed", &["home/members"]);
+    assert_eq!(
+        general(&run(dir, "recover --dir home", "y\n").expect("recovers")),
+        "Cluster _ continues with m2 alone, at revision _ of _, with _ objects.\n\
+         What m1 and m3 wrote without m2 is lost.\n\
+         m1 and m3 can never come back: if they run again, they are stopped.\n\
+         Go on? [y/N] Run `rutter up --dir home` as before.\n\
+         Nodes, pods and tokens stay valid. Clients will list anew.\n"
+    );
+    cluster.up();
+    assert_eq!(cluster.members().len(), 3);
+
+    json(dir, "backup --dir home --to backup");
+    run_pod(&cluster, "lost");
+    cluster.stop();
+    let generation = json(dir, "recover --from backup --to home --yes")["generation"].as_u64();
+    cluster.up();
+    let status = cluster.rutter(&["member", "list"]);
+    let ids = status["members"].as_array().into_iter().flatten().map(|one| one["id"].as_u64());
+    assert_eq!(ids.filter(|id| *id >= generation).count(), 3, "no old member runs: {status}");
+    eventually("the lost pod ends", || (count_marked_processes(&mark("lost")) == 0).then_some(()));
+    assert_eq!(cluster.kubectl(&["get", "pods", "-o", "name"]), "pod/kept\n");
+    assert_eq!(count_marked_processes(&mark("kept")), 1);
+}

@@ -1,0 +1,351 @@
+//! Backups. `source` is the member's side, under `/rutter/v1/backup/`. `Backup` is the directory
+//! into which a client stores the responses:
+//!
+//! - `backup.json` names the cluster and the addresses of its API.
+//! - `log/` has the files of a member's log.
+//! - `keys.json` has the member's key files, sealed with a passphrase.
+//!
+//! Keys and log must fit together after a crash. So while the cluster's keys differ from the stored
+//! ones, new entries are not marked as committed. `keys.json` is replaced only when the log has
+//! caught up, and names the entry up to which a recovery then reads.
+pub(crate) mod keys;
+pub(crate) mod source;
+
+use crate::directory::Directory;
+use crate::directory::recovery::{KeyFiles, log_options, with_authority_of};
+use crate::error::ControlError;
+use bytes::Bytes;
+use consensus::{AppendError, BackupLog, LogEnd, RecoveryError};
+use futures::FutureExt as _;
+use keys::{SealedKeys, SealingKey};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use store::disk::real::RealDisk;
+use store::disk::{Disk, DiskError};
+use store::log::{Log, Options, salvage};
+
+pub use source::Header;
+
+const DESCRIPTION: &str = "backup.json";
+const KEYS: &str = "keys.json";
+
+/// The reason why a backup cannot be read or continued.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error("{} is not a backup", .0.display())]
+    NotABackup(PathBuf),
+    #[error("{} is in use by another `rutter backup`", .0.display())]
+    InUse(PathBuf),
+    #[error("the backup is of cluster {stored}, but the server belongs to cluster {found}")]
+    OtherCluster { stored: String, found: String },
+    #[error("the passphrase is wrong, or {KEYS} is damaged")]
+    Passphrase,
+    #[error("the backup has keys, which would become outdated")]
+    HasKeys,
+    #[error("the backup has no keys: it was made with --no-keys, or its first run has not ended")]
+    NoKeys,
+    #[error("the certificate authority is being rotated, so its key goes to no new backup")]
+    Rotating,
+    /// The response is malformed.
+    #[error("the server's response cannot be used: {0}")]
+    Response(String),
+    #[error(transparent)]
+    Log(#[from] RecoveryError),
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    #[error(transparent)]
+    File(#[from] ControlError),
+}
+
+impl BackupError {
+    /// The operator's next step.
+    #[must_use]
+    pub fn next(&self) -> &'static str {
+        match self {
+            Self::NotABackup(_) => "give the directory of a backup, or for a new one an empty one",
+            Self::InUse(_) => "stop that process first, or use a copy of the directory",
+            Self::OtherCluster { .. } => "use that cluster's kubeconfig, or another directory",
+            Self::Passphrase => "give the passphrase with which the backup was made",
+            Self::HasKeys => "omit --no-keys, or use another directory",
+            Self::Rotating => "run it again after `rutter authority finish`",
+            Self::NoKeys => "use a complete backup that was made with a passphrase",
+            Self::Response(_) | Self::Append(AppendError::Received(_)) => {
+                "use the same version of rutter as the members"
+            }
+            Self::Log(RecoveryError::TooEarly(_)) => "give a later moment",
+            Self::Log(RecoveryError::TooLate(_)) => "give an earlier moment, or omit --at",
+            Self::Log(_) => "restore the missing or damaged files, or use another directory",
+            Self::Append(AppendError::Disk(_)) | Self::File(_) => {
+                "check the directory's permissions and free disk space, then run it again"
+            }
+        }
+    }
+}
+
+/// The content of `backup.json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) cluster: String,
+    apis: Vec<String>,
+}
+
+/// A backup's files, opened for reading.
+pub(crate) struct Stored {
+    pub(crate) description: Description,
+    /// `None` if the first run was killed before it had created the log.
+    pub(crate) disk: Option<Arc<dyn Disk>>,
+    pub(crate) keys: Option<SealedKeys>,
+}
+
+impl Stored {
+    /// Returns `None` for a missing or empty directory. Refuses a log with a gap.
+    pub(crate) fn read(path: &Path) -> Result<Option<Self>, BackupError> {
+        let directory = Directory::at(path);
+        let foreign = || BackupError::NotABackup(path.to_owned());
+        let Some(text) = directory.read(DESCRIPTION)? else {
+            return if directory.is_empty()? { Ok(None) } else { Err(foreign()) };
+        };
+        let description = serde_json::from_str(&text).map_err(|_| foreign())?;
+        let disk: Option<Arc<dyn Disk>> = match RealDisk::open_read_only(&directory.log()) {
+            Ok(disk) => Some(Arc::new(disk)),
+            Err(DiskError::Missing(_)) => None,
+            Err(error) => return Err(disk_failed(path, error)),
+        };
+        if let Some(disk) = &disk {
+            salvage::check_complete(&**disk).map_err(RecoveryError::from)?;
+        }
+        let keys = directory.read(KEYS)?.map(|text| serde_json::from_str(&text)).transpose();
+        Ok(Some(Self { description, disk, keys: keys.map_err(|_| BackupError::Passphrase)? }))
+    }
+}
+
+/// How far a backup has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Progress {
+    pub cluster: String,
+    pub revision: u64,
+    pub index: u64,
+    /// The state hash at that revision.
+    pub hash: String,
+    pub bytes: u64,
+}
+
+/// A backup that is being written. Its calls block. No file changes before a response of the right
+/// cluster has been accepted.
+pub struct Backup {
+    path: PathBuf,
+    description: Option<Description>,
+    end: LogEnd,
+    /// `None` for a backup without keys.
+    sealing_key: Option<SealingKey>,
+    /// The files in `keys.json`, with the digest under which a member has sent them.
+    stored_keys: Option<(String, KeyFiles)>,
+    /// Files that differ from those, with their digest.
+    received_keys: Option<(String, KeyFiles)>,
+    log: Option<BackupLog>,
+    saving: Option<rt::JoinHandle<()>>,
+}
+
+impl Backup {
+    /// Reads an existing backup, or prepares a new one. Without a passphrase it has no keys.
+    ///
+    /// # Errors
+    /// If the directory is no backup, has a gap, or does not fit the passphrase.
+    pub fn open(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
+        let (mut description, mut end, mut sealed) = (None, LogEnd::default(), None);
+        if let Some(stored) = Stored::read(path)? {
+            if let Some(disk) = stored.disk {
+                let options = log_options(&stored.description.cluster);
+                let log = Log::open(disk, Options { read_only: true, ..options });
+                end = log.and_then(|log| LogEnd::of(&log)).map_err(RecoveryError::from)?;
+            }
+            (description, sealed) = (Some(stored.description), stored.keys);
+        }
+        let (sealing_key, stored_keys) = match (passphrase, sealed) {
+            (None, None) => (None, None),
+            (None, Some(_)) => return Err(BackupError::HasKeys),
+            (Some(passphrase), None) => (Some(SealingKey::new(passphrase)), None),
+            (Some(passphrase), Some(sealed)) => {
+                let (key, files) = sealed.open(passphrase).ok_or(BackupError::Passphrase)?;
+                (Some(key), Some((keys::digest(&files), files)))
+            }
+        };
+        let (path, received_keys, log, saving) = (path.to_owned(), None, None, None);
+        Ok(Self { path, description, end, sealing_key, stored_keys, received_keys, log, saving })
+    }
+
+    /// `host:port` of each member's API, as of the last response.
+    #[must_use]
+    pub fn apis(&self) -> &[String] {
+        self.description.as_ref().map_or(&[], |description| &description.apis)
+    }
+
+    /// Whether the next request is for the base snapshot.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.end.next == 0
+    }
+
+    /// The path and query of the request for the next entries.
+    #[must_use]
+    pub fn entries_request(&self) -> String {
+        let LogEnd { next, chain } = self.end;
+        let cluster = self.description.as_ref().map_or("", |description| &description.cluster);
+        format!("/rutter/v1/backup/entries?cluster={cluster}&next={next}&chain={chain}")
+    }
+
+    /// Splits a response into its header and its body.
+    ///
+    /// # Errors
+    /// If it is malformed, or of another cluster.
+    pub fn split(&self, mut response: Bytes) -> Result<(Header, Bytes), BackupError> {
+        let end = response.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let header: Header = serde_json::from_slice(&response.split_to(end)).map_err(malformed)?;
+        match &self.description {
+            Some(Description { cluster, .. }) if *cluster != header.cluster => {
+                Err(BackupError::OtherCluster { stored: cluster.clone(), found: header.cluster })
+            }
+            _ => Ok((header, response)),
+        }
+    }
+
+    /// Whether the keys must be fetched before this response is stored.
+    #[must_use]
+    pub fn needs_keys(&self, header: &Header) -> bool {
+        let mut known = self.stored_keys.iter().chain(&self.received_keys);
+        self.sealing_key.is_some() && known.all(|(digest, _)| *digest != header.keys)
+    }
+
+    /// Keeps the response of `/rutter/v1/backup/keys` in memory.
+    ///
+    /// # Errors
+    /// If it is malformed, or if neither it nor the backup has the CA.
+    pub fn receive_keys(&mut self, response: &[u8]) -> Result<(), BackupError> {
+        let files: KeyFiles = serde_json::from_slice(response).map_err(malformed)?;
+        let (digest, none) = (keys::digest(&files), KeyFiles::new());
+        let earlier = self.stored_keys.as_ref().map_or(&none, |(_, files)| files);
+        let files = with_authority_of(earlier, files).ok_or(BackupError::Rotating)?;
+        self.received_keys = Some((digest, files));
+        Ok(())
+    }
+
+    /// Stores the base snapshot with which an empty backup begins.
+    ///
+    /// # Errors
+    /// If it is invalid, or the disk fails.
+    pub fn store_base(&mut self, header: &Header, base: &[u8]) -> Result<(), BackupError> {
+        let log = self.writable(header)?;
+        log.begin(base)?;
+        self.end = log.end();
+        Ok(())
+    }
+
+    /// Stores entries durably. Returns whether the backup now has all that the cluster had
+    /// acknowledged before the request, and its keys.
+    ///
+    /// # Errors
+    /// If they are invalid, or the disk fails.
+    pub fn store_entries(&mut self, header: &Header, entries: Bytes) -> Result<bool, BackupError> {
+        let log = self.writable(header)?;
+        log.append(entries)?;
+        self.end = log.end();
+
+        let caught_up = header.current && self.end.next > header.applied;
+        if caught_up {
+            self.store_keys(header)?;
+        }
+        let keys_fit = self.stored_keys.as_ref().is_none_or(|(stored, _)| *stored == header.keys);
+        let is_saving = self.saving.as_mut().is_some_and(|saving| saving.now_or_never().is_none());
+        if !is_saving {
+            self.saving = None;
+        }
+        let log = self.log.as_mut().expect("the log was opened above");
+        if !keys_fit {
+            log.flush()?;
+            return Ok(false);
+        }
+        log.commit()?;
+        if !is_saving && let Some(save) = log.snapshot_due() {
+            self.saving = Some(rt::blocking("backup snapshot", move || {
+                if let Err(error) = save() {
+                    tracing::warn!(%error, "cannot write a snapshot; a recovery will take longer");
+                }
+            }));
+        }
+        Ok(caught_up && (self.sealing_key.is_none() || self.stored_keys.is_some()))
+    }
+
+    /// Replaces `keys.json` if the received keys are those of `header`.
+    fn store_keys(&mut self, header: &Header) -> Result<(), BackupError> {
+        let received = self.received_keys.take_if(|(digest, _)| *digest == header.keys);
+        let (Some((digest, files)), Some(key), Some(log)) =
+            (received, &self.sealing_key, &self.log)
+        else {
+            return Ok(());
+        };
+        log.flush()?;
+        let sealed = key.seal(&header.cluster, self.end.next, &files);
+        Directory::at(&self.path).write(KEYS, &json(&sealed))?;
+        self.stored_keys = Some((digest, files));
+        Ok(())
+    }
+
+    /// `None` before the first response.
+    #[must_use]
+    pub fn progress(&self) -> Option<Progress> {
+        let (log, description) = self.log.as_ref().zip(self.description.as_ref())?;
+        let view = log.view();
+        Some(Progress {
+            cluster: description.cluster.clone(),
+            revision: view.revision().0,
+            index: view.index(),
+            hash: view.hash().to_string(),
+            bytes: log.bytes(),
+        })
+    }
+
+    /// Waits until a snapshot that is being written is complete.
+    pub async fn close(self) {
+        if let Some(saving) = self.saving {
+            // A backup is complete without the snapshot.
+            let _ = saving.await;
+        }
+    }
+
+    /// Saves the description, and opens the log for writing.
+    fn writable(&mut self, header: &Header) -> Result<&mut BackupLog, BackupError> {
+        let description =
+            Description { cluster: header.cluster.clone(), apis: header.apis.clone() };
+        if self.description.as_ref() != Some(&description) {
+            Directory::open(&self.path)?.write(DESCRIPTION, &json(&description))?;
+            self.description = Some(description);
+        }
+        if let Some(log) = self.log.take() {
+            return Ok(self.log.insert(log));
+        }
+        let disk = RealDisk::open(&Directory::at(&self.path).log());
+        let disk = disk.map_err(|error| disk_failed(&self.path, error))?;
+        let log = BackupLog::open(Arc::new(disk), log_options(&header.cluster))?;
+        if log.end() != self.end {
+            return Err(BackupError::InUse(self.path.clone()));
+        }
+        Ok(self.log.insert(log))
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string_pretty(value).expect("a struct of strings and numbers can be encoded")
+}
+
+fn malformed(error: serde_json::Error) -> BackupError {
+    // The parser's message may quote a key.
+    BackupError::Response(format!("invalid JSON in column {}", error.column()))
+}
+
+fn disk_failed(path: &Path, error: DiskError) -> BackupError {
+    match error {
+        DiskError::Locked(_) => BackupError::InUse(path.to_owned()),
+        error => ControlError::Directory { path: path.to_owned(), why: error.to_string() }.into(),
+    }
+}

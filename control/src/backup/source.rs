@@ -1,0 +1,159 @@
+//! The member's side of a backup: `/rutter/v1/backup/base`, `entries` and `keys`. The API server
+//! has authorized the request. Any member serves them, also without a quorum.
+use super::keys::digest;
+use crate::directory::Directory;
+use crate::directory::recovery::KeyFiles;
+use crate::limits::{BACKUP_QUORUM_WAIT_MAX, BACKUP_WAIT_MAX};
+use api::status::Status;
+use apiserver::state::operator::{Operation, OperationOutput};
+use bytes::Bytes;
+use consensus::{ExportError, LogEnd, Member, MemberInfo};
+use rt::monitor::{Metric, Series};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use store::log::frame::ChainHash;
+
+const SERVED: Metric = Metric::gauge(
+    "rutter_backup_timestamp_seconds",
+    "When this member, with a quorum, last continued a backup; 0 if not since its start.",
+);
+
+/// The first line of a response with a base snapshot or with entries.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Header {
+    pub cluster: String,
+    /// `host:port` of each member's API.
+    pub apis: Vec<String>,
+    /// The member's last applied entry. The response may end before it.
+    pub applied: u64,
+    /// A majority has confirmed that the member had all acknowledged writes.
+    pub current: bool,
+    /// The digest of the member's key files.
+    pub keys: String,
+}
+
+/// Serves backups. Clones share their state.
+#[derive(Clone)]
+pub struct BackupSource {
+    member: Member,
+    cluster: Arc<str>,
+    directory: Arc<OnceLock<Directory>>,
+    served: Series,
+}
+
+impl BackupSource {
+    pub(crate) fn new(member: Member, cluster: &str) -> Self {
+        let served = member.monitor().series(&SERVED, &[]);
+        Self { member, cluster: cluster.into(), directory: Arc::default(), served }
+    }
+
+    /// Starts to serve, with the key files of `directory`.
+    pub(crate) fn open(&self, directory: &Directory) {
+        self.directory.get_or_init(|| directory.clone());
+    }
+
+    /// Serves the operation `backup/<part>`.
+    pub(crate) async fn serve(
+        &self,
+        part: &str,
+        asked: &Operation,
+    ) -> Result<OperationOutput, Status> {
+        let parameter = |name: &str| {
+            let found = asked.query.iter().find(|(known, _)| known == name);
+            found.map_or("", |(_, value)| value.as_str())
+        };
+        match part {
+            "keys" => {
+                tracing::info!(user = &*asked.actor, "sending the cluster's keys to a backup");
+                Ok(OperationOutput::Value(serde_json::json!(self.keys().await?)))
+            }
+            "base" => {
+                let member = self.member.clone();
+                let base = blocking(move || member.export_base()).await?;
+                self.respond(0, false, &base.map_err(unavailable)?).await
+            }
+            // The header tells the client that this is another cluster.
+            "entries" if parameter("cluster") != &*self.cluster => {
+                self.respond(0, false, &[]).await
+            }
+            "entries" => {
+                let chain = u128::from_str_radix(parameter("chain"), 16);
+                let (Ok(next), Ok(chain)) = (parameter("next").parse(), chain) else {
+                    return Err(Status::bad_request("next must be a number, and chain a hash"));
+                };
+                self.entries(LogEnd { next, chain: ChainHash(chain.to_be_bytes()) }).await
+            }
+            _ => Err(Status::new(404, "NotFound", format!("there is no operation backup/{part}"))),
+        }
+    }
+
+    /// Waits a moment for the next entry, so that a backup of an idle cluster asks rarely.
+    async fn entries(&self, end: LogEnd) -> Result<OperationOutput, Status> {
+        let confirmed = rt::timeout(BACKUP_QUORUM_WAIT_MAX, self.member.linearizable()).await;
+        let current = matches!(confirmed, Some(Ok(_)));
+        if current {
+            rt::timeout(BACKUP_WAIT_MAX, self.member.applied(end.next)).await;
+        }
+        if let Some(reason) = self.member.unhealthy_reason() {
+            return Err(Status::unavailable(reason));
+        }
+        let (member, applied) = (self.member.clone(), self.member.view().index());
+        match blocking(move || member.export_entries(end, applied)).await? {
+            Ok(entries) => {
+                if current {
+                    self.served.set(rt::wall().0 / 1_000);
+                }
+                self.respond(applied, current, &entries).await
+            }
+            Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {
+                Err(Status::new(410, "Expired", error.to_string()))
+            }
+            Err(error @ (ExportError::Ahead { .. } | ExportError::Differs { .. })) if current => {
+                Err(Status::new(409, "Conflict", error.to_string()))
+            }
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+
+    async fn respond(
+        &self,
+        applied: u64,
+        current: bool,
+        body: &[u8],
+    ) -> Result<OperationOutput, Status> {
+        let header = Header {
+            cluster: self.cluster.to_string(),
+            apis: self.member.members().iter().map(|entry| api_address(&entry.info)).collect(),
+            applied,
+            current,
+            keys: digest(&self.keys().await?),
+        };
+        let header = format!("{}\n", serde_json::json!(header));
+        Ok(OperationOutput::Bytes(Bytes::from([header.as_bytes(), body].concat())))
+    }
+
+    async fn keys(&self) -> Result<KeyFiles, Status> {
+        let directory = self.directory.get().cloned();
+        let directory = directory.ok_or_else(|| unavailable("this member has no directory"))?;
+        blocking(move || directory.key_files()).await?.map_err(unavailable)
+    }
+}
+
+/// A member that listens on all its addresses is reached at the host of its link address.
+fn api_address(info: &MemberInfo) -> String {
+    match (info.api.parse::<SocketAddr>(), info.link.rsplit_once(':')) {
+        (Ok(api), Some((host, _))) if api.ip().is_unspecified() => format!("{host}:{}", api.port()),
+        _ => info.api.clone(),
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    rt::blocking("backup", work).await.map_err(|_| unavailable("the member is stopping"))
+}
+
+fn unavailable(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(error.to_string())
+}

@@ -1,0 +1,147 @@
+//! The parts of a member's directory that backups and recoveries use.
+use super::{AUTHORITY, AUTHORITY_KEY, Directory, IDENTITY, MemberIdentity};
+use crate::error::ControlError;
+use link::authority::Authority;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// Exists while a recovery changes the directory, and names its command.
+const RECOVERING: &str = "recovering";
+/// The files that a backup needs beside the log. A member may lack some of them.
+const KEY_FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, "authority.json", "encryption.yaml"];
+
+/// The texts of a member's key files, by name.
+pub(crate) type KeyFiles = BTreeMap<String, String>;
+
+/// The settings of a log of `cluster`.
+pub(crate) fn log_options(cluster: &str) -> store::log::Options {
+    let mut id = [0; 16];
+    id.copy_from_slice(&blake3::hash(cluster.as_bytes()).as_bytes()[..16]);
+    store::log::Options { cluster: Some(u128::from_le_bytes(id)), ..Default::default() }
+}
+
+/// # Errors
+/// If the files have no valid CA.
+pub(crate) fn authority_of(files: &KeyFiles) -> Result<Authority, ControlError> {
+    let text = |name: &str| files.get(name).map_or("", String::as_str);
+    Ok(Authority::open(text(AUTHORITY), text(AUTHORITY_KEY))?)
+}
+
+/// A member withholds the CA while it is rotated. Takes it from `earlier` then, or returns `None` if
+/// that has none either.
+pub(crate) fn with_authority_of(earlier: &KeyFiles, mut files: KeyFiles) -> Option<KeyFiles> {
+    if !files.contains_key(AUTHORITY_KEY) {
+        let mut authority = earlier.clone();
+        authority.retain(|name, _| is_of_authority(name));
+        files.extend(authority);
+    }
+    files.contains_key(AUTHORITY_KEY).then_some(files)
+}
+
+pub(crate) fn is_of_authority(file: &str) -> bool {
+    file.starts_with("authority.")
+}
+
+impl Directory {
+    /// The directory at `path`, which need not exist.
+    #[must_use]
+    pub fn at(path: &Path) -> Self {
+        Self { path: path.to_owned() }
+    }
+
+    /// Whether the directory is missing, or has only what a file system or an interrupted first
+    /// write has left.
+    pub(crate) fn is_empty(&self) -> Result<bool, ControlError> {
+        const LEFT: [&str; 3] = ["lost+found", "recovering.new", "backup.json.new"];
+        match std::fs::read_dir(&self.path) {
+            Ok(mut entries) => Ok(entries.all(|entry| {
+                entry.is_ok_and(|entry| LEFT.iter().any(|name| entry.file_name() == *name))
+            })),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
+            Err(error) => Err(self.io_error("", &error)),
+        }
+    }
+
+    /// The identity, without any check; `None` if there is none.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn unchecked_identity(&self) -> Result<Option<MemberIdentity>, ControlError> {
+        let damaged = |why| ControlError::Foreign {
+            path: self.path.clone(),
+            why: format!("{IDENTITY} cannot be read ({why})"),
+        };
+        self.read(IDENTITY)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+    }
+
+    pub(crate) fn key_files(&self) -> Result<KeyFiles, ControlError> {
+        let mut files = KeyFiles::new();
+        for name in KEY_FILES {
+            files.extend(self.read(name)?.map(|text| (name.to_owned(), text)));
+        }
+        Ok(files)
+    }
+
+    /// Ignores files of other names.
+    pub(crate) fn save_key_files(&self, files: &KeyFiles) -> Result<(), ControlError> {
+        KEY_FILES.into_iter().try_for_each(|name| match files.get(name) {
+            Some(text) => self.write(name, text),
+            None => self.remove(name),
+        })
+    }
+
+    /// The command of an unfinished recovery.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn recovering(&self) -> Result<Option<String>, ControlError> {
+        self.read(RECOVERING)
+    }
+
+    pub(crate) fn check_not_recovering(&self) -> Result<(), ControlError> {
+        let unfinished = |command| ControlError::Recovering { path: self.path.clone(), command };
+        self.recovering()?.map(unfinished).map_or(Ok(()), Err)
+    }
+
+    /// Checks that no recovery has run while a starting member waited for the log's lock.
+    pub(crate) fn check_not_recovered_since(
+        &self,
+        identity: &MemberIdentity,
+    ) -> Result<(), ControlError> {
+        self.check_not_recovering()?;
+        if self.unchecked_identity()?.is_some_and(|now| now.id != identity.id) {
+            return Err(ControlError::Log("the directory was recovered during the start".into()));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn begin_recovery(&self, command: &str) -> Result<(), ControlError> {
+        self.write(RECOVERING, command)
+    }
+
+    pub(crate) fn end_recovery(&self) -> Result<(), ControlError> {
+        self.remove(RECOVERING)?;
+        self.sync()
+    }
+
+    /// Renames a file or folder durably.
+    pub(crate) fn rename(&self, from: &str, to: &str) -> Result<(), ControlError> {
+        std::fs::rename(self.path.join(from), self.path.join(to))
+            .map_err(|error| self.io_error(from, &error))?;
+        self.sync()
+    }
+
+    /// Removes a folder with its files, if it exists.
+    pub(crate) fn remove_folder(&self, name: &str) -> Result<(), ControlError> {
+        match std::fs::remove_dir_all(self.path.join(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(name, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn sync(&self) -> Result<(), ControlError> {
+        let synced = std::fs::File::open(&self.path).and_then(|directory| directory.sync_all());
+        synced.map_err(|error| self.io_error("", &error))
+    }
+}

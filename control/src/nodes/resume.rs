@@ -1,0 +1,75 @@
+//! Decides whether a node's session may continue at the revision that the node has seen. A revision
+//! alone does not prove that: a member that was restored from a copy uses revisions a second time.
+use consensus::Member;
+use link::message::LogPosition;
+
+/// The position of the entry at `index`, which the node names in its next session.
+pub(super) fn position(member: &Member, index: u64) -> Option<LogPosition> {
+    Some(LogPosition { index, chain: member.chain_at(index)?.to_string() })
+}
+
+/// Returns `seen`, or 0 if the node needs all objects again.
+pub(super) async fn revision(
+    member: &Member,
+    node: &str,
+    seen: u64,
+    position: Option<LogPosition>,
+) -> u64 {
+    // Only the leader's view has all that a node can have seen.
+    let (is_leader, view) = (member.leading().is_some(), member.view());
+    if !is_leader || seen <= view.cluster().floor.0 {
+        return 0;
+    }
+    // An older agent or member names no position.
+    let Some(LogPosition { index, chain }) = position else { return seen };
+    if index <= view.index() {
+        let member = member.clone();
+        match rt::blocking("node's position", move || member.chain_at(index)).await {
+            Ok(Some(own)) if own.to_string() == chain => return seen,
+            Ok(Some(_)) => {}
+            Ok(None) | Err(_) => return 0,
+        }
+    }
+    tracing::warn!(
+        node,
+        revision = seen,
+        "a node has seen changes that the log lacks, and receives all objects again; if the \
+         members were restored from a copy, stop them and run `rutter recover`, or other clients \
+         keep lost objects"
+    );
+    0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::{MemberInfo, NoTransport, Options};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn a_node_resumes_only_at_a_position_that_the_log_has() {
+        let disk = Arc::new(store::disk::memory::MemoryDisk::default());
+        let options = Options {
+            info: MemberInfo { id: 1, ..MemberInfo::default() },
+            log: store::log::Log::open(disk.clone(), Default::default()).expect("opens"),
+            disk,
+            checkpoints: None,
+            transport: Arc::new(NoTransport),
+            tuning: Default::default(),
+        };
+        let member = Member::start(options).await.expect("starts");
+        member.bootstrap().await.expect("founds");
+        while member.leading().is_none() {
+            rt::sleep(std::time::Duration::from_millis(10)).await;
+        }
+
+        let own = position(&member, member.view().index()).expect("the log has the entry");
+        let other_history = LogPosition { chain: "0".repeat(32), ..own.clone() };
+        let ahead = LogPosition { index: own.index + 100, ..own.clone() };
+        for (named, resumed) in
+            [(Some(own), 7), (None, 7), (Some(other_history), 0), (Some(ahead), 0)]
+        {
+            assert_eq!(revision(&member, "n1", 7, named.clone()).await, resumed, "{named:?}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Recovers a cluster that has lost its majority, as a cluster of one member: what is lost, and the
+//! entry with which the log continues.
+//!
+//! That entry starts a new generation. It raises the revision to a floor, above every revision that
+//! a client can have seen, and watches from below the floor expire. Generation and floor follow the
+//! clock, so that they also grow if one backup is recovered twice.
+pub mod directory;
+pub(crate) mod former_members;
+
+use crate::limits::{FLOOR_REVISIONS_A_SECOND, FLOOR_STEP_MIN, UNKNOWN_MEMBER_IDS_MAX};
+use api::typed::core_v1::Node;
+pub use consensus::{Extent, Moment};
+use consensus::{MemberInfo, Recovery};
+use model::cluster::{self, Cluster, Format};
+use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::revision::{Millis, Revision};
+use serde::{Deserialize, Serialize};
+use store::view::View;
+
+/// The name of the cluster's object that holds [`FormerMembers`].
+const FORMER_MEMBERS: &str = "recovery";
+
+/// The members before the last recovery.
+#[derive(Serialize, Deserialize)]
+struct FormerMembers {
+    /// When the cluster was recovered, in milliseconds since the epoch.
+    time: u64,
+    /// Their link addresses.
+    links: Vec<String>,
+}
+
+/// What a recovery writes.
+pub struct Plan {
+    /// The only member. Its id is the generation, so all former members have lower ids.
+    pub founder: MemberInfo,
+    pub entry: Entry,
+}
+
+impl Plan {
+    /// The member `name` keeps the addresses of its predecessor, until it starts at others.
+    #[must_use]
+    pub fn new(recovery: &Recovery, name: &str, now: Millis) -> Self {
+        let (view, newest, members) = (recovery.view(), recovery.newest(), recovery.members());
+        let time = now.max(newest.time());
+        let unused_id = recovery.highest_member() + UNKNOWN_MEMBER_IDS_MAX;
+        let generation = (time.0 / 1_000).max(unused_id);
+        let floor = generation.saturating_mul(FLOOR_REVISIONS_A_SECOND);
+        let floor = Revision(floor.max(newest.revision().0 + FLOOR_STEP_MIN));
+        let predecessor = members.iter().find(|member| member.name == name).or(members.first());
+        let predecessor = predecessor.cloned().unwrap_or_default();
+        let founder = MemberInfo { id: generation, name: name.to_owned(), ..predecessor };
+
+        let format = newest.cluster().format.max(Format::V2);
+        let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
+        let links = members.into_iter().map(|member| member.link).collect();
+        let former = serde_json::json!(FormerMembers { time: time.0, links });
+        let former = cluster::write(FORMER_MEMBERS, former, view.cluster_object(FORMER_MEMBERS));
+        let mut writes = vec![own, former.expect("a few addresses are a valid object")];
+        writes.extend(newest_cluster_state(&view, &newest));
+        let command = Command {
+            id: CommandId(rt::unique()),
+            actor: "system:rutter:recover".into(),
+            agent: "rutter recover".into(),
+            note: format!("recovered at revision {} as member {name}", view.revision()).into(),
+            writes,
+            ..Command::default()
+        };
+        Self { founder, entry: Entry { floor, ..Entry::new(time, 0, vec![command]) } }
+    }
+}
+
+/// Keys, authorities and the lists of who is shut out do not go back in time, because the key files
+/// and the nodes' certificates do not either.
+fn newest_cluster_state(view: &View, newest: &View) -> Vec<Write> {
+    let objects = newest.list(cluster::RESOURCE, None);
+    let others =
+        objects.filter(|object| ![cluster::SELF, FORMER_MEMBERS].contains(&&*object.key.name));
+    let write = |object: &std::sync::Arc<model::object::Object>| {
+        let exists = view.get_key(&object.key).is_some();
+        let condition = if exists { Condition::Exists } else { Condition::Absent };
+        Write { key: object.key.clone(), condition, change: Change::Put(object.body()) }
+    };
+    others.filter(|object| view.get_key(&object.key) != Some(object)).map(write).collect()
+}
+
+/// What a recovery keeps and loses.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub cluster: String,
+    pub member: String,
+    /// The last revision that is kept, with its time (RFC 3339) and its state hash.
+    pub revision: u64,
+    pub time: String,
+    pub hash: String,
+    pub objects: u64,
+    /// The names of the members that can never come back.
+    pub former_members: Vec<String>,
+    /// Set if the log has later changes, which are left out.
+    pub left_out: Option<LeftOut>,
+    pub damage: Option<DamageReport>,
+}
+
+/// The changes after the moment that was asked for.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LeftOut {
+    /// The log's last revision, and its time.
+    pub revision: u64,
+    pub time: String,
+    /// The numbers of objects that were created, changed and deleted since the moment.
+    pub created: u64,
+    pub changed: u64,
+    pub deleted: u64,
+    /// The nodes that joined since then. They need a new token.
+    pub nodes: Vec<String>,
+}
+
+/// Damage in the log.
+#[derive(Clone, Debug, Serialize)]
+pub struct DamageReport {
+    pub error: String,
+    /// At least this many log entries are lost, which were written until that time.
+    pub entries: u64,
+    pub until: String,
+}
+
+impl Report {
+    #[must_use]
+    pub fn new(recovery: &Recovery, cluster: &str, name: &str) -> Self {
+        let (view, newest) = (recovery.view(), recovery.newest());
+        let names = recovery.members().into_iter().map(|member| member.name);
+        Self {
+            cluster: cluster.to_owned(),
+            member: name.to_owned(),
+            revision: view.revision().0,
+            time: view.time().rfc3339(),
+            hash: view.hash().to_string(),
+            objects: view.resources().map(|resource| view.count(resource, None) as u64).sum(),
+            former_members: names.filter(|former| former != name).collect(),
+            left_out: (newest.revision() > view.revision()).then(|| LeftOut::new(&view, &newest)),
+            damage: recovery.damage().map(|damage| DamageReport {
+                error: damage.error.clone(),
+                entries: damage.entries,
+                until: damage.until.rfc3339(),
+            }),
+        }
+    }
+}
+
+impl LeftOut {
+    fn new(view: &View, newest: &View) -> Self {
+        let nodes =
+            newest.list(Node::RESOURCE, None).filter(|node| view.get_key(&node.key).is_none());
+        let mut left_out = Self {
+            revision: newest.revision().0,
+            time: newest.time().rfc3339(),
+            nodes: nodes.map(|node| node.key.name.to_string()).collect(),
+            ..Self::default()
+        };
+        for difference in view.diff(newest) {
+            match difference {
+                (None, _) => left_out.created += 1,
+                (_, None) => left_out.deleted += 1,
+                _ => left_out.changed += 1,
+            }
+        }
+        left_out
+    }
+}

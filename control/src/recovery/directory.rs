@@ -1,0 +1,263 @@
+//! A recovery with real directories. `Prepared` only reads; `write` then changes the files.
+//!
+//! The file `recovering` exists from the first change to the last. No member starts beside it, and
+//! the same command can be run again.
+use super::{Plan, Report};
+use crate::backup::{BackupError, Stored};
+use crate::directory::recovery::{KeyFiles, authority_of, log_options};
+use crate::directory::{Credentials, Directory, MemberIdentity};
+use crate::error::ControlError;
+use crate::limits::PEER_ANSWER_WAIT;
+use crate::wait_for_release::retry_while_in_use;
+use consensus::{Checkpoint, Extent, MemberInfo, Recovery, RecoveryError};
+use futures::future::join_all;
+use link::authority::{Authority, CertificateSubject};
+use link::error::LinkError;
+use link::quic::Endpoint;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use store::disk::real::RealDisk;
+use store::disk::{Disk, DiskError};
+use store::log::Log;
+
+/// The texts of the file `recovering`.
+const IN_PLACE: &str = "rutter recover --dir";
+const FROM_BACKUP: &str = "rutter recover --from";
+/// The new log of a damaged member until it is complete.
+const NEW_LOG: &str = "log.new";
+
+/// The reason why a recovery is refused or has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    #[error("{} holds no member", .0.display())]
+    NoMember(PathBuf),
+    #[error("{} is not empty", .0.display())]
+    NotEmpty(PathBuf),
+    #[error("the member in {} is running", .0.display())]
+    Running(PathBuf),
+    #[error("member {name} answers at {link}")]
+    PeerAnswers { name: String, link: String },
+    #[error("a member that cannot be identified answers at {link}: {error}")]
+    UnknownPeer { link: String, error: LinkError },
+    #[error(transparent)]
+    Log(#[from] RecoveryError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Member(#[from] ControlError),
+}
+
+impl RecoverError {
+    /// The operator's next step.
+    #[must_use]
+    pub fn next(&self) -> &'static str {
+        match self {
+            Self::NoMember(_) => "give the directory of a member or of `rutter up`",
+            Self::NotEmpty(_) => "move it away, or choose another directory",
+            Self::Running(_) => "stop it first",
+            Self::PeerAnswers { .. } => {
+                "if a majority runs, use `rutter member replace`; otherwise stop all members, and \
+                 recover the one with the highest revision"
+            }
+            Self::UnknownPeer { .. } => "check this machine's clock, and stop that member",
+            Self::Backup(error) => error.next(),
+            Self::Member(ControlError::Directory { .. } | ControlError::Log(_)) => {
+                "check the directory's permissions and free disk space, then run it again"
+            }
+            Self::Member(ControlError::Recovering { .. }) => "run that command again",
+            Self::Log(_) | Self::Member(_) => "recover from another member, or from a backup",
+        }
+    }
+}
+
+/// A recovery that has been read and not yet written.
+pub struct Prepared {
+    recovery: Recovery,
+    cluster: String,
+    authority: Arc<Authority>,
+    origin: Origin,
+    /// Holds the lock of the log that was read.
+    disk: Arc<dyn Disk>,
+}
+
+enum Origin {
+    Member(MemberIdentity),
+    Backup(KeyFiles),
+}
+
+impl Prepared {
+    /// Reads the directory of a stopped member.
+    ///
+    /// # Errors
+    /// If the member runs, was removed, or has no usable log.
+    pub fn of_member(path: &Path) -> Result<Self, RecoverError> {
+        let directory = Directory::at(path);
+        match directory.recovering()? {
+            Some(command) if command != IN_PLACE => directory.check_not_recovering()?,
+            Some(_) if !directory.log().exists() => directory.rename(NEW_LOG, "log")?,
+            _ => {}
+        }
+        let absent = || RecoverError::NoMember(path.to_owned());
+        let name = directory.unchecked_identity()?.ok_or_else(absent)?.name;
+        let Some((identity, Credentials::Authority(authority))) = directory.identity(&name)? else {
+            return Err(absent());
+        };
+        let disk: Arc<dyn Disk> = match RealDisk::open_read_only(&directory.log()) {
+            Err(DiskError::Locked(_)) => return Err(RecoverError::Running(path.to_owned())),
+            opened => Arc::new(opened.map_err(RecoveryError::from)?),
+        };
+        // The log may do without a checkpoint that is missing or damaged.
+        let checkpoint = store::checkpoint::Checkpoint::open_read_only(&directory.state())
+            .and_then(|mut checkpoint| checkpoint.load())
+            .unwrap_or_default()
+            .map(|(state, chain, note)| Checkpoint { state, chain, note });
+        let recovery = Recovery::of_member(&disk, checkpoint)?;
+        let cluster = identity.cluster.clone();
+        Ok(Self { recovery, cluster, authority, origin: Origin::Member(identity), disk })
+    }
+
+    /// Reads a backup.
+    ///
+    /// # Errors
+    /// If it has a gap or no keys, or the passphrase is wrong.
+    pub fn of_backup(path: &Path, passphrase: &str, extent: Extent) -> Result<Self, RecoverError> {
+        let stored = Stored::read(path)?.ok_or_else(|| BackupError::NotABackup(path.to_owned()))?;
+        let sealed = stored.keys.ok_or(BackupError::NoKeys)?;
+        let (_, files) = sealed.open(passphrase).ok_or(BackupError::Passphrase)?;
+        let authority = Arc::new(authority_of(&files)?);
+        let disk = stored.disk.ok_or(BackupError::Log(RecoveryError::Empty))?;
+        let cluster = sealed.cluster;
+        let extent = Extent { next_min: sealed.next, ..extent };
+        let recovery = Recovery::of_backup(&disk, log_options(&cluster).cluster, extent);
+        let recovery = recovery.map_err(BackupError::Log)?;
+        Ok(Self { recovery, cluster, authority, origin: Origin::Backup(files), disk })
+    }
+
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// The members before the recovery.
+    #[must_use]
+    pub fn members(&self) -> Vec<MemberInfo> {
+        self.recovery.members()
+    }
+
+    /// The name of the member that was read, or of the backup's first member.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match &self.origin {
+            Origin::Member(identity) => identity.name.clone(),
+            Origin::Backup(_) => self.members().swap_remove(0).name,
+        }
+    }
+
+    /// Of several members, the one with the highest rank loses least.
+    #[must_use]
+    pub fn rank(&self) -> ((u64, u64), bool) {
+        (self.recovery.last(), self.recovery.damage().is_none())
+    }
+
+    /// What a recovery as the member `name` keeps and loses.
+    #[must_use]
+    pub fn report(&self, name: &str) -> Report {
+        Report::new(&self.recovery, &self.cluster, name)
+    }
+
+    /// Checks that nothing answers at the link address of any member.
+    ///
+    /// # Errors
+    /// If something does, or no connection can be tried.
+    pub async fn check_peers(&self) -> Result<(), RecoverError> {
+        let subject = CertificateSubject::Member { name: self.name() };
+        let identity = self.authority.issue(&subject, rt::wall());
+        let endpoint = identity.and_then(|own| Endpoint::dial(&own)).map_err(ControlError::from)?;
+        let endpoint = &endpoint;
+        let asked = self.members().into_iter().map(|MemberInfo { name, link, .. }| async move {
+            match rt::timeout(PEER_ANSWER_WAIT, endpoint.connect(&link)).await {
+                Some(Ok(session)) => {
+                    session.close("`rutter recover` has checked whether this member runs");
+                    Err(RecoverError::PeerAnswers { name, link })
+                }
+                None | Some(Err(LinkError::Unreachable { .. } | LinkError::Address { .. })) => {
+                    Ok(())
+                }
+                Some(Err(error)) => Err(RecoverError::UnknownPeer { link, error }),
+            }
+        });
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// Makes `path` the directory of the cluster's only member, `name`. For a member's log, it is
+    /// the directory that was read. For a backup, `check_target` must accept it.
+    ///
+    /// # Errors
+    /// If a disk fails. The recovery can be repeated.
+    pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
+        let Self { recovery, cluster, authority, origin, disk } = self;
+        let plan = Plan::new(&recovery, name, rt::wall());
+        let (directory, options) = (Directory::open(path)?, log_options(&cluster));
+        let open = |name: &str| RealDisk::open(&path.join(name));
+        let open_log = |disk: Result<RealDisk, DiskError>| {
+            Ok::<_, RecoveryError>(Log::open(Arc::new(disk?), options)?)
+        };
+        // The new log stays locked to the end, because a service manager may start the member.
+        let _log = match &origin {
+            Origin::Backup(files) => {
+                check_target(path)?;
+                directory.begin_recovery(FROM_BACKUP)?;
+                directory.reset()?;
+                let log = open_log(open("log"))?;
+                recovery.write(&log, &plan.founder, plan.entry.clone())?;
+                directory.save_key_files(files)?;
+                log
+            }
+            Origin::Member(_) if recovery.damage().is_some() => {
+                directory.begin_recovery(IN_PLACE)?;
+                directory.remove_folder(NEW_LOG)?;
+                let log = open_log(open(NEW_LOG))?;
+                recovery.write(&log, &plan.founder, plan.entry.clone())?;
+                directory.rename("log", &format!("log.damaged-{}", plan.founder.id))?;
+                directory.rename(NEW_LOG, "log")?;
+                directory.remove_folder("state")?;
+                log
+            }
+            Origin::Member(_) => {
+                directory.begin_recovery(IN_PLACE)?;
+                let append = recovery.in_place(plan.founder.clone(), plan.entry.clone());
+                drop(disk);
+                let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
+                let log = open_log(retry_while_in_use(locked, || open("log")).await)?;
+                append(&log)?;
+                log
+            }
+        };
+        let identity = MemberIdentity {
+            cluster,
+            name: name.to_owned(),
+            id: plan.founder.id,
+            founder: true,
+            members: Vec::new(),
+            replaces: None,
+            removed: false,
+            entered: true,
+        };
+        directory.save(&identity, &Credentials::Authority(authority))?;
+        directory.require_format(model::cluster::Format::V2)?;
+        directory.end_recovery()?;
+        Ok(plan)
+    }
+}
+
+/// Checks that a backup may be written to `path`.
+///
+/// # Errors
+/// If it has other files than those of an interrupted recovery from a backup.
+pub fn check_target(path: &Path) -> Result<(), RecoverError> {
+    let directory = Directory::at(path);
+    if directory.recovering()?.as_deref() == Some(FROM_BACKUP) || directory.is_empty()? {
+        return Ok(());
+    }
+    Err(RecoverError::NotEmpty(path.to_owned()))
+}

@@ -1,0 +1,52 @@
+//! Tells the members from before a recovery that they are removed. They could otherwise form a
+//! majority, and serve the clients and nodes that do not know the recovered cluster. They learn it
+//! by themselves only if that has one of the old addresses.
+use super::{FORMER_MEMBERS, FormerMembers};
+use crate::limits::{FORMER_MEMBER_PAUSES, FORMER_MEMBERS_TOLD_FOR, REQUEST_TIMEOUT};
+use crate::member_protocol::{MemberRequest, MemberResponse};
+use crate::peers::Peers;
+use consensus::Member;
+use futures::future::join_all;
+use model::backoff::doubling;
+use model::revision::Millis;
+use rt::monitor::Metric;
+
+const GENERATION: Metric = Metric::gauge(
+    "rutter_cluster_generation",
+    "The time of the cluster's last recovery, in seconds since 1970; 0 if there was none.",
+);
+
+/// Runs until each former address has answered or belongs to a member again, or the recovery is too
+/// long ago. Every member does this after its start.
+pub(crate) async fn tell(member: Member, peers: Peers) {
+    let generation = member.view().cluster().generation;
+    member.monitor().series(&GENERATION, &[]).set(generation);
+    let former = member.view().cluster_object(FORMER_MEMBERS).map(|object| object.bytes.clone());
+    let Some(Ok(FormerMembers { time, mut links })) =
+        former.map(|json| serde_json::from_slice(&json))
+    else {
+        return;
+    };
+    let request = MemberRequest::Recovered { generation };
+
+    for round in 0.. {
+        let members = member.members();
+        links.retain(|link| members.iter().all(|entry| entry.info.link != *link));
+        if links.is_empty() || rt::wall().since(Millis(time)) > FORMER_MEMBERS_TOLD_FOR {
+            return;
+        }
+        let asked = links.iter().map(|link| peers.ask(link, &request, REQUEST_TIMEOUT));
+        let mut answers = join_all(asked).await.into_iter();
+        links.retain(|_| !matches!(answers.next(), Some(Ok(MemberResponse::Status(_)))));
+        rt::sleep(doubling(FORMER_MEMBER_PAUSES.0, round, FORMER_MEMBER_PAUSES.1)).await;
+    }
+}
+
+/// Handles `MemberRequest::Recovered`. The ids of a generation begin at its number, so a member
+/// with a lower id is a former one.
+pub(crate) fn hear(member: &Member, from: &str, generation: u64) {
+    if member.id() < generation {
+        tracing::error!(by = from, generation, "the cluster was recovered without this member");
+        member.mark_removed();
+    }
+}

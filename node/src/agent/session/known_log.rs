@@ -1,0 +1,87 @@
+//! What a node knows about the cluster's log, so that it keeps no object of a history that was
+//! lost. The generation grows with each recovery. It is saved, and the node never again follows a
+//! member of an earlier one.
+use crate::limits::GENERATION_SAVE_MAX;
+use crate::state_file::StateFile;
+use link::error::LinkError;
+use link::message::{LogPosition, ToNode};
+use std::sync::Arc;
+
+/// The file in which a node saves the cluster's name and generation.
+#[derive(Clone)]
+pub struct GenerationFile {
+    pub file: Arc<dyn StateFile>,
+    /// The saved generation of any other cluster is ignored.
+    pub cluster: String,
+}
+
+#[derive(Default)]
+pub(crate) struct KnownLog {
+    file: Option<GenerationFile>,
+    generation: u64,
+    /// The generation in the file.
+    saved: u64,
+    /// The position of the last bookmark.
+    pub(crate) position: Option<LogPosition>,
+    /// Objects have arrived since then, so the position does not cover all that the node has.
+    pub(crate) is_past_position: bool,
+}
+
+impl KnownLog {
+    /// Without a file, the generation is forgotten at a restart.
+    pub(crate) async fn load(file: Option<GenerationFile>) -> Self {
+        let mut generation = 0;
+        if let Some(GenerationFile { file, cluster }) = &file {
+            let content = file.read().await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the saved generation; ignoring it");
+                None
+            });
+            let text = String::from_utf8(content.unwrap_or_default()).unwrap_or_default();
+            if let Some((_, number)) = text.split_once(' ').filter(|(name, _)| name == cluster) {
+                generation = number.trim().parse().unwrap_or(0);
+            }
+        }
+        Self { file, generation, saved: generation, ..Self::default() }
+    }
+
+    /// # Errors
+    /// If a member of this generation is from before a recovery that the node knows.
+    pub(crate) fn check(&self, generation: u64) -> Result<(), LinkError> {
+        if generation >= self.generation {
+            return Ok(());
+        }
+        Err(LinkError::ForeignCluster(format!(
+            "the member has generation {generation}, but the cluster was recovered without it and \
+             has generation {}",
+            self.generation
+        )))
+    }
+
+    /// Accepts the leader's generation, and saves it.
+    pub(crate) async fn follow(&mut self, generation: u64) {
+        self.generation = generation;
+        let Some(GenerationFile { file, cluster }) = &self.file else { return };
+        if self.saved == generation {
+            return;
+        }
+        let saving = file.replace(format!("{cluster} {generation}\n").into_bytes());
+        match rt::timeout(GENERATION_SAVE_MAX, saving).await {
+            Some(Ok(())) => self.saved = generation,
+            failed => tracing::warn!(
+                error = failed.and_then(Result::err).map(|error| error.to_string()),
+                "cannot save the cluster's generation, will retry in the next session"
+            ),
+        }
+    }
+
+    pub(crate) fn note(&mut self, message: &ToNode) {
+        match message {
+            ToNode::Set { .. } | ToNode::Gone { .. } => self.is_past_position = true,
+            ToNode::Through { position, .. } => {
+                self.position.clone_from(position);
+                self.is_past_position = false;
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Faults after which the operator runs `rutter recover`. A run has at most one recovery, and some
+//! runs have none (`harness/recovery.rs`).
+use super::fault::{Disaster, Fault, MEMBERS_MIN, draw_agent, draw_member};
+use crate::adapters::network::Network;
+
+const BITS_MAX: u64 = 8;
+
+/// The other members go on writing, so the survivor lacks acknowledged entries.
+pub(super) const LOST_MAJORITY: Fault = Fault {
+    name: "lost-majority",
+    description: "a member is cut off from the others; at the end the cluster is recovered from \
+        it, and the others return as an old majority (one recovery per run)",
+    rate: 40,
+    lasts: (50, 10_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: |random, size| {
+        if size.members < MEMBERS_MIN || size.members_only() {
+            None
+        } else {
+            draw_member(random, size)
+        }
+    },
+    begin: |cluster, step| {
+        step.nodes().for_each(|survivor| cluster.change_member_links(survivor, Network::cut));
+    },
+    undo: |cluster, step| {
+        for survivor in step.nodes() {
+            cluster.change_member_links(survivor, Network::restore);
+            cluster.recover(Disaster::Survivor { member: survivor, flipped_bits: 0 });
+        }
+    },
+};
+
+/// In a cluster of one member, this is the damage of the only log.
+pub(super) const DAMAGED_SURVIVOR: Fault = Fault {
+    name: "damaged-survivor",
+    description: "at the end AMOUNT bits flip in a member's last segment, and the cluster is \
+        recovered from that member (one recovery per run)",
+    rate: 30,
+    lasts: (50, 2_000),
+    amount_max: BITS_MAX,
+    sets_state: false,
+    draw: |random, size| {
+        let (member, _) = draw_member(random, size)?;
+        (!size.members_only()).then(|| (member, random.between(1, BITS_MAX)))
+    },
+    begin: |_, _| {},
+    undo: |cluster, step| {
+        for member in step.nodes() {
+            cluster.recover(Disaster::Survivor { member, flipped_bits: step.amount });
+        }
+    },
+};
+
+/// The paused node has seen changes that the recovered cluster does not have.
+pub(super) const RESTORE: Fault = Fault {
+    name: "restore",
+    description: "at the end the cluster is recovered from a backup, as it was at the start, while \
+        a node is paused (one recovery per run)",
+    rate: 40,
+    lasts: (50, 10_000),
+    amount_max: 0,
+    sets_state: false,
+    draw: draw_agent,
+    begin: |cluster, _| cluster.back_up(),
+    undo: |cluster, step| {
+        step.nodes().for_each(|paused| cluster.recover(Disaster::Restore { paused }))
+    },
+};

@@ -1,0 +1,279 @@
+//! Acts as the operator who runs `rutter backup` and `rutter recover`, with the production code on
+//! disks in memory. The former members return with their old disks. When one has learned of its
+//! removal, its machine is emptied and joins as a new member.
+use super::Harness;
+use super::addresses::{FOUNDER, name};
+use super::storage::RESERVE_BYTES;
+use crate::adapters::disk::Files;
+use crate::adapters::network::Network;
+use crate::evidence::RecoveryEvidence;
+use crate::faults::{Disaster, FaultTarget as _, ROLLING_UPGRADE, WRONG_CLOCKS};
+use crate::world::trace::Node;
+use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
+use control::recovery::Plan;
+use model::revision::Revision;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use store::disk::Disk;
+use store::disk::memory::MemoryDisk;
+use store::log::{Log, Options};
+use store::state::State;
+
+/// How long the former members cannot reach the recovered one, and a node stays paused.
+const OLD_MAJORITY_LASTS: Duration = Duration::from_secs(4);
+
+/// What runs on a member's machine after a recovery.
+#[derive(Clone)]
+enum Role {
+    /// The member from before the recovery, and its newest process.
+    Former(Option<(u32, Member)>),
+    /// The machine is empty, and waits for its turn to join.
+    Empty,
+    Joined {
+        id: u64,
+        founder: bool,
+    },
+}
+
+#[derive(Default)]
+pub(super) struct RecoveryState {
+    backup: MemoryDisk,
+    /// The revision to which the backup is restored.
+    moment: Option<Revision>,
+    roles: BTreeMap<Node, Role>,
+    /// The state after the recovery's entry.
+    pub(super) begun: Option<State>,
+    evidence: RecoveryEvidence,
+    saved_generations: BTreeMap<Node, Vec<u64>>,
+}
+
+impl Harness {
+    /// `None` in a run without a recovery.
+    fn role(&self, node: Node) -> Option<Role> {
+        self.lock().recovery.roles.get(&node).cloned()
+    }
+
+    /// `None` if no member may start on `node` yet.
+    pub(super) fn is_founder(&self, node: Node) -> Option<bool> {
+        match self.role(node) {
+            Some(Role::Empty) => None,
+            Some(Role::Joined { founder, .. }) => Some(founder),
+            Some(Role::Former(_)) | None => Some(node == FOUNDER),
+        }
+    }
+
+    /// The id of the member on `node`.
+    pub(crate) fn member_id(&self, node: Node) -> u64 {
+        match self.role(node) {
+            Some(Role::Joined { id, .. }) => id,
+            _ => u64::from(node.0),
+        }
+    }
+
+    /// Remembers the process of a former member. Returns false for any other member.
+    pub(super) fn keep_former(&self, node: Node, life: u32, member: &Member) -> bool {
+        let mut inner = self.lock();
+        let Some(Role::Former(process)) = inner.recovery.roles.get_mut(&node) else { return false };
+        *process = Some((life, member.clone()));
+        true
+    }
+
+    /// Continues the backup from the leader, and remembers the revision of its first success.
+    pub(super) fn continue_backup(&self) {
+        let Some(leader) = self.leader() else { return };
+        let disk = Arc::new(self.lock().recovery.backup.clone());
+        let mut log = BackupLog::open(disk, self.log_options()).expect("the backup is intact");
+        let last = leader.view().index();
+        if log.end().next == 0 {
+            let Ok(base) = leader.export_base() else { return };
+            log.begin(&base).expect("the base snapshot is valid");
+        }
+        // A leader with short retention may lack the next entry.
+        while log.end().next <= last
+            && let Ok(entries) = leader.export_entries(log.end(), last)
+        {
+            log.append(entries).expect("the entries continue the backup");
+        }
+        log.commit().expect("a disk in memory does not fail");
+        self.lock().recovery.moment.get_or_insert(log.view().revision());
+    }
+
+    pub(super) fn log_options(&self) -> Options {
+        let (segment_bytes, reserve_bytes) = (self.scenario.segment_bytes, RESERVE_BYTES);
+        Options { segment_bytes, reserve_bytes, ..Options::default() }
+    }
+
+    /// Stops all members, recovers the cluster, and starts them again.
+    pub(super) fn recover_from(&self, disaster: Disaster) {
+        let scenario = &self.scenario;
+        let inner = self.lock();
+        let is_first = inner.recovery.begun.is_none();
+        let is_intact = inner.lost.is_none() && inner.corruptible.is_none();
+        drop(inner);
+        // The invariants of these runs need the evidence from before the recovery.
+        let needs_past =
+            [&ROLLING_UPGRADE, &WRONG_CLOCKS].iter().any(|one| scenario.has_fault(one));
+        let needs_past = needs_past || scenario.has_cloud() || scenario.uses_log_endpoints();
+        if !is_first || !is_intact || needs_past {
+            return;
+        }
+        let (survivor, paused) = match disaster {
+            Disaster::Survivor { member, .. } => (member, None),
+            Disaster::Restore { paused } => (FOUNDER, Some(paused)),
+        };
+        let (plan, mut state, files) = match self.recovered_files(disaster, survivor) {
+            Ok(Some(recovered)) => recovered,
+            // No backup was made, or the damage has left no entry.
+            Ok(None) | Err(RecoveryError::Empty) => return,
+            Err(error) => panic!("the recovery failed: {error}"),
+        };
+
+        let members = self.members();
+        members.iter().for_each(|node| self.kill(*node, false));
+        self.devices[&survivor].replace_files(&files);
+        let kept = state.view().revision().0;
+        // The membership takes one index, and the plan's entry the next.
+        let index = state.view().index() + 2;
+        store::apply::apply(&mut state, index, &plan.entry);
+        let observed = self.recorder.with(std::mem::take).observed_states;
+        let revision_before = observed.iter().map(|seen| seen.revision.0).max().unwrap_or(0);
+        let mut inner = self.lock();
+        inner.observed_records.clear();
+        let recovery = &mut inner.recovery;
+        recovery.begun = Some(state);
+        recovery.roles = members.iter().map(|node| (*node, Role::Former(None))).collect();
+        recovery.roles.insert(survivor, Role::Joined { id: plan.founder.id, founder: true });
+        recovery.evidence = RecoveryEvidence {
+            time: self.world.time(),
+            generation: plan.founder.id,
+            floor: plan.entry.floor.0,
+            revision_before,
+            revisions_lost: revision_before.saturating_sub(kept),
+            ..RecoveryEvidence::default()
+        };
+        drop(inner);
+
+        self.change_member_links(survivor, Network::cut);
+        paused.iter().for_each(|node| self.world.pause(*node));
+        members.iter().for_each(|node| self.start(*node));
+        let harness = self.clone();
+        self.world.spawn_on(Node::default(), "old majority", async move {
+            rt::sleep(OLD_MAJORITY_LASTS).await;
+            harness.change_member_links(survivor, Network::restore);
+            paused.iter().for_each(|node| harness.world.resume(*node));
+        });
+    }
+
+    /// Returns the plan, the recovered state, and the files of the recovered member.
+    fn recovered_files(
+        &self,
+        disaster: Disaster,
+        survivor: Node,
+    ) -> Result<Option<(Plan, State, Files)>, RecoveryError> {
+        let mut target = MemoryDisk::default();
+        let recovery = match disaster {
+            Disaster::Survivor { flipped_bits, .. } => {
+                let mut files: BTreeMap<_, _> =
+                    self.devices[&survivor].files().into_iter().collect();
+                let mut random = self.world.stream("damaged survivor");
+                let mut segments =
+                    files.iter_mut().filter(|(name, _)| name.starts_with("segment-"));
+                if let Some((_, bytes)) =
+                    segments.next_back().filter(|(_, bytes)| !bytes.is_empty())
+                {
+                    for _ in 0..flipped_bits {
+                        let at = usize::try_from(random.below(bytes.len() as u64)).unwrap_or(0);
+                        bytes[at] ^= 1 << random.below(8);
+                    }
+                }
+                let disk = MemoryDisk::from(files);
+                let recovery =
+                    Recovery::of_member(&(Arc::new(disk.clone()) as Arc<dyn Disk>), None)?;
+                if recovery.damage().is_none() {
+                    target = disk;
+                }
+                recovery
+            }
+            Disaster::Restore { .. } => {
+                let Some(moment) = self.lock().recovery.moment else { return Ok(None) };
+                self.continue_backup();
+                let disk: Arc<dyn Disk> = Arc::new(self.lock().recovery.backup.clone());
+                let extent = Extent { until: Some(Moment::Revision(moment)), ..Extent::default() };
+                Recovery::of_backup(&disk, None, extent)?
+            }
+        };
+
+        let (plan, state) = (Plan::new(&recovery, &name(survivor), rt::wall()), recovery.state());
+        let log = Log::open(Arc::new(target.clone()), self.log_options())?;
+        if log.reader().last().is_some() {
+            recovery.in_place(plan.founder.clone(), plan.entry.clone())(&log)?;
+        } else {
+            recovery.write(&log, &plan.founder, plan.entry.clone())?;
+        }
+        Ok(Some((plan, state, target.contents().into_iter().collect())))
+    }
+
+    /// Empties the machines of removed members, lets one of them join, and notes the generations
+    /// that the nodes have saved.
+    pub(super) fn continue_recovery(&self) {
+        let roles = self.lock().recovery.roles.clone();
+        if roles.is_empty() {
+            return;
+        }
+        for (agent, host) in self.hosts.iter() {
+            let content = host.generation_file.lock().content.clone().unwrap_or_default();
+            let text = String::from_utf8_lossy(&content);
+            let saved =
+                text.split_whitespace().last().and_then(|number| number.parse::<u64>().ok());
+            let mut inner = self.lock();
+            let all = inner.recovery.saved_generations.entry(*agent).or_default();
+            all.extend(saved);
+            all.dedup();
+        }
+
+        for (node, role) in &roles {
+            let Role::Former(Some((life, member))) = role else { continue };
+            let health = member.status().health;
+            if *life != self.world.incarnation(*node) || health == Health::Healthy {
+                continue;
+            }
+            self.kill(*node, false);
+            if health == Health::Removed {
+                self.devices[node].replace_files(&Files::new());
+                let mut inner = self.lock();
+                inner.entered.remove(node);
+                inner.recovery.roles.insert(*node, Role::Empty);
+                inner.recovery.evidence.removed += 1;
+            }
+            self.start(*node);
+        }
+
+        // Members join one at a time, so that each gets another id.
+        let Some(leader) = self.leader() else { return };
+        let joined = roles.values().filter(|role| matches!(role, Role::Joined { .. })).count();
+        let voters = leader.members().iter().filter(|entry| entry.voter).count();
+        if let Some((node, _)) = roles.iter().find(|(_, role)| matches!(role, Role::Empty))
+            && voters == joined
+        {
+            let role = Role::Joined { id: leader.free_id(), founder: false };
+            self.lock().recovery.roles.insert(*node, role);
+            self.kill(*node, false);
+            self.start(*node);
+        }
+    }
+
+    /// `None` if the cluster was not recovered.
+    pub(crate) fn recovery_evidence(&self) -> Option<RecoveryEvidence> {
+        let inner = self.lock();
+        let RecoveryState { begun, roles, evidence, saved_generations, .. } = &inner.recovery;
+        begun.as_ref()?;
+        let former = roles.iter().filter(|(_, role)| matches!(role, Role::Former(_)));
+        let saved = saved_generations.iter().map(|(agent, saved)| (name(*agent), saved.clone()));
+        Some(RecoveryEvidence {
+            not_removed: former.map(|(node, _)| name(*node)).collect(),
+            saved_generations: saved.collect(),
+            ..evidence.clone()
+        })
+    }
+}
