@@ -144,7 +144,6 @@ impl RaftNode {
         let server = RpcServer {
             shared: shared.clone(),
             raft: raft.clone(),
-            log: log.store().clone(),
             submitter: submitter.clone(),
             reader: reader.clone(),
             streams: Arc::default(),

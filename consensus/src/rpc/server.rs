@@ -31,7 +31,6 @@ use store::view::StateHash;
 pub(crate) struct RpcServer {
     pub(crate) shared: Arc<MemberState>,
     pub(crate) raft: Raft,
-    pub(crate) log: store::log::Log,
     pub(crate) submitter: Submitter,
     pub(crate) reader: ReadIndexClient,
     pub(crate) streams: Arc<AppendOrder>,
