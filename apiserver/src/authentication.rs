@@ -1,9 +1,11 @@
 //! Authentication: finds the user of a request from its client certificate or bearer token.
+pub mod agent;
 pub mod authenticator;
 pub(crate) mod bearer;
 pub(crate) mod bootstrap;
 mod claim_expressions;
 pub mod claims;
+pub mod cluster_keys;
 pub mod config;
 pub(crate) mod issuer_discovery;
 pub mod jwt;

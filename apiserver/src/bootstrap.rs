@@ -9,14 +9,20 @@ use crate::server::ApiServer;
 use crate::state::consistency;
 use crate::write::submit;
 use api::kinds::core::service::cluster_ips::{DEFAULT_NAME, DEFAULT_RANGE};
+use api::kinds::core::service_account::{AUTHORITY, TOKEN_SECRET};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
-use api::typed::core_v1::ConfigMap;
+use api::typed::core_v1::{ConfigMap, Secret};
 use api::user::{ADMINISTRATORS, UserInfo};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use model::command::{Change, Condition, Write};
+use model::object::Object;
 use model::object::key::Key;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use store::view::View;
 
 /// Creates the missing objects. A member calls this when it becomes leader.
@@ -48,31 +54,72 @@ pub fn extension_authentication() -> Key {
     Key::new(ConfigMap::RESOURCE, "kube-system", "extension-apiserver-authentication")
 }
 
-/// Creates that ConfigMap, or restores its keys. A value that includes the cluster's own stays, so
-/// an operator can add authorities and names.
+/// The ConfigMap that is copied into each namespace.
+#[must_use]
+pub fn cluster_authority() -> Key {
+    Key::new(ConfigMap::RESOURCE, AUTHORITY.0, AUTHORITY.1)
+}
+
+/// Creates `extension_authentication`, or restores its keys. A value that includes the cluster's
+/// own stays, so an operator can add authorities and names.
 ///
 /// # Errors
 /// If the write fails.
 pub async fn ensure_extension_authentication(server: &ApiServer, pem: &str) -> Result<(), Status> {
-    let (state, key) = (server.state(), extension_authentication());
+    let keys = server.state().keys.get();
+    let note = "the authorities for aggregated API servers";
+    ensure_map(server, extension_authentication(), note, |value| {
+        ensure_authorities(value, "client-ca-file", pem, &keys.withdrawn);
+        let Some(FrontProxy { authority_pem, .. }) = &keys.front_proxy else { return };
+        ensure_authorities(value, "requestheader-client-ca-file", authority_pem, &keys.withdrawn);
+        for (name, item) in identity::PUBLISHED {
+            let item = format!("{item:?}");
+            if !ConfigMap::new(value).data().get(name).is_some_and(|text| text.contains(&item)) {
+                ConfigMap::FIELD.data().insert(value, name, format!("[{item}]"));
+            }
+        }
+    })
+    .await
+}
+
+/// Updates `cluster_authority` after the CA has changed.
+///
+/// # Errors
+/// If the write fails.
+pub async fn ensure_cluster_authority(server: &ApiServer, pem: &str) -> Result<(), Status> {
+    let keys = server.state().keys.get();
+    let change = |value: &mut Value| ensure_authorities(value, "ca.crt", pem, &keys.withdrawn);
+    ensure_map(server, cluster_authority(), "the cluster's authorities", change).await
+}
+
+/// Makes the bundle `name` of a ConfigMap have all of `own` and none of `withdrawn`. Certificates
+/// that were added to the cluster's stay.
+fn ensure_authorities(map: &mut Value, name: &str, own: &str, withdrawn: &[String]) {
+    let old = ConfigMap::new(map).data().get(name).unwrap_or_default().to_owned();
+    let without = |text: String, pem: &str| text.replace(pem, "");
+    let kept = withdrawn.iter().map(String::as_str).fold(old.clone(), without);
+    let bundle = if kept.contains(own) {
+        kept
+    } else {
+        let added = own.split_inclusive("-----END CERTIFICATE-----\n").fold(kept, without);
+        if added == old { own.to_owned() } else { format!("{own}{added}") }
+    };
+    ConfigMap::FIELD.data().insert(map, name, bundle);
+}
+
+async fn ensure_map(
+    server: &ApiServer,
+    key: Key,
+    note: &'static str,
+    change: impl FnOnce(&mut Value),
+) -> Result<(), Status> {
+    let state = server.state();
     let view = consistency::for_write(state).await?;
     let old = view.get_key(&key);
     let metadata = json!({"namespace": &*key.namespace, "name": &*key.name});
     let new = || json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
     let mut value = old.map_or_else(new, |old| old.value());
-
-    let mut ensure = |name: &str, part: &str, whole: &str| {
-        if !ConfigMap::new(&value).data().get(name).is_some_and(|text| text.contains(part)) {
-            ConfigMap::FIELD.data().insert(&mut value, name, whole);
-        }
-    };
-    ensure("client-ca-file", pem, pem);
-    if let Some(FrontProxy { authority_pem, .. }) = &state.config.front_proxy {
-        ensure("requestheader-client-ca-file", authority_pem, authority_pem);
-        for (name, item) in identity::PUBLISHED {
-            ensure(name, &format!("{item:?}"), &format!("[{item:?}]"));
-        }
-    }
+    change(&mut value);
     if old.is_some_and(|old| old.value() == value) {
         return Ok(());
     }
@@ -82,8 +129,35 @@ pub async fn ensure_extension_authentication(server: &ApiServer, pem: &str) -> R
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let conflict = Status::conflict("", ConfigMap::RESOURCE, &key.name, MODIFIED);
     let writes = vec![Write { key, condition, change: Change::Put(body) }];
-    let note = "the authorities for aggregated API servers";
     submit::as_cluster(state, view.revision(), note, writes).await?.map(drop).map_err(|_| conflict)
+}
+
+/// Gives a new token and CA certificate to each Secret whose token is not of the present key.
+///
+/// # Errors
+/// The last failure. The other Secrets are still renewed.
+pub async fn renew_token_secrets(server: &ApiServer) -> Result<(), Status> {
+    let state = server.state();
+    let signer = state.keys.get().signer.clone();
+    let is_outdated = |secret: &&Arc<Object>| {
+        let secret = secret.value();
+        let token = Secret::new(&secret).data().get("token").unwrap_or_default();
+        STANDARD.decode(token).is_ok_and(|token| !token.starts_with(signer.header().as_bytes()))
+    };
+    let outdated: Vec<Key> = (state.member().view().list(Secret::RESOURCE, None))
+        .filter(|secret| secret.facet.field("type") == Some(TOKEN_SECRET))
+        .filter(is_outdated)
+        .map(|secret| secret.key.clone())
+        .collect();
+
+    let mut result = Ok(());
+    // The API server fills in what is missing.
+    let patch = json!({"data": {"token": null, "ca.crt": null}});
+    for Key { namespace, name, .. } in outdated {
+        let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
+        result = send(server, Method::PATCH, &path, &patch).await.and(result);
+    }
+    result
 }
 
 /// Creates or reconciles the default roles, bindings and flow control objects in one command. Each
@@ -153,10 +227,22 @@ fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
 }
 
 async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Status> {
+    send(server, Method::POST, path, object).await
+}
+
+async fn send(
+    server: &ApiServer,
+    method: Method,
+    path: &str,
+    object: &Value,
+) -> Result<(), Status> {
     let uri = path.parse().map_err(|_| Status::internal("a bootstrap path is not a valid URI"))?;
     let body = object.to_string().into();
-    let (user, headers) = (Some(UserInfo::cluster()), HeaderMap::new());
-    let request = Request { method: Method::POST, uri, headers, body, user, from: None };
+    let (user, mut headers) = (Some(UserInfo::cluster()), HeaderMap::new());
+    if method == Method::PATCH {
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
+    }
+    let request = Request { method: method.clone(), uri, headers, body, user, from: None };
     let response = server.handle(request).await;
     if response.code.is_success() || response.code.as_u16() == 409 {
         return Ok(());
@@ -165,7 +251,7 @@ async fn post(server: &ApiServer, path: &str, object: &Value) -> Result<(), Stat
         Content::Whole(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),
     };
-    Err(Status::internal(format!("cluster bootstrap failed: POST {path}: {message}")))
+    Err(Status::internal(format!("cluster bootstrap failed: {method} {path}: {message}")))
 }
 
 fn objects(port: u16) -> Vec<(&'static str, Value)> {

@@ -34,8 +34,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -69,6 +69,31 @@ pub struct HttpServer {
     stop: Arc<Notify>,
     done: rt::JoinHandle<()>,
     api: ApiServer,
+    listener: Listener,
+}
+
+/// The TLS settings and the connections of a running server. Clones share them.
+#[derive(Clone)]
+pub struct Listener {
+    acceptor: Arc<Mutex<TlsAcceptor>>,
+    connections: Slots<Holder>,
+}
+
+impl Listener {
+    /// Uses `identity` for new connections.
+    ///
+    /// # Errors
+    /// If the certificates are not usable. The old ones then stay.
+    pub fn replace_identity(&self, identity: &ServerIdentity) -> Result<(), HttpError> {
+        let acceptor = Arc::new(server_config(identity)?).into();
+        *self.acceptor.lock().unwrap_or_else(PoisonError::into_inner) = acceptor;
+        Ok(())
+    }
+
+    /// Closes all connections with their requests and streams, so that clients authenticate again.
+    pub fn close_connections(&self) {
+        self.connections.evict_all();
+    }
 }
 
 impl HttpServer {
@@ -83,18 +108,25 @@ impl HttpServer {
     ) -> BoxFuture<'_, Result<Self, HttpError>> {
         Box::pin(async move {
             let acceptor = TlsAcceptor::from(Arc::new(server_config(identity)?));
-            let listener = TcpListener::bind(address)
+            let socket = TcpListener::bind(address)
                 .await
                 .map_err(|error| HttpError::Listen(address, error))?;
-            let address =
-                listener.local_addr().map_err(|error| HttpError::Listen(address, error))?;
+            let address = socket.local_addr().map_err(|error| HttpError::Listen(address, error))?;
+            let connections =
+                Slots::new(api.state().config.connections_max.min(files_for_connections()));
+            let listener = Listener { acceptor: Arc::new(Mutex::new(acceptor)), connections };
             let stop = Arc::new(Notify::new());
             let done = rt::spawn(
                 "apiserver accepts",
-                accept(listener, acceptor, stop.clone(), api.clone()),
+                accept(socket, listener.clone(), stop.clone(), api.clone()),
             );
-            Ok(Self { address, stop, done, api })
+            Ok(Self { address, stop, done, api, listener })
         })
+    }
+
+    #[must_use]
+    pub fn listener(&self) -> Listener {
+        self.listener.clone()
     }
 
     /// The bound address, with the actual port if port 0 was requested.
@@ -156,8 +188,8 @@ where
     }
 }
 
-async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>, api: ApiServer) {
-    let slots = Slots::new(api.state().config.connections_max.min(files_for_connections()));
+async fn accept(listener: TcpListener, shared: Listener, stop: Arc<Notify>, api: ApiServer) {
+    let Listener { acceptor, connections: slots } = shared;
     // Each connection has a sender until it closes.
     let (open, mut all_closed) = mpsc::channel::<()>(1);
     loop {
@@ -174,7 +206,8 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>,
                     continue;
                 };
                 let client = Client { peer, user: None, slot: slot.clone() };
-                let serving = Box::pin(connection(socket, client, acceptor.clone(), api.clone()));
+                let acceptor = acceptor.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let serving = Box::pin(connection(socket, client, acceptor, api.clone()));
                 let open = open.clone();
                 drop(rt::spawn("apiserver connection", async move {
                     if slot.run(serving).await.is_none() {

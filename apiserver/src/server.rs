@@ -12,6 +12,8 @@
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server.
 use crate::admission::question;
+use crate::authentication::agent::Agent;
+use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
 use crate::extension::aggregation::forward::{self, Forwarded};
@@ -108,6 +110,11 @@ impl ApiServer {
                     Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
+            if let Some(agent) = context.user.as_ref().and_then(Agent::of)
+                && context.long_running()
+            {
+                response = agent.limit(state.member().clone(), response);
+            }
             let is_large = connection.is_some()
                 && large_response::applies(&response)
                 && !context.long_running()
@@ -167,6 +174,11 @@ impl ApiServer {
         question::admit_create(&self.state, view, user, write).await
     }
 
+    /// Replaces what the server has from the cluster's CA.
+    pub fn set_keys(&self, keys: ClusterKeys) {
+        self.state.set_keys(keys);
+    }
+
     /// Ends all watches and other long-running requests.
     pub fn end_streams(&self) {
         self.state.end_streams();
@@ -202,6 +214,9 @@ async fn serve(
     let authenticated = context
         .user
         .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
+    if let Some(agent) = Agent::of(authenticated) {
+        Box::pin(agent.check(state.member())).await?;
+    }
     // All pods of a node share its address, so a connection never returns to that holder.
     if let Some(connection) = connection
         && let holder @ (Holder::User(_) | Holder::Namespace(_)) =

@@ -8,6 +8,7 @@ pub(crate) mod served_kinds;
 
 use crate::admission::cache::AdmissionCache;
 use crate::audit::sink::AuditConfig;
+use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
 use crate::discovery::catalog::{Catalog, CatalogCache};
@@ -87,6 +88,8 @@ impl ServerConfig {
 
 pub(crate) struct ServerState {
     pub config: ServerConfig,
+    /// They begin as those of `config`.
+    pub keys: SharedKeys,
     pub authenticators: TokenAuthenticators,
     served: KindCache,
     routes: RouteCache,
@@ -113,8 +116,17 @@ pub(crate) struct ServerState {
 impl ServerState {
     #[must_use]
     pub fn new(config: ServerConfig) -> Self {
+        let ServerConfig { member, authentication, front_proxy, .. } = &config;
+        let keys = SharedKeys::new(ClusterKeys {
+            signer: authentication.signer.clone(),
+            previous_signer: None,
+            authority_pem: authentication.authority_pem.clone(),
+            front_proxy: front_proxy.clone(),
+            withdrawn: Vec::new(),
+        });
         Self {
-            authenticators: TokenAuthenticators::new(&config.member, &config.authentication),
+            authenticators: TokenAuthenticators::new(member, keys.clone(), authentication),
+            keys,
             watch_slots: Slots::new(config.watches_max),
             config,
             served: KindCache::default(),
@@ -156,7 +168,12 @@ impl ServerState {
 
     /// The APIServices of the newest view that name a Service.
     pub(crate) fn routes(&self) -> Arc<Routes> {
-        self.routes.current(self.member(), self.config.front_proxy.as_ref().map(|one| &one.client))
+        self.routes.current(self.member(), &self.keys)
+    }
+
+    pub(crate) fn set_keys(&self, keys: ClusterKeys) {
+        self.keys.set(keys);
+        self.routes.invalidate();
     }
 
     /// The served kinds and the aggregated API servers of the newest view.

@@ -263,6 +263,34 @@ async fn forged_and_expired_tokens_are_rejected() {
 }
 
 #[tokio::test]
+async fn the_default_token_of_a_pod_is_valid_for_a_year() {
+    let server = standalone().await;
+    let pod =
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    made(&server, "/api/v1/namespaces/default/pods", pod).await;
+    let keys = ask(&server, "GET", "/openid/v1/jwks", &[], "").await.json();
+    let keys = apiserver::authentication::keys::PublicKey::from_jwks(&keys);
+    let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": "p"});
+    for (spec, valid) in [
+        (json!({"expirationSeconds": 3_607, "boundObjectRef": bound}), 365 * 24 * 3_600),
+        (json!({"expirationSeconds": 3_600, "boundObjectRef": bound}), 3_600),
+        (json!({"expirationSeconds": 3_607, "boundObjectRef": bound, "audiences": ["a"]}), 3_607),
+        (json!({"expirationSeconds": 3_607}), 3_607),
+    ] {
+        let reply = token(&server, "default", spec.clone()).await;
+        let token = text(&reply);
+        let jwt = apiserver::authentication::jwt::Jwt::read(&token).expect("a token");
+        let claims = jwt.verify(&keys).expect("is signed");
+        let issued = claims["iat"].as_u64().expect("a time");
+        let renew = issued + spec["expirationSeconds"].as_u64().expect("seconds");
+        assert_eq!(claims["exp"], issued + valid, "{spec}");
+        assert_eq!(claims["kubernetes.io"]["warnafter"] == renew, valid > 3_607, "{spec}");
+        let reported = model::revision::Millis(renew * 1_000).rfc3339();
+        assert_eq!(reply.json()["status"]["expirationTimestamp"], reported);
+    }
+}
+
+#[tokio::test]
 async fn the_keys_are_published() {
     let server = standalone().await;
     let reply = ask(&server, "GET", "/.well-known/openid-configuration", &[], "").await;

@@ -1,5 +1,6 @@
 //! The subcommands of `rutter`. Each module has its flags and a function that runs it.
 pub(crate) mod asof;
+pub(crate) mod authority;
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod cloud;

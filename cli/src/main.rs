@@ -79,6 +79,9 @@ enum Command {
     /// Adds, removes, replaces or lists members.
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Rotates the cluster's certificate authority.
+    #[command(subcommand)]
+    Authority(commands::authority::AuthorityCommand),
     /// Runs and operates the local cloud, which has zones, machines and load balancers.
     #[command(subcommand)]
     Cloud(commands::cloud::CloudCommand),
@@ -196,6 +199,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Ingress(ingress) => commands::ingress::run(ingress, cli.output).await,
         Command::Image(image) => image::run(image, cli.output),
         Command::Status(cluster) => status::run(cluster, cli.output).await,
+        Command::Authority(command) => commands::authority::run(command, cli.output).await,
         Command::Log(log) => log::run(log, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,

@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one executable to save link time.
 mod asof;
+mod authority;
 mod backup;
 mod bench;
 #[allow(dead_code, reason = "the tests use only a part of this module")]

@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::error::ControlError;
 use apiserver::authentication::authenticator::Authenticator;
+use apiserver::authentication::cluster_keys::ClusterKeys;
 use apiserver::authentication::config;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::union::AuthenticationConfig;
@@ -29,15 +30,25 @@ pub(crate) fn front_proxy(authority: &Authority) -> Result<FrontProxy, ControlEr
     Ok(FrontProxy { client, authority_pem: identity.authority_pem })
 }
 
-pub(crate) fn of(
-    authority: &Authority,
-    others: Vec<Arc<dyn Authenticator>>,
-) -> AuthenticationConfig {
-    AuthenticationConfig {
-        signer: signer(authority),
-        authority_pem: authority.certificate_pem().into(),
-        others,
+/// What the API server takes from the CA. Aggregated API servers learn a new front proxy CA during
+/// a rotation, and see its client certificate only afterwards.
+pub(crate) fn cluster_keys(authority: &Authority) -> Result<ClusterKeys, ControlError> {
+    let mut proxy = front_proxy(authority.established())?;
+    if authority.previous().is_some() {
+        proxy.authority_pem.insert_str(0, &front_proxy(authority)?.authority_pem);
     }
+    Ok(ClusterKeys {
+        signer: signer(authority),
+        previous_signer: authority.previous().map(|old| Signer::from_seed(&old.token_seed())),
+        authority_pem: authority.published_pem().into(),
+        front_proxy: Some(proxy),
+        withdrawn: authority.withdrawn(),
+    })
+}
+
+pub(crate) fn of(keys: &ClusterKeys, others: Vec<Arc<dyn Authenticator>>) -> AuthenticationConfig {
+    let (signer, authority_pem) = (keys.signer.clone(), keys.authority_pem.clone());
+    AuthenticationConfig { signer, authority_pem, others }
 }
 
 /// Loads the configured OIDC and webhook authenticators.

@@ -1,5 +1,6 @@
 //! The leader's bootstrap task: creates missing default objects and roles, publishes the CA
 //! certificate, and keeps the endpoints of the Service `kubernetes` in line with the members.
+use crate::authority::CurrentAuthority;
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
@@ -12,6 +13,7 @@ use api::typed::networking_v1::ServiceCIDR;
 use apiserver::server::ApiServer;
 use consensus::Member;
 use controllers::service_load_balancer::ports::LINK_PORTS;
+use link::authority::Lineage;
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::key::Key;
 use model::revision::Revision;
@@ -33,7 +35,7 @@ pub(crate) struct ClusterBootstrap {
     pub(crate) api: ApiServer,
     /// This member's ID and bound API address. The configured port may be 0.
     pub(crate) own: (u64, SocketAddr),
-    pub(crate) authority_pem: String,
+    pub(crate) authority: CurrentAuthority,
 }
 
 impl ClusterBootstrap {
@@ -41,7 +43,7 @@ impl ClusterBootstrap {
     pub(crate) async fn run(self, stop: Stop) {
         // The term in which the default roles and bindings were last reconciled.
         let mut completed = None;
-        // The revision of `extension-apiserver-authentication` that was last checked.
+        // The ConfigMaps with authorities, and the lineage, when they were last checked.
         let mut checked = None;
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
@@ -59,7 +61,7 @@ impl ClusterBootstrap {
                     }
                 }
                 self.create_initial_objects().await;
-                self.restore_extension_authentication(&mut checked).await;
+                self.restore_authorities(&mut checked).await;
                 self.update_endpoints(term).await;
             }
             stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
@@ -77,8 +79,9 @@ impl ClusterBootstrap {
         {
             return;
         }
+        let pem = self.authority.get().published_pem();
         let made = match apiserver::bootstrap::bootstrap(&self.api, self.own.1.port()).await {
-            Ok(()) => apiserver::bootstrap::publish_authority(&self.api, &self.authority_pem).await,
+            Ok(()) => apiserver::bootstrap::publish_authority(&self.api, &pem).await,
             refused => refused,
         };
         if let Err(error) = made {
@@ -86,18 +89,32 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Also adds the keys that a cluster of an older version lacks.
-    async fn restore_extension_authentication(&self, checked: &mut Option<Revision>) {
-        let (view, key) = (self.member.view(), apiserver::bootstrap::extension_authentication());
-        let revision = view.get_key(&key).map(|object| object.revision);
-        let has_namespace = view.get(Namespace::RESOURCE, "", &key.namespace).is_some();
-        if !has_namespace || revision.is_some() && revision == *checked {
+    /// Keeps the ConfigMaps with authorities in line with the CA. Also adds the keys that a cluster
+    /// of an older version lacks.
+    async fn restore_authorities(&self, checked: &mut Option<([Option<Revision>; 2], Lineage)>) {
+        use apiserver::bootstrap::{
+            cluster_authority, ensure_cluster_authority, ensure_extension_authentication,
+            extension_authentication,
+        };
+        let (view, authority) = (self.member.view(), self.authority.get());
+        let (keys, lineage) =
+            ([extension_authentication(), cluster_authority()], authority.lineage());
+        let revisions = keys.each_ref().map(|key| view.get_key(key).map(|map| map.revision));
+        let has_namespace = view.get(Namespace::RESOURCE, "", &keys[0].namespace).is_some();
+        let is_checked =
+            checked.as_ref().is_some_and(|old| old.0 == revisions && old.1 == *lineage);
+        if !has_namespace || revisions[0].is_some() && is_checked {
             return;
         }
-        let pem = &self.authority_pem;
-        match apiserver::bootstrap::ensure_extension_authentication(&self.api, pem).await {
-            Ok(()) => *checked = revision,
-            Err(error) => tracing::warn!(%key, %error, "cannot restore a ConfigMap, will retry"),
+
+        let pem = authority.published_pem();
+        let mut restored = ensure_extension_authentication(&self.api, &pem).await;
+        if *lineage != Lineage::default() {
+            restored = restored.and(ensure_cluster_authority(&self.api, &pem).await);
+        }
+        match restored {
+            Ok(()) => *checked = Some((revisions, lineage.clone())),
+            Err(error) => tracing::warn!(%error, "cannot publish the authorities, will retry"),
         }
     }
 

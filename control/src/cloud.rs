@@ -14,6 +14,7 @@ mod observer;
 pub mod provider;
 mod scaling;
 
+use crate::authority::CurrentAuthority;
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{
     CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, NODE_PROVISION_MAX, SETUP_RETRY_PAUSE,
@@ -30,7 +31,6 @@ use calls::{Answer, Call, CallError, Calls};
 use consensus::Member;
 use controllers::framework::events::write_once;
 use futures::FutureExt as _;
-use link::authority::Authority;
 use link::token::Role;
 use messages::{LoadBalancerSpec, NewInstance};
 use model::command::{Command, CommandId, Outcome};
@@ -54,7 +54,7 @@ pub const SCALER_AGENT: &str = controllers::cloud::drain::COMPONENT;
 pub(crate) struct CloudManager {
     pub(crate) member: Member,
     pub(crate) api: ApiServer,
-    pub(crate) authority: Arc<Authority>,
+    pub(crate) authority: CurrentAuthority,
     pub(crate) provider: Arc<dyn CloudProvider>,
     /// The cluster's ID.
     pub(crate) cluster: Arc<str>,
@@ -238,8 +238,9 @@ impl CloudManager {
     async fn new_instance(&self, node: &str, group: String) -> Result<NewInstance, CallError> {
         let by = Actor { actor: MEMBER_ACTOR, agent: SCALER_AGENT };
         let valid_millis = NODE_PROVISION_MAX.as_secs() * 1_000;
+        let authority = self.authority.get();
         let token =
-            join_tokens::create(&self.member, by, &self.authority, Role::Node, valid_millis, None);
+            join_tokens::create(&self.member, by, &authority, Role::Node, valid_millis, None);
         let token = token.await.map_err(|status| CallError::Api(status.message.clone()))?;
         let members = self.member.members().into_iter().map(|entry| entry.info.link).collect();
         Ok(NewInstance { node_name: node.into(), group, members, token: token.to_string() })

@@ -1,6 +1,7 @@
 //! Signs approved CertificateSigningRequests as Kubernetes' built-in signers do, and auto-approves
 //! authorized requests for kubelet client certificates. Only members have the CA key; other
 //! approvers use the API.
+use crate::authority::CurrentAuthority;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
@@ -12,13 +13,11 @@ use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
-use link::authority::Authority;
 use link::csr_signers::{CertificateRequest, Signer};
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
 const REQUESTS: &str = CertificateSigningRequest::RESOURCE;
@@ -30,7 +29,7 @@ const ACTOR: &str = "system:controller:certificate-controller";
 pub(crate) struct CsrSigner {
     pub(crate) member: Member,
     pub(crate) api: ApiServer,
-    pub(crate) authority: Arc<Authority>,
+    pub(crate) authority: CurrentAuthority,
 }
 
 impl CsrSigner {
@@ -106,9 +105,11 @@ impl CsrSigner {
         let seconds = spec.expiration_seconds().and_then(|seconds| u64::try_from(seconds).ok());
         let signed = match objection {
             Some(error) => Err(error),
-            None => {
-                self.authority.grant(&pem, &usages, seconds, now).map_err(|error| error.to_string())
-            }
+            None => self
+                .authority
+                .get()
+                .grant(&pem, &usages, seconds, now)
+                .map_err(|error| error.to_string()),
         };
         let note = match signed {
             Ok(certificate) => {
@@ -208,7 +209,8 @@ mod tests {
 
     async fn after(value: &Value) -> Value {
         let member = Member::standalone();
-        let authority = Arc::new(Authority::generate("c", rt::wall()).expect("founded"));
+        let authority = link::authority::Authority::generate("c", rt::wall()).expect("founded");
+        let authority = CurrentAuthority::new(authority.into());
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
         let body = api::kinds::body(REQUESTS, value).expect("a body");

@@ -2,8 +2,9 @@
 //! are readable only by their owner. The log in it belongs to `store`.
 pub(crate) mod recovery;
 
+use crate::authority::{AuthorityStore, MemberKeys};
 use crate::error::ControlError;
-use link::authority::{Authority, Identity, Key};
+use link::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use model::cluster::Format;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -63,12 +64,12 @@ pub struct JoinCredentials {
 }
 
 impl Credentials {
-    /// The cluster's CA certificate (PEM).
+    /// Whether `pin` is or was that of the cluster's CA.
     #[must_use]
-    pub fn authority_pem(&self) -> &str {
+    pub fn knows(&self, pin: &AuthorityPin) -> bool {
         match self {
-            Self::Authority(authority) => authority.certificate_pem(),
-            Self::Joining(joining) => &joining.authority,
+            Self::Authority(authority) => authority.knows(pin),
+            Self::Joining(joining) => link::authority::pins(&joining.authority).contains(pin),
         }
     }
 }
@@ -92,6 +93,10 @@ pub struct Directory {
 const IDENTITY: &str = "identity.json";
 const AUTHORITY: &str = "authority.crt";
 const AUTHORITY_KEY: &str = "authority.key";
+/// Both CAs of a rotation, and what is known of earlier ones. It exists once the CA has changed,
+/// and then counts in place of the two files above, which cannot be replaced in one step.
+const AUTHORITIES: &str = "authority.json";
+const MEMBER_KEYS: &str = "member-keys.json";
 const JOINING: &str = "joining.json";
 const KUBECONFIG: &str = "admin.kubeconfig";
 
@@ -166,6 +171,11 @@ impl Directory {
                 identity.cluster
             )));
         }
+        if let Some(text) = self.read(AUTHORITIES)? {
+            let damaged = |_| foreign(format!("{AUTHORITIES} is damaged"));
+            let authority = Authority::from_json(&text).map_err(damaged)?;
+            return Ok(Some((identity, Credentials::Authority(Arc::new(authority)))));
+        }
         let credentials = match (certificate, key, joining) {
             (Some(certificate), Some(key), _) => {
                 Credentials::Authority(Arc::new(Authority::open(&certificate, &key)?))
@@ -216,10 +226,7 @@ impl Directory {
         credentials: &Credentials,
     ) -> Result<(), ControlError> {
         match credentials {
-            Credentials::Authority(authority) => {
-                self.write(AUTHORITY, authority.certificate_pem())?;
-                self.write(AUTHORITY_KEY, authority.key_pem())?;
-            }
+            Credentials::Authority(authority) => self.save_authority(authority)?,
             Credentials::Joining(joining) => self.write_joining(joining)?,
         }
         self.write_identity(json!(identity), self.format()?)?;
@@ -247,7 +254,9 @@ impl Directory {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
         self.remove_folder("log")?;
         self.remove_folder("state")?;
-        [AUTHORITY, AUTHORITY_KEY, IDENTITY].into_iter().try_for_each(|name| self.remove(name))
+        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, IDENTITY]
+            .into_iter()
+            .try_for_each(|name| self.remove(name))
     }
 
     /// Records that the cluster has removed this member.
@@ -340,6 +349,30 @@ impl Directory {
             std::fs::File::open(&self.path)?.sync_all()
         };
         write().map_err(|error| self.io_error(name, &error))
+    }
+}
+
+impl AuthorityStore for Directory {
+    fn save_authority(&self, authority: &Authority) -> Result<(), ControlError> {
+        if *authority.lineage() == Lineage::default() {
+            self.remove(AUTHORITIES)?;
+        } else {
+            self.write(AUTHORITIES, &authority.to_json())?;
+        }
+        self.write(AUTHORITY, authority.certificate_pem())?;
+        self.write(AUTHORITY_KEY, authority.key_pem())
+    }
+
+    fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError> {
+        let damaged = |why| ControlError::Foreign {
+            path: self.path.join(MEMBER_KEYS),
+            why: format!("it cannot be read ({why})"),
+        };
+        self.read(MEMBER_KEYS)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+    }
+
+    fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError> {
+        self.write(MEMBER_KEYS, &serde_json::to_string_pretty(keys).unwrap_or_default())
     }
 }
 
@@ -447,6 +480,22 @@ mod tests {
 
         directory.require_format(Format(99)).expect("writes");
         assert!(matches!(directory.identity("m1"), Err(ControlError::Outdated(_))));
+    }
+
+    #[test]
+    fn a_member_that_ends_between_the_files_of_a_new_ca_starts_with_that_ca() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(temporary.path()).expect("opens");
+        let old = Arc::new(Authority::generate("c1", rt::wall()).expect("founds"));
+        let new = old.successor(1, rt::wall()).expect("rotates");
+        directory.save(&identity(), &Credentials::Authority(old.clone())).expect("writes");
+        directory.save_authority(&new).expect("writes");
+        directory.write(AUTHORITY_KEY, old.key_pem()).expect("writes");
+
+        let Ok(Some((_, Credentials::Authority(read)))) = directory.identity("m1") else {
+            panic!("no authority")
+        };
+        assert_eq!(read.to_json(), new.to_json());
     }
 
     #[test]

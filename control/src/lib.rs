@@ -1,8 +1,8 @@
 //! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
 //! is in the other crates.
-mod admin_kubeconfig;
 mod audit;
 mod authentication;
+pub mod authority;
 pub mod backup;
 mod bootstrap;
 mod checkpoints;

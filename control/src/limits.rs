@@ -80,8 +80,21 @@ pub const NODE_TOKEN_MS: u64 = 24 * 3_600 * 1_000;
 pub const MEMBER_TOKEN_MS: u64 = 3_600 * 1_000;
 /// How often the administrator's certificate is checked, and the remaining lifetime at which it is
 /// renewed.
-pub const KUBECONFIG_POLL: Duration = Duration::from_secs(3_600);
+pub const CERTIFICATE_POLL: Duration = Duration::from_secs(10);
 pub const KUBECONFIG_LEFT_MIN: Duration = Duration::from_secs(10 * 24 * 3_600);
+/// The API's certificate is renewed when less than this is left of it.
+pub const SERVING_LEFT_MIN: Duration = Duration::from_secs(90 * 24 * 3_600);
+/// How often the CA's expiry is checked, and the longest pause after a failure to follow the CA.
+pub const AUTHORITY_POLL: Duration = Duration::from_secs(30);
+/// After a rotation has ended, API connections are closed so much later, so that its answer
+/// arrives. New members are admitted only when no request of such a connection can still run.
+pub const OLD_CONNECTIONS_GRACE: Duration = Duration::from_secs(1);
+pub const OLD_REQUESTS_GRACE: Duration = Duration::from_secs(3);
+/// How long after its join a node may create its Node if its token no longer exists.
+pub const REGISTRATION_MAX: Duration = Duration::from_secs(600);
+/// How long the session of a refused node stays open. The agent asks about its certificate after
+/// 5 s, and gives up waiting for a welcome after 10 s.
+pub const REFUSED_SESSION_MAX: Duration = Duration::from_secs(8);
 /// How long startup waits for the administrators' role binding.
 pub const ADMINISTRATORS_MAX: Duration = Duration::from_secs(10);
 /// Log entries returned by one call.

@@ -1,16 +1,18 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
+use crate::authority::CurrentAuthority;
 use crate::format;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, admit_machine};
 use crate::operator::join_tokens;
 use crate::peers::CONSENSUS;
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
 use api::typed::core_v1::Node;
+use apiserver::authentication::agent::AgentCertificate;
 use consensus::{ChangeError, Health, Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
@@ -39,9 +41,10 @@ pub struct LinkServer {
 
 /// The services for nodes and joining machines. They need the CA, so a new member serves only other
 /// members until it has joined.
+#[derive(Clone)]
 pub struct NodeServices {
     pub nodes: Nodes,
-    pub authority: Arc<Authority>,
+    pub authority: CurrentAuthority,
 }
 
 fn describe(health: Health) -> MemberHealth {
@@ -62,12 +65,28 @@ fn describe(health: Health) -> MemberHealth {
     })
 }
 
+/// Whether a peer with a member's certificate may ask this before it is added, or after it was
+/// removed.
+fn is_open_to_all(request: &MemberRequest) -> bool {
+    matches!(
+        request,
+        MemberRequest::Join { .. }
+            | MemberRequest::Status
+            | MemberRequest::Recovered { .. }
+            | MemberRequest::Clock
+    )
+}
+
 /// A node may rejoin after losing its directory, but not while a Ready node has its name: the two
 /// would close each other's sessions.
 fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
-    let Some(node) = view.get(Node::RESOURCE, "", name).map(|node| node.value()) else {
-        return Ok(());
-    };
+    let Some(node) = view.get(Node::RESOURCE, "", name) else { return Ok(()) };
+    if node.facet.deleting.is_some() {
+        return Err(LinkError::Refused(format!(
+            "node {name} is being deleted: retry when it is gone, or choose another name"
+        )));
+    }
+    let node = node.value();
     let mut conditions = Node::new(&node).status().conditions().iter();
     let ready =
         conditions.any(|condition| condition.r#type() == "Ready" && condition.status().is_true());
@@ -91,10 +110,12 @@ impl LinkServer {
         }
     }
 
-    /// Starts serving nodes and joining machines.
-    pub fn open(&self, nodes: Nodes, authority: Arc<Authority>) {
-        // Later calls pass equivalent values.
-        let _ = self.node_services.set(NodeServices { nodes, authority });
+    /// Starts serving nodes and joining machines. Later calls return the same services.
+    pub fn open(&self, nodes: &Nodes, authority: &Arc<Authority>) -> &NodeServices {
+        self.node_services.get_or_init(|| {
+            let authority = CurrentAuthority::new(authority.clone());
+            NodeServices { nodes: nodes.clone().signing(authority.clone()), authority }
+        })
     }
 
     /// # Errors
@@ -182,7 +203,11 @@ impl LinkServer {
         }
         let request: MemberRequest =
             serde_json::from_slice(&first).map_err(|why| FrameError::Malformed(why.to_string()))?;
+        let is_member = self.member.members().iter().any(|entry| entry.info.name == from);
         let response = match request {
+            _ if !is_member && !is_open_to_all(&request) => MemberResponse::Refused {
+                why: format!("{from} is not a member of cluster {}", self.cluster),
+            },
             MemberRequest::NodeStream { node, stream } => {
                 return self.node_services()?.nodes.relay(&node, stream, sender, receiver).await;
             }
@@ -230,6 +255,13 @@ impl LinkServer {
         let authority = match self.node_services() {
             Ok(node_services) => &node_services.authority,
             Err(why) => return MemberResponse::Retry { why: why.to_string() },
+        };
+        let is_added = self.member.members().iter().any(|entry| entry.info.id == info.id);
+        let authority = match (authority.exportable(), authority.get().previous()) {
+            (Ok(authority), _) => authority,
+            // Its join began earlier. If the log holds the new key for it, it follows.
+            (Err(_), Some(old)) if is_added => old.clone(),
+            (Err(why), _) => return MemberResponse::Retry { why: why.to_string() },
         };
         tracing::info!(
             name = info.name,
@@ -350,20 +382,26 @@ impl LinkServer {
     }
 
     async fn admit(&self, request: &JoinRequest) -> Result<JoinResponse, LinkError> {
-        let authority = &self.node_services()?.authority;
+        let current = &self.node_services()?.authority;
         let token = Token::parse(&request.token)?;
-        if token.pin != authority.pin()? {
-            return Err(LinkError::Token(format!(
-                "it is for another cluster, not for {}",
-                self.cluster
-            )));
-        }
+        let authority = match token.role {
+            Role::Node => current.get(),
+            Role::Member => {
+                current.exportable().map_err(|why| LinkError::Refused(why.to_string()))?
+            }
+        };
+        let Some(issuer) = authority.trusted().find(|one| one.pin() == Ok(token.pin)) else {
+            return Err(LinkError::Token(match authority.knows(&token.pin) {
+                true => "its authority was replaced; make a new one with `rutter token`".into(),
+                false => format!("it is for another cluster, not for {}", self.cluster),
+            }));
+        };
         let unavailable =
             |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let now = self.member.now();
         let kept = join_tokens::kept(&view, &token.id);
-        token.check(kept.as_ref(), &authority.token_key(), token.role, now)?;
+        token.check(kept.as_ref(), &issuer.token_key(), token.role, now)?;
         let membership = self.member.members();
         let name = request.name.clone();
         let mut replaces = None;
@@ -378,9 +416,14 @@ impl LinkServer {
                 (CertificateSubject::Member { name }, Some(secret), Some(self.member.free_id()))
             }
         };
-        let certificate = authority.sign(&holder, &request.public_key, now)?;
+        let join = (token.role == Role::Node).then(|| format!("{}@{}", token.id, now.0 / 1_000));
+        let uris = AgentCertificate { join: join.clone(), ..AgentCertificate::default() }.uris();
+        let certificate = authority.sign_with(&holder, &uris, &request.public_key, now)?;
         join_tokens::redeem(&self.member, &view, &token, &request.name, &request.public_key)
             .await?;
+        if let Some(join) = &join {
+            admit_machine(&self.member, &request.name, join).await?;
+        }
         tracing::info!(
             name = request.name,
             role = token.role.text(),
@@ -391,7 +434,7 @@ impl LinkServer {
             member_id,
             cluster: self.cluster.to_string(),
             certificate,
-            authority: authority.certificate_pem().to_owned(),
+            authority: authority.bundle_pem(),
             reset_secret,
             members: membership.into_iter().map(|entry| entry.info.link).collect(),
             replaces,

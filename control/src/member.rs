@@ -1,6 +1,7 @@
 //! A member as a process: opens the data directory, the log, the link port and the API listener,
 //! and passes them to `wiring`.
-use crate::admin_kubeconfig::AdminKubeconfig;
+use crate::authority::admin_kubeconfig::AdminKubeconfig;
+use crate::authority::serving::{CertificateRenewal, ServingCertificate};
 use crate::checkpoints::Checkpoints;
 use crate::cloud::grpc::GrpcCloud;
 use crate::cloud::provider::CloudProvider;
@@ -15,8 +16,7 @@ use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
-use apiserver::http::{HttpServer, ServerIdentity};
-use apiserver::server::ApiServer;
+use apiserver::http::HttpServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;
 use link::authority::{Authority, CertificateSubject, Identity};
@@ -53,7 +53,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         directory.check_not_recovering()?;
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
-                check_start_mode(config, &identity, credentials.authority_pem())?;
+                check_start_mode(config, &identity, &credentials)?;
                 (identity, credentials)
             }
             None => first_start(config, &directory).await?,
@@ -93,6 +93,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
                 Credentials::Authority(authority) => Some(authority),
                 Credentials::Joining(_) => None,
             },
+            authority_store: Arc::new(directory.clone()),
             log,
             disk,
             checkpoints: Some(checkpoints),
@@ -113,20 +114,15 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             }
             wired => wired?,
         };
-        let authority = wired.authority.clone();
+        let authority = wired.authority.get();
         if !identity.entered {
             identity.entered = true;
             directory.save(&identity, &Credentials::Authority(authority.clone()))?;
         }
         let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
-        wired.operator.backups.open(&directory);
-        let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
-        wired.begin(server.address(), config.disable.clone());
-        let administrator =
-            AdminKubeconfig::new(&directory, &authority, &cluster, &info, server.address());
-        administrator.begin(&wired.member, now).await?;
-        wired.tasks.push(rt::spawn("administrator", administrator.run(wired.stop.clone())));
+        wired.operator.backups.open(&directory, wired.authority.clone());
+        let server = serve_api(config, &directory, &info, &mut wired).await?;
         tracing::info!(
             cluster = &*cluster, member = identity.name, api = %server.address(), %link,
             "member started"
@@ -248,9 +244,8 @@ fn advertised(config: &Config, identity: &MemberIdentity, link: SocketAddr) -> M
 fn check_start_mode(
     config: &Config,
     identity: &MemberIdentity,
-    authority_pem: &str,
+    credentials: &Credentials,
 ) -> Result<(), ControlError> {
-    let pin = link::authority::pin(authority_pem)?;
     let foreign = |why: String| Err(ControlError::Foreign { path: config.dir.clone(), why });
     let (name, cluster) = (&identity.name, &identity.cluster);
     match &config.begin {
@@ -259,7 +254,7 @@ fn check_start_mode(
         )),
         // An invalid token is ignored, because only the first start needs it.
         StartMode::Join { token, .. }
-            if Token::parse(token).is_ok_and(|token| token.pin != pin) =>
+            if Token::parse(token).is_ok_and(|token| !credentials.knows(&token.pin)) =>
         {
             foreign(format!(
                 "it holds member {name} of cluster {cluster}, but the token is for another cluster"
@@ -375,12 +370,12 @@ fn open_log(
     })
 }
 
+/// Opens the API's port, and starts the member's background tasks.
 async fn serve_api(
     config: &Config,
-    authority: &Authority,
+    directory: &Directory,
     info: &MemberInfo,
-    api: ApiServer,
-    now: Millis,
+    wired: &mut WiredMember,
 ) -> Result<HttpServer, ControlError> {
     let host = |address: &str| {
         address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
@@ -392,14 +387,17 @@ async fn serve_api(
         .flatten()
         .filter(|name| !name.is_empty() && name != "0.0.0.0" && name != "::");
     let names: std::collections::BTreeSet<String> = names.collect();
-    let own = authority
-        .issue(&CertificateSubject::ApiServer { names: names.into_iter().collect() }, now)?;
-    let identity = ServerIdentity {
-        chain: own.certificate_pem.into_bytes(),
-        key: own.key_pem.into_bytes(),
-        client_authority: own.authority_pem.into_bytes(),
-    };
-    HttpServer::start(config.api, &identity, api)
-        .await
-        .map_err(|error| ControlError::Api(error.to_string()))
+    let authority = wired.authority.clone();
+    let certificate = ServingCertificate::issue(authority.get(), names.into_iter().collect())?;
+    let server = HttpServer::start(config.api, &certificate.identity, wired.api.clone()).await;
+    let server = server.map_err(|error| ControlError::Api(error.to_string()))?;
+    wired.begin(server.address(), config.disable.clone());
+
+    let cluster = &wired.operator.link_server.cluster;
+    let administrator = AdminKubeconfig::new(directory, cluster, info, server.address());
+    administrator.begin(&wired.member, &authority.get()).await?;
+    let (listener, monitor) = (server.listener(), wired.member.monitor().clone());
+    let renewal = CertificateRenewal { authority, certificate, listener, administrator, monitor };
+    wired.tasks.push(rt::spawn("certificate renewal", renewal.run(wired.stop.clone())));
+    Ok(server)
 }

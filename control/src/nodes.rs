@@ -3,6 +3,7 @@
 //! causes no writes until it changes.
 mod certificate;
 mod evictable_stream;
+mod guard;
 mod leases;
 mod liveness;
 mod metrics_source;
@@ -22,18 +23,22 @@ mod volumes;
 mod writes;
 
 pub use apiserver::admission::node_restriction::may_set_label;
+pub(crate) use guard::admit_machine;
+pub(crate) use report::uses_link;
 
+use crate::authority::CurrentAuthority;
 use crate::limits::{
     HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, POD_STREAMS_MAX, SESSIONS_MAX, THROUGH_EVERY,
     THROUGH_PAUSE_MIN, VERSION_BYTES_MAX,
 };
 use crate::peers::Peers;
 use crate::stop::Stop;
+use apiserver::authentication::agent::NodeRefusal;
 use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::{Member, Watch};
-use link::authority::Authority;
+use guard::NodeGuard;
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::message::{Features, FromNode, ToNode};
@@ -74,10 +79,10 @@ pub struct Nodes {
     relayed: Slots<String>,
     routes: Arc<RouteCache>,
     usage: Arc<UsageTable>,
-    /// Signs the service account tokens of pods.
+    /// Signs the service account tokens of pods if there is no `authority`.
     signer: Arc<Signer>,
     /// The CA that renews node certificates; `None` disables renewal.
-    authority: Option<Arc<Authority>>,
+    authority: Option<CurrentAuthority>,
     access: Arc<OnceLock<NodeAccess>>,
 }
 
@@ -99,10 +104,15 @@ impl Nodes {
         }
     }
 
-    /// Sets the API server's token signer and the CA for node certificates.
+    /// Sets the CA for node certificates and pods' tokens.
     #[must_use]
-    pub fn signing(self, signer: Arc<Signer>, authority: Arc<Authority>) -> Self {
-        Self { signer, authority: Some(authority), ..self }
+    pub fn signing(self, authority: CurrentAuthority) -> Self {
+        Self { authority: Some(authority), ..self }
+    }
+
+    /// Closes the sessions of all nodes, which then connect again.
+    pub(crate) fn close_sessions(&self, reason: &str) {
+        self.table.close_all(reason);
     }
 
     /// Starts to review the clients of the nodes' kubelet ports.
@@ -184,6 +194,11 @@ impl Nodes {
             }));
         }
         let features = Features::supported().shared_with(&features);
+        let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
+        if let Some(refusal) = self.refusal(&guard).await? {
+            let welcome = self.welcome(true, &features);
+            return Ok(guard::refuse(session, (sender, receiver), refusal, &welcome).await);
+        }
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
         let generation = self.table.insert(node, session.clone(), &version, &features);
         tracing::info!(
@@ -195,22 +210,9 @@ impl Nodes {
         );
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
-        let author = ReportWriter::new(
-            self.member.clone(),
-            self.signer.clone(),
-            self.access.clone(),
-            session,
-            node,
-            version,
-        );
-        if let Some(authority) = self.authority.clone() {
-            let (session, node, member) = (session.clone(), node.to_owned(), self.member.clone());
-            let access = self.access.clone();
-            let requests = NodeRequests { session, node, member, authority, access };
-            // The task ends with the session.
-            rt::spawn("node requests", requests.serve());
-        }
-        let feeding = std::pin::pin!(self.feed(node, &features, Revision(seen), outbox.clone()));
+        let author = self.begin_work(session, node, &guard, version);
+        let feeding =
+            std::pin::pin!(self.feed(node, &guard, &features, Revision(seen), outbox.clone()));
         let record_usage = |report| self.usage.record(&self.member.view(), node, report);
         let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
@@ -221,6 +223,55 @@ impl Nodes {
         let error = race(tasks, closing).await;
         self.table.remove(node, generation, rt::now());
         Ok(error)
+    }
+
+    /// Why the session's certificate does not count, if it does not.
+    async fn refusal(&self, guard: &NodeGuard) -> Result<Option<NodeRefusal>, LinkError> {
+        if guard.check(&self.member.view()).is_ok() {
+            return Ok(None);
+        }
+        // The view of a new leader may lack the Node.
+        let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
+        Ok(guard.check(&view).err())
+    }
+
+    /// Starts to answer the node's requests, and returns the writer of its reports. Both keep the
+    /// present CA, because a change of it closes the sessions in the table.
+    fn begin_work(
+        &self,
+        session: &Session,
+        node: &str,
+        guard: &Arc<NodeGuard>,
+        version: String,
+    ) -> ReportWriter {
+        let (member, access) = (self.member.clone(), self.access.clone());
+        let mut signer = self.signer.clone();
+        if let Some((authority, of_authority)) = self.authority.as_ref().map(|it| it.with_signer())
+        {
+            signer = of_authority;
+            let requests = NodeRequests {
+                session: session.clone(),
+                node: node.to_owned(),
+                guard: guard.clone(),
+                member: member.clone(),
+                authority,
+                signer: signer.clone(),
+                access: access.clone(),
+            };
+            // The task ends with the session.
+            rt::spawn("node requests", requests.serve());
+        }
+        ReportWriter::new(member, signer, access, session, node, guard.clone(), version)
+    }
+
+    fn welcome(&self, full: bool, features: &Features) -> ToNode {
+        ToNode::Welcome {
+            member: self.name.to_string(),
+            full,
+            cluster_domain: CLUSTER_DOMAIN.into(),
+            features: features.clone(),
+            generation: self.member.view().cluster().generation,
+        }
     }
 
     /// The leader's link address, as far as this member knows.
@@ -237,13 +288,14 @@ impl Nodes {
     async fn feed(
         &self,
         node: &str,
+        guard: &NodeGuard,
         features: &Features,
         seen: Revision,
         outbox: mpsc::Sender<Bytes>,
     ) -> LinkError {
         let mut seen = seen;
         loop {
-            match self.feed_from(node, features, seen, &outbox).await {
+            match self.feed_from(node, guard, features, seen, &outbox).await {
                 Ok(never) => match never {},
                 Err(FeedError::Behind) => seen = Revision(0),
                 Err(FeedError::Lost(error)) => return error,
@@ -254,6 +306,7 @@ impl Nodes {
     async fn feed_from(
         &self,
         node: &str,
+        guard: &NodeGuard,
         features: &Features,
         seen: Revision,
         outbox: &mpsc::Sender<Bytes>,
@@ -270,17 +323,11 @@ impl Nodes {
             None => self.watch(node, view.revision())?,
         };
         let since = if full { BTreeSet::new() } else { watches.until(view.revision()).await? };
-        let welcome = ToNode::Welcome {
-            member: self.name.to_string(),
-            full,
-            cluster_domain: CLUSTER_DOMAIN.into(),
-            features: features.clone(),
-            generation: view.cluster().generation,
-        };
-        enqueue(outbox, json(&welcome)?).await?;
+        enqueue(outbox, json(&self.welcome(full, features))?).await?;
         let mut feed = Feed::new(node, &self.routes);
         // The newest view includes everything that the watches have delivered.
         let view = self.member.view();
+        guard.check(&view).map_err(guard::refused)?;
         let mut updates = if full { feed.full(&view) } else { feed.resume(&view, since) };
         let mut policies = PolicyFeed::new(node);
         policies.extend(&view, &feed, &mut updates);
@@ -300,6 +347,7 @@ impl Nodes {
                 None => BTreeSet::new(),
             };
             let view = self.member.view();
+            guard.check(&view).map_err(guard::refused)?;
             let mut updates = feed.changed(&view, keys);
             policies.extend(&view, &feed, &mut updates);
             watches.follow(&self.member, policies.resources(), view.revision())?;

@@ -6,6 +6,8 @@ pub(crate) mod load_generator;
 pub(crate) mod member_changes;
 pub mod why;
 
+use crate::authority::CurrentAuthority;
+use crate::authority::rotation::{Rotation, Stragglers};
 use crate::controller_manager::timings::SchedulerTimings;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
@@ -90,6 +92,9 @@ impl Operator {
             ("member/upgrade", true) => self.upgrade(by).await.map(OperationOutput::Value),
             ("member/lead", true) => {
                 self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value)
+            }
+            ("authority", false) | ("authority/rotate" | "authority/finish", true) => {
+                self.rotation(by, &operation).await.map(OperationOutput::Value)
             }
             ("log", false) => self.log(number("from"), number("to"), number("after")).await,
             ("decisions", false) => Ok(OperationOutput::Value(value(
@@ -200,6 +205,24 @@ impl Operator {
         }
     }
 
+    fn authority(&self) -> Result<&CurrentAuthority, Status> {
+        let services = self.link_server.node_services();
+        Ok(&services.map_err(|error| Status::unavailable(error.to_string()))?.authority)
+    }
+
+    async fn rotation(&self, by: Actor<'_>, operation: &Operation) -> Result<Value, Status> {
+        let rotation =
+            Rotation { member: &self.link_server.member, authority: self.authority()?, by };
+        match operation.verb.as_str() {
+            "authority/rotate" => rotation.begin().await,
+            "authority/finish" if operation.body["force"] == true => {
+                rotation.finish(Stragglers::ShutOut).await
+            }
+            "authority/finish" => rotation.finish(Stragglers::WaitFor).await,
+            _ => rotation.status().await,
+        }
+    }
+
     /// Creates a join token. `replaces` is the ID of the member that the new one replaces.
     pub(crate) async fn token(
         &self,
@@ -218,13 +241,13 @@ impl Operator {
                 "validSeconds: must be between 1 second and {days} days"
             )));
         }
-        let authority = &self
-            .link_server
-            .node_services()
-            .map_err(|error| Status::unavailable(error.to_string()))?
-            .authority;
+        let authority = match role {
+            Role::Node => self.authority()?.get(),
+            Role::Member => (self.authority()?.exportable())
+                .map_err(|error| Status::new(409, "Conflict", error.to_string()))?,
+        };
         let token =
-            join_tokens::create(&self.link_server.member, by, authority, role, valid_ms, replaces)
+            join_tokens::create(&self.link_server.member, by, &authority, role, valid_ms, replaces)
                 .await?;
         let members: Vec<String> =
             self.link_server.member.members().into_iter().map(|entry| entry.info.link).collect();

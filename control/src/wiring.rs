@@ -2,7 +2,8 @@
 //! controllers and node sessions. Production and simulation both use this code. It opens no files
 //! or sockets.
 use crate::authentication;
-
+use crate::authority::keeper::Keeper;
+use crate::authority::{AuthorityStore, CurrentAuthority};
 use crate::bootstrap::ClusterBootstrap;
 use crate::cloud::CloudManager;
 use crate::cloud::provider::CloudProvider;
@@ -13,7 +14,7 @@ use crate::csr_signer::CsrSigner;
 use crate::directory::MemberIdentity;
 use crate::error::ControlError;
 use crate::limits::{JOIN_TIMEOUT, SETUP_RETRY_PAUSE};
-use crate::link_server::LinkServer;
+use crate::link_server::{LinkServer, NodeServices};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use crate::operator::Operator;
@@ -44,6 +45,7 @@ pub struct MemberParts {
     pub identity: MemberIdentity,
     /// `None` for a new member, which receives the CA when it has joined.
     pub authority: Option<Arc<Authority>>,
+    pub authority_store: Arc<dyn AuthorityStore>,
     pub log: Log,
     pub disk: Arc<dyn Disk>,
     /// `None`: a restart folds the log from its beginning.
@@ -67,7 +69,9 @@ pub struct WiredMember {
     pub member: Member,
     pub api: ApiServer,
     pub operator: Operator,
-    pub authority: Arc<Authority>,
+    pub authority: CurrentAuthority,
+    authority_store: Arc<dyn AuthorityStore>,
+    sessions: Arc<dyn Sessions>,
     metrics: Arc<dyn MetricsSource>,
     /// The provider, and the cluster's ID.
     cloud: Option<(Arc<dyn CloudProvider>, Arc<str>)>,
@@ -83,7 +87,8 @@ pub struct WiredMember {
 /// If its log is unusable or the join fails.
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let MemberParts { info, identity, authority, sessions, tuning, .. } = parts;
+        let MemberParts { info, identity, authority, authority_store, sessions, tuning, .. } =
+            parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
@@ -99,17 +104,12 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         check_link_address(&member, &info)?;
         let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
         let link_server = LinkServer::new(member.clone(), &identity.cluster);
-        let open = |authority: &Arc<Authority>| {
-            let nodes = nodes.clone().signing(authentication::signer(authority), authority.clone());
-            link_server.open(nodes.clone(), authority.clone());
-            nodes
-        };
         if let Some(authority) = &authority {
-            open(authority);
+            link_server.open(&nodes, authority);
         }
         let stop = Stop::default();
         let mut tasks =
-            vec![rt::spawn("link server", link_server.clone().run(sessions, stop.clone()))];
+            vec![rt::spawn("link server", link_server.clone().run(sessions.clone(), stop.clone()))];
         let authority = match authority {
             Some(authority) if identity.founder => {
                 member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
@@ -119,7 +119,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             authority => join_cluster(&member, &peers, &identity, &info, authority).await?,
         };
         tasks.push(crate::clocks::start(&member, &peers, &stop));
-        let nodes = open(&authority);
+        let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
         let operator = Operator {
             link_server,
@@ -131,20 +131,20 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         };
         let (node_streams, operations) =
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
-        let authentication = authentication::of(&authority, others);
+        let cluster_keys = authentication::cluster_keys(&authority.get())?;
         let parts = ServerConfig {
             extensions: extensions.unwrap_or_else(|| {
                 Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
             }),
             nodes: node_streams,
-            front_proxy: Some(authentication::front_proxy(&authority)?),
             operator: operations,
             metrics: Some(metrics.clone()),
             audit,
-            authentication,
+            authentication: authentication::of(&cluster_keys, others),
             ..ServerConfig::new(member.clone())
         };
         let api = ApiServer::new(parts);
+        api.set_keys(cluster_keys);
         nodes.review_with(NodeAccess::new(&api));
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
@@ -154,6 +154,8 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             api,
             operator,
             authority,
+            authority_store,
+            sessions,
             metrics,
             cloud,
             stop,
@@ -170,6 +172,15 @@ impl WiredMember {
         let (member, stop, link_server) = (&self.member, &self.stop, &self.operator.link_server);
         if let Ok(node_services) = link_server.node_services() {
             self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
+            let keeper = Keeper {
+                member: member.clone(),
+                authority: self.authority.clone(),
+                store: self.authority_store.clone(),
+                sessions: self.sessions.clone(),
+                api: self.api.clone(),
+                nodes: node_services.nodes.clone(),
+            };
+            self.tasks.push(rt::spawn("authority", keeper.run(stop.clone())));
         }
         self.registrations.push(crate::operator::health::register_nodes(member));
         let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
@@ -213,12 +224,11 @@ impl WiredMember {
             authority: self.authority.clone(),
         };
         self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
-        let authority_pem = self.authority.certificate_pem().to_owned();
         let founding = ClusterBootstrap {
             member: member.clone(),
             api: self.api.clone(),
             own: (member.id(), api),
-            authority_pem,
+            authority: self.authority.clone(),
         };
         self.tasks.push(rt::spawn("bootstrap", founding.run(stop.clone())));
     }

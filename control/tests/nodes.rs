@@ -1,31 +1,24 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
 //! and misbehaving nodes.
-use api::user::AGENT;
-use apiserver::authentication::signer::Signer;
 use apiserver::state::metrics_source::MetricsSource as _;
 use apiserver::state::nodes::{Nodes as _, PodStream, StreamKind};
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL, POD_STREAMS_MAX};
 use control::nodes::Nodes;
 use control::stop::Stop;
-use link::authority::{Authority, Key};
 use link::error::LinkError;
-use link::message::{
-    Features, FromNode, NodeStream, RenewalRequest, RenewalResponse, StreamReply, ToNode,
-};
+use link::message::{Features, FromNode, NodeStream, StreamReply, ToNode};
 use link::peer::Peer;
-use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
 use model::command::{Change, Condition, Write};
 use model::object::key::Key as ObjectKey;
 use model::usage::{Sample, Usage, UsageReport, UsageSubject};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-async fn put(member: &Member, resource: &str, value: Value) -> ObjectKey {
+pub async fn put(member: &Member, resource: &str, value: Value) -> ObjectKey {
     let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
     let key = ObjectKey::new(resource, text("namespace"), text("name"));
     let condition =
@@ -42,12 +35,12 @@ async fn put(member: &Member, resource: &str, value: Value) -> ObjectKey {
     key
 }
 
-async fn write(member: &Member, write: Write) {
+pub async fn write(member: &Member, write: Write) {
     let command = store::testing::command(rt::unique(), vec![write]);
     member.submit(command).await.expect("written");
 }
 
-fn pod(name: &str, node: &str) -> Value {
+pub fn pod(name: &str, node: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": "ns", "name": name},
@@ -67,7 +60,7 @@ fn settings(data: &str) -> Value {
     })
 }
 
-fn hello(node: &str, seen: u64) -> FromNode {
+pub fn hello(node: &str, seen: u64) -> FromNode {
     FromNode::Hello {
         position: None,
         node: node.into(),
@@ -80,7 +73,7 @@ fn hello(node: &str, seen: u64) -> FromNode {
 
 /// The agent's side of a session.
 pub struct Agent {
-    session: Session,
+    pub session: Session,
     sender: Sender,
     pub receiver: Receiver,
 }
@@ -93,6 +86,10 @@ impl Agent {
     async fn connect_with(nodes: &Nodes, node: &str, hello: &Value) -> Self {
         let (session, theirs) =
             link::memory::pair(Peer::Node(node.into()), Peer::Member("m1".into()));
+        Self::over(nodes, (session, theirs), hello).await
+    }
+
+    pub async fn over(nodes: &Nodes, (session, theirs): (Session, Session), hello: &Value) -> Self {
         let nodes = nodes.clone();
         rt::spawn("serve", async move { nodes.serve(theirs).await });
         let (mut sender, receiver) = session.open().await.expect("opens");
@@ -100,7 +97,7 @@ impl Agent {
         Self { session, sender, receiver }
     }
 
-    async fn receive(&mut self) -> String {
+    pub async fn receive(&mut self) -> String {
         let message = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>())
             .await
             .expect("in time");
@@ -123,7 +120,7 @@ impl Agent {
         }
     }
 
-    async fn receive_all(&mut self, expected: &[&str]) {
+    pub async fn receive_all(&mut self, expected: &[&str]) {
         let mut heard = Vec::new();
         for _ in expected {
             heard.push(self.receive().await);
@@ -135,7 +132,7 @@ impl Agent {
         self.sender.json(&message).await.expect("sends");
     }
 
-    async fn closed(&self) -> String {
+    pub async fn closed(&self) -> String {
         match rt::timeout(Duration::from_secs(5), self.session.closed()).await.expect("in time") {
             LinkError::Closed(why) => why,
             other => panic!("{other:?}"),
@@ -147,7 +144,7 @@ pub fn raw(value: &Value) -> Box<RawValue> {
     to_raw_value(value).expect("JSON")
 }
 
-fn node_object(name: &str) -> Box<RawValue> {
+pub fn node_object(name: &str) -> Box<RawValue> {
     raw(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
         "status": {"conditions": [{"type": "Ready", "status": "True"}]}}))
 }
@@ -277,67 +274,6 @@ async fn the_node_of_an_older_agent_says_whether_policies_are_not_enforced() {
     await_status("True").await;
     write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
     await_status("False").await;
-}
-
-/// Sends a certificate request.
-async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
-    let asked = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
-    let answer = session.call(&serde_json::to_vec(&asked).expect("JSON")).await.expect("answers");
-    serde_json::from_slice(&answer).expect("an answer")
-}
-
-/// Deleting a Node locks its machine out until it joins with a new token.
-#[tokio::test]
-async fn a_deleted_node_is_not_registered_again() {
-    let (member, now) = (Member::standalone(), rt::wall());
-    let authority = Arc::new(Authority::generate("c", now).expect("founds"));
-    let signer = Arc::new(Signer::from_seed(&authority.token_seed()));
-    let nodes = Nodes::new(member.clone(), "m1", None).signing(signer, authority);
-    let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.receive_all(&["welcome full=true", "through"]).await;
-    assert_eq!(certificate(&agent.session, None).await, RenewalResponse::NotRegistered);
-    agent.send(FromNode::Register { object: node_object("n1") }).await;
-    agent.receive_all(&["set nodes n1", "through"]).await;
-    assert_eq!(certificate(&agent.session, None).await, RenewalResponse::Current);
-    let RenewalResponse::Renewed { certificate: pem } =
-        certificate(&agent.session, Some(&Key::generate().expect("a key"))).await
-    else {
-        panic!("not renewed")
-    };
-    assert!(
-        !node_is_due(&pem, rt::wall()),
-        "the certificate is valid for days and cannot create a Node"
-    );
-    let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    let user = apiserver::authentication::x509::user(
-        &api::format::base64::decode(&base64).expect("base64"),
-    )
-    .expect("a user");
-    assert!(user.extra.contains_key(AGENT), "the API server knows it too");
-    let node = ObjectKey::new("nodes", "", "n1");
-    write(
-        &member,
-        Write { key: node.clone(), condition: Condition::Exists, change: Change::Delete },
-    )
-    .await;
-    agent.receive_all(&["gone nodes n1", "through"]).await;
-    agent.send(FromNode::Register { object: node_object("n1") }).await;
-    agent.send(FromNode::Ping { sent: 1 }).await;
-    agent.receive_all(&["pong 1"]).await;
-    rt::sleep(Duration::from_millis(100)).await;
-    assert!(member.view().get_key(&node).is_none(), "it stays deleted");
-    // The same holds for a new session with the renewed certificate.
-    let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
-    rt::spawn("serve", async move { nodes.serve(theirs.without_registration()).await });
-    let (mut sender, _receiver) = session.open().await.expect("opens");
-    sender.json(&hello("n1", 0)).await.expect("sends");
-    sender.json(&FromNode::Register { object: node_object("n1") }).await.expect("sends");
-    assert_eq!(
-        certificate(&session, Some(&Key::generate().expect("a key"))).await,
-        RenewalResponse::Deleted
-    );
-    rt::sleep(Duration::from_millis(100)).await;
-    assert!(member.view().get_key(&node).is_none(), "it stays deleted");
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ mod volumes_in_use;
 pub use actions::{PodInterfaces, RemoveError};
 pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
-pub use session::identity::NodeIdentity;
+pub use session::identity::{IdentityError, IdentityFiles, IdentityStore, NodeIdentity};
 pub use session::known_log::GenerationFile;
 pub use session::renewal::{Renewal, join_cluster};
 
@@ -239,6 +239,25 @@ impl Agent {
         rt::spawn("streams", crate::streams::serve(session, runtime, ip, self.kubelet_port.clone()))
     }
 
+    /// Starts a task that ends with the session.
+    fn renew_certificate(
+        &self,
+        session: &link::session::Session,
+        members: &[String],
+        events: &UnboundedSender<LoopEvent>,
+    ) {
+        let Some(renewal) = self.renewal.clone() else { return };
+        let (port, events) = (self.kubelet_port.clone(), events.clone());
+        let on_trust = move |trust: session::renewal::ClusterTrust| {
+            if let Some(port) = &port {
+                port.set_authority(trust.authority);
+            }
+            // This fails only when the agent stops.
+            let _ = events.send(LoopEvent::TokenHeader(trust.token_header));
+        };
+        rt::spawn("certificate", renewal.run(session.clone(), members.to_vec(), on_trust));
+    }
+
     fn set_leader(&self, session: &link::session::Session, features: &Features) {
         match &self.kubelet_port {
             Some(port) if features.contains(Feature::NodeMetrics) => {
@@ -274,10 +293,7 @@ impl Agent {
                 Ok(session) => {
                     let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
                     let streams = self.serve_streams(session.clone());
-                    if let Some(renewal) = self.renewal.clone() {
-                        // This task ends with the session.
-                        rt::spawn("certificate", renewal.run(session.clone()));
-                    }
+                    self.renew_certificate(&session, &addresses, events);
                     let mut connected = false;
                     let revision = revision.load(Ordering::SeqCst);
                     let seen = Seen { revision, features: &mut features, log };
@@ -326,6 +342,9 @@ impl Agent {
                         member = address, %error,
                         "peer does not belong to this cluster; trying the next member"
                     )
+                }
+                SessionEnd::Failed(error @ (LinkError::Clock { .. } | LinkError::Refused(_))) => {
+                    tracing::warn!(member = address, %error, "no session; trying the next member")
                 }
                 SessionEnd::Failed(error) => {
                     tracing::info!(

@@ -8,6 +8,8 @@ pub trait KubeletPort: Send + Sync {
     fn page<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<String, PageError>>;
     /// Passes on a new session with a leader that answers `PortRequest`.
     fn set_leader(&self, session: Session);
+    /// Passes on the CAs (PEM) that the cluster trusts now.
+    fn set_authority(&self, authority: String);
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -100,6 +100,8 @@ pub const NODE_IMAGE_NAMES_MAX: usize = 5;
 /// The delay of a session's first certificate check, and the interval between later checks.
 pub const CERTIFICATE_ASK_FIRST: Duration = Duration::from_secs(5);
 pub const CERTIFICATE_ASK_EVERY: Duration = Duration::from_secs(600);
+/// The interval after a failed renewal, and while a renewed certificate does not fit the clock.
+pub const CERTIFICATE_ASK_AGAIN: Duration = Duration::from_secs(30);
 /// The node's capacity of pods.
 pub const PODS_MAX: u64 = 110;
 /// Bytes of one frame of an exec stream.

@@ -1,5 +1,6 @@
 //! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a
 //! failure, and reduced by the minimizer.
+mod certificates;
 mod clocks;
 mod cloud;
 mod disk;
@@ -27,7 +28,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 54] = [
+pub const ALL: [&Fault; 56] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -82,6 +83,8 @@ pub const ALL: [&Fault; 54] = [
     &recovery::LOST_MAJORITY,
     &recovery::DAMAGED_SURVIVOR,
     &recovery::RESTORE,
+    &certificates::LONG_POWER_OFF,
+    &certificates::ROTATE_AUTHORITY,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
 pub(crate) mod backup;
+mod certificates;
 mod cloud;
 pub(crate) mod convergence;
 mod fault_target;
@@ -69,8 +70,6 @@ use store::view::View;
 
 /// The delay before a failed process is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// The minimum time between two new join tokens for the agent of a deleted Node.
-const REJOIN_INTERVAL: Nanos = 20_000_000_000;
 /// The first ephemeral port.
 const FIRST_EPHEMERAL_PORT: u16 = 30_000;
 /// For the member with short retention: the interval of the retention task, and how many entries a
@@ -93,6 +92,7 @@ pub(crate) struct Harness {
     webhooks: SimulatedWebhooks,
     scenario: Arc<Scenario>,
     authority: Arc<Authority>,
+    certificates: certificates::Certificates,
     quic: Arc<Quic>,
     devices: Arc<BTreeMap<Node, Device>>,
     hosts: Arc<BTreeMap<Node, NodeHost>>,
@@ -219,6 +219,7 @@ impl Harness {
             webhooks: SimulatedWebhooks::new(world.stream("webhooks")),
             scenario: Arc::new(scenario.clone()),
             authority,
+            certificates: certificates::Certificates::default(),
             devices: Arc::new(devices),
             hosts: Arc::new(hosts),
             inner: Arc::new(Mutex::new(HarnessState {
@@ -357,13 +358,8 @@ impl Harness {
         };
         rt::sleep(disk.simulated_latency()).await;
         if self.devices[&node].lost_data_silently() {
-            let error = "the disk lost synced data, and the member cannot detect it";
-            return self.handle_damage(
-                node,
-                life,
-                "undetected losses of synced data",
-                error.into(),
-            );
+            let error = "the disk lost synced data, and the member cannot detect it".into();
+            return self.handle_damage(node, life, "undetected losses of synced data", error);
         }
         let (id, name) = (self.member_id(node), name(node));
         let members = self.members().into_iter().map(link).collect();
@@ -378,14 +374,15 @@ impl Harness {
             entered: self.lock().entered.contains(&node),
         };
         let peer = Peer::Member(name.clone());
-        let sessions = match self.sessions(node, &peer, &link(node)) {
-            Ok(sessions) => sessions,
+        let (authority, sessions) = match self.open_member(node, &peer) {
+            Ok(opened) => opened,
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         let parts = MemberParts {
             info: consensus::MemberInfo { id, ..info(node) },
             identity,
-            authority: Some(self.authority.clone()),
+            authority,
+            authority_store: self.certificates.of_member(node),
             log,
             disk,
             checkpoints: None,
@@ -404,6 +401,7 @@ impl Harness {
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
+        self.keep_authority(node, wired.authority.get());
         if self.keep_former(node, life, &wired.member) {
             // Its clients would see the history that the recovery has lost.
             return wired.begin(api(node), Vec::new());
@@ -481,6 +479,7 @@ impl Harness {
         let (peer, address) = (Peer::Node(self.node_name(node)), format!("{ip}:{port}"));
         let sessions =
             self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
+        let renewal = self.renewal(node, &sessions);
         let backup_node = self.scenario.from.as_ref().and_then(|backup| backup.backup_node(number));
         let (cores, memory_bytes) = backup_node
             .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| {
@@ -527,7 +526,11 @@ impl Harness {
         };
         let (file, cluster) = (Arc::new(host.generation_file.clone()), CLUSTER.into());
         let generation = node::agent::GenerationFile { file, cluster };
-        node::agent::Agent::new(parts).with_generation_file(generation).run().await;
+        node::agent::Agent::new(parts)
+            .with_renewal(renewal)
+            .with_generation_file(generation)
+            .run()
+            .await;
     }
 
     /// Restarts a failed process after a delay, as a service manager does.
@@ -592,28 +595,6 @@ impl Harness {
             }
             Some(Health::Healthy) | None => {}
             Some(_) => self.revive(node),
-        }
-    }
-
-    /// Restarts the agents of deleted Nodes, as if with a new join token. Only then do they
-    /// register again.
-    fn rejoin_deleted_nodes(&self) {
-        let Some(view) = self.view() else { return };
-        let now = self.world.time();
-        for agent in self
-            .hosts
-            .keys()
-            .filter(|agent| view.get("nodes", "", &self.node_name(**agent)).is_none())
-        {
-            let mut inner = self.lock();
-            let soon = inner.rejoined_at.get(agent).is_some_and(|at| now < at + REJOIN_INTERVAL);
-            if soon || !inner.running.contains_key(agent) {
-                continue;
-            }
-            inner.rejoined_at.insert(*agent, now);
-            drop(inner);
-            self.kill(*agent, false);
-            self.start(*agent);
         }
     }
 

@@ -207,7 +207,7 @@ impl World {
 
     /// Shifts all wall clocks forward by `millis`.
     pub fn shift_wall_clocks(&self, millis: u64) {
-        lock(&self.0).wall_offset_millis = millis;
+        lock(&self.0).wall_offset_millis += millis;
     }
 
     /// Changes the clocks of a node.

@@ -83,6 +83,12 @@ fn check_create(
         "resourceslices.resource.k8s.io" if new["spec"]["nodeName"] != node => Some(
             "can only create ResourceSlice with the same NodeName as the requesting node".into(),
         ),
+        // Such a certificate would outlive the Node.
+        "certificatesigningrequests.certificates.k8s.io"
+            if request.user.extra.contains_key(AGENT) =>
+        {
+            Some("a Rutter agent renews its certificate over its session".into())
+        }
         "certificatesigningrequests.certificates.k8s.io" => check_certificate_request(node, new),
         _ => None,
     })

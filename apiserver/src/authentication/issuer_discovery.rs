@@ -1,5 +1,6 @@
 //! Service account issuer discovery (OpenID Connect Discovery 1.0, KEP-1393): lets external systems
 //! verify the cluster's tokens.
+use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authentication::keys::PublicKey;
 use crate::authentication::signer::ISSUER;
 use crate::http::request::{Content, JSON, Response};
@@ -28,7 +29,7 @@ pub fn configuration() -> Response {
 
 /// # Errors
 /// 406 if the client does not accept a JWK set.
-pub fn key_set(accept: Option<&str>, key: &PublicKey) -> Result<Response, Status> {
+pub fn key_set(accept: Option<&str>, keys: &ClusterKeys) -> Result<Response, Status> {
     let mut accepted = accept
         .unwrap_or("*/*")
         .split(',')
@@ -37,7 +38,7 @@ pub fn key_set(accept: Option<&str>, key: &PublicKey) -> Result<Response, Status
         let message = format!("406: Not Acceptable\n\nAvailable representations: {KEY_SET}");
         return Err(Status::new(406, "NotAcceptable", message).detailed());
     }
-    let body = json!({"keys": [key.to_jwk()]}).to_string();
+    let body = json!({"keys": Vec::from_iter(keys.public().map(PublicKey::to_jwk))}).to_string();
     Ok(Response::new(200, HeaderValue::from_static(KEY_SET), Content::Whole(body.into()))
         .with(CACHE_CONTROL, CACHE_POLICY))
 }

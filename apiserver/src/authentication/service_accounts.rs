@@ -2,8 +2,9 @@
 //! object are looked up on every request, so a token becomes invalid as soon as its pod is deleted.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, NameAndUid};
+use super::cluster_keys::{ClusterKeys, SharedKeys};
 use super::jwt::Jwt;
-use super::signer::{ISSUER, Signer};
+use super::signer::ISSUER;
 use super::token_cache::TokenCache;
 use crate::limits::{SIGNATURE_CACHE_TTL, TOKEN_LEEWAY};
 use api::user::UserInfo;
@@ -20,20 +21,22 @@ use store::view::View;
 
 pub struct ServiceAccounts {
     member: Member,
-    signer: Arc<Signer>,
-    /// Claims whose signature was checked.
-    verified: TokenCache<Arc<Claims>>,
+    keys: SharedKeys,
+    /// Claims whose signature was checked, and the keys of that check.
+    verified: TokenCache<(Arc<Claims>, Arc<ClusterKeys>)>,
 }
 
 impl ServiceAccounts {
     #[must_use]
-    pub fn new(member: Member, signer: Arc<Signer>) -> Self {
-        Self { member, signer, verified: TokenCache::default() }
+    pub fn new(member: Member, keys: SharedKeys) -> Self {
+        Self { member, keys, verified: TokenCache::default() }
     }
 
     /// Returns `Ok(None)` for a token of another issuer.
     fn verify_signature(&self, token: &str) -> Result<Option<Arc<Claims>>, String> {
-        if let Some(known) = self.verified.get(token) {
+        if let Some((known, keys)) = self.verified.get(token)
+            && self.keys.is(&keys)
+        {
             return Ok(Some(known));
         }
         let Some(read) =
@@ -41,9 +44,10 @@ impl ServiceAccounts {
         else {
             return Ok(None);
         };
-        let claims = read.verify([self.signer.key()]).and_then(Claims::read).map(Arc::new);
+        let keys = self.keys.get();
+        let claims = read.verify(keys.public()).and_then(Claims::read).map(Arc::new);
         let claims = claims.ok_or("invalid bearer token")?;
-        self.verified.insert(token, claims.clone(), SIGNATURE_CACHE_TTL);
+        self.verified.insert(token, (claims.clone(), keys), SIGNATURE_CACHE_TTL);
         Ok(Some(claims))
     }
 

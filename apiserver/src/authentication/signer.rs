@@ -60,6 +60,12 @@ impl Signer {
         &self.public
     }
 
+    /// The text with which all tokens of this key begin.
+    #[must_use]
+    pub fn header(&self) -> &str {
+        &self.head
+    }
+
     /// Returns a signed JWT with these claims.
     #[must_use]
     pub fn sign(&self, claims: &Value) -> String {

@@ -11,6 +11,10 @@ use store::view::View;
 /// The allowed range of `expirationSeconds`, as in Kubernetes.
 const SECONDS_MIN: i64 = 600;
 const SECONDS_MAX: i64 = 1 << 32;
+/// The token that pods get by default asks for this lifetime. It is valid for a year, for clients
+/// that read it only once (`--service-account-extend-token-expiration`).
+const DEFAULT_POD_SECONDS: u64 = 3_607;
+const EXTENDED_SECONDS: u64 = 365 * 24 * 3_600;
 
 /// The parameters of a TokenRequest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +40,7 @@ pub struct BoundObjectRef {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedToken {
     pub token: String,
+    /// The requested expiry, by which the token should be renewed. It may be valid for longer.
     pub expires: Millis,
     pub audiences: Vec<String>,
 }
@@ -70,8 +75,14 @@ pub fn issue(
     if let Some(reference) = &bound {
         bind(view, &mut claims, reference)?;
     }
+    let mut payload = claims.to_value();
+    let is_for_api = audiences.iter().all(|audience| payload["iss"] == *audience);
+    if claims.pod.is_some() && seconds == DEFAULT_POD_SECONDS && is_for_api {
+        payload["exp"] = (begins + EXTENDED_SECONDS).into();
+        payload["kubernetes.io"]["warnafter"] = (begins + seconds).into();
+    }
     Ok(IssuedToken {
-        token: signer.sign(&claims.to_value()),
+        token: signer.sign(&payload),
         expires: Millis((begins + seconds) * 1_000),
         audiences,
     })

@@ -2,7 +2,7 @@
 //! is filled in when the Secret is written, and not later by a controller. It is valid as long as
 //! the Secret contains it.
 use crate::authentication::claims::{Claims, NameAndUid};
-use crate::authentication::union::AuthenticationConfig;
+use crate::authentication::cluster_keys::ClusterKeys;
 use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
@@ -24,7 +24,7 @@ pub fn prepare(request: &ResourceRequest, view: &View, object: &mut Value) -> bo
         return false;
     }
     let lacks_token = object["data"]["token"].as_str().unwrap_or_default().is_empty();
-    fill(view, &request.state.config.authentication, object);
+    fill(view, &request.state.keys.get(), object);
     lacks_token
 }
 
@@ -60,7 +60,7 @@ pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
 
 /// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the
 /// service account does not exist.
-fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) {
+fn fill(view: &View, keys: &ClusterKeys, secret: &mut Value) {
     let (namespace, name) =
         (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
     let account =
@@ -82,13 +82,13 @@ fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) 
         }
     };
     put("namespace", &|| namespace.clone());
-    if !authentication.authority_pem.is_empty() {
-        put("ca.crt", &|| authentication.authority_pem.to_string());
+    if !keys.authority_pem.is_empty() {
+        put("ca.crt", &|| keys.authority_pem.to_string());
     }
     put("token", &|| {
         let account = NameAndUid { name: account.clone(), uid: uid.clone() };
         let secret = Some(NameAndUid { name: name.clone(), uid: String::new() });
-        authentication.signer.sign(
+        keys.signer.sign(
             &Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }
                 .to_value(),
         )

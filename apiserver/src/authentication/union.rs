@@ -1,12 +1,13 @@
 //! Tries all token authenticators in order (Kubernetes' `authentication/token/union`).
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::bootstrap::BootstrapTokens;
+use super::cluster_keys::SharedKeys;
 use super::service_accounts::ServiceAccounts;
 use super::signer::{ISSUER, Signer};
 use consensus::Member;
 use std::sync::Arc;
 
-/// Keys and external authenticators of an API server.
+/// The first keys and the external authenticators of an API server.
 #[derive(Clone)]
 pub struct AuthenticationConfig {
     /// Signs service account tokens. All members have the same key.
@@ -32,9 +33,8 @@ pub(crate) struct TokenAuthenticators {
 
 impl TokenAuthenticators {
     #[must_use]
-    pub fn new(member: &Member, authentication: &AuthenticationConfig) -> Self {
-        let accounts: Arc<dyn Authenticator> =
-            Arc::new(ServiceAccounts::new(member.clone(), authentication.signer.clone()));
+    pub fn new(member: &Member, keys: SharedKeys, authentication: &AuthenticationConfig) -> Self {
+        let accounts: Arc<dyn Authenticator> = Arc::new(ServiceAccounts::new(member.clone(), keys));
         let bootstrap: Arc<dyn Authenticator> = Arc::new(BootstrapTokens::new(member.clone()));
         Self {
             all: [accounts, bootstrap]

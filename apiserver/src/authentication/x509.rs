@@ -1,11 +1,10 @@
 //! Authentication by client certificate: the common name is the user, and the organizations are the
 //! groups.
+use super::agent::AgentCertificate;
 use api::user::{AGENT, CREDENTIAL, UserInfo};
-use model::reserved_names::AGENT_PURPOSE;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use x509_parser::oid_registry::Oid;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The user of a certificate that the caller has verified; `None` if it has no common name.
@@ -22,10 +21,8 @@ pub fn user(der: &[u8]) -> Option<UserInfo> {
         let _ = write!(credential, "{byte:02x}");
     }
     let mut extra = BTreeMap::from([(CREDENTIAL.into(), vec![credential.into()])]);
-    let usage = certificate.extended_key_usage().ok().flatten();
-    let agent = |oid: &Oid<'_>| oid.iter().is_some_and(|arcs| arcs.eq(AGENT_PURPOSE));
-    if usage.is_some_and(|usage| usage.value.other.iter().any(agent)) {
-        extra.insert(AGENT.into(), vec!["link".into()]);
+    if let Some(agent) = AgentCertificate::of(&certificate) {
+        extra.insert(AGENT.into(), agent.to_extra());
     }
     Some(UserInfo { extra, ..UserInfo::new(name, &groups) })
 }

@@ -136,10 +136,9 @@ pub async fn serve(
             "/openapi/v2" => Ok(openapi::v2(&catalog, request.http)),
             "/openapi/v3" => Ok(openapi::index(&catalog, request.http)),
             issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
-            issuer_discovery::KEYS => issuer_discovery::key_set(
-                request.http.header(ACCEPT),
-                state.config.authentication.signer.key(),
-            ),
+            issuer_discovery::KEYS => {
+                issuer_discovery::key_set(request.http.header(ACCEPT), &state.keys.get())
+            }
             "/metrics" => {
                 Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into())))
             }

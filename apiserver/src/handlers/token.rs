@@ -30,8 +30,7 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     }
     let now = state.member().now();
     let seconds = spec.seconds;
-    let issued =
-        token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;
+    let issued = token_request::issue(&view, &state.keys.get().signer, spec, now, rt::unique())?;
     if !body["metadata"].is_object() {
         body["metadata"] = json!({});
     }

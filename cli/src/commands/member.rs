@@ -76,7 +76,10 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
             )
             .await?;
             output::print(output, &removed, |_| {
-                format!("removed member {name}; you can delete its directory\n")
+                format!(
+                    "removed member {name}; you can delete its directory\nIf others may have read \
+                     that directory, run `rutter authority rotate`.\n"
+                )
             });
         }
         MemberCommand::Replace { cluster, name, force } => {

@@ -1,8 +1,10 @@
 //! The member's side of a backup: `/rutter/v1/backup/base`, `entries` and `keys`. The API server
 //! has authorized the request. Any member serves them, also without a quorum.
 use super::keys::digest;
+use crate::authority::CurrentAuthority;
 use crate::directory::Directory;
 use crate::directory::recovery::KeyFiles;
+use crate::directory::recovery::{has_key_of, is_of_authority};
 use crate::limits::{BACKUP_QUORUM_WAIT_MAX, BACKUP_WAIT_MAX};
 use api::status::Status;
 use apiserver::state::operator::{Operation, OperationOutput};
@@ -38,7 +40,7 @@ pub struct Header {
 pub struct BackupSource {
     member: Member,
     cluster: Arc<str>,
-    directory: Arc<OnceLock<Directory>>,
+    directory: Arc<OnceLock<(Directory, CurrentAuthority)>>,
     served: Series,
 }
 
@@ -49,8 +51,8 @@ impl BackupSource {
     }
 
     /// Starts to serve, with the key files of `directory`.
-    pub(crate) fn open(&self, directory: &Directory) {
-        self.directory.get_or_init(|| directory.clone());
+    pub(crate) fn open(&self, directory: &Directory, authority: CurrentAuthority) {
+        self.directory.get_or_init(|| (directory.clone(), authority));
     }
 
     /// Serves the operation `backup/<part>`.
@@ -135,8 +137,15 @@ impl BackupSource {
 
     async fn keys(&self) -> Result<KeyFiles, Status> {
         let directory = self.directory.get().cloned();
-        let directory = directory.ok_or_else(|| unavailable("this member has no directory"))?;
-        blocking(move || directory.key_files()).await?.map_err(unavailable)
+        let (directory, authority) =
+            directory.ok_or_else(|| unavailable("this member has no directory"))?;
+        let mut files = blocking(move || directory.key_files()).await?.map_err(unavailable)?;
+        // A new CA is saved before it is used.
+        let exportable = authority.exportable().ok();
+        if !exportable.is_some_and(|exportable| has_key_of(&files, &exportable)) {
+            files.retain(|name, _| !is_of_authority(name));
+        }
+        Ok(files)
     }
 }
 

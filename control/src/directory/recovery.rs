@@ -1,5 +1,5 @@
 //! The parts of a member's directory that backups and recoveries use.
-use super::{AUTHORITY, AUTHORITY_KEY, Directory, IDENTITY, MemberIdentity};
+use super::{AUTHORITIES, AUTHORITY, AUTHORITY_KEY, Directory, IDENTITY, MemberIdentity};
 use crate::error::ControlError;
 use link::authority::Authority;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::path::Path;
 /// Exists while a recovery changes the directory, and names its command.
 const RECOVERING: &str = "recovering";
 /// The files that a backup needs beside the log. A member may lack some of them.
-const KEY_FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, "authority.json", "encryption.yaml"];
+const KEY_FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, AUTHORITIES, "encryption.yaml"];
 
 /// The texts of a member's key files, by name.
 pub(crate) type KeyFiles = BTreeMap<String, String>;
@@ -25,6 +25,9 @@ pub(crate) fn log_options(cluster: &str) -> store::log::Options {
 /// If the files have no valid CA.
 pub(crate) fn authority_of(files: &KeyFiles) -> Result<Authority, ControlError> {
     let text = |name: &str| files.get(name).map_or("", String::as_str);
+    if let Some(both) = files.get(AUTHORITIES) {
+        return Ok(Authority::from_json(both)?);
+    }
     Ok(Authority::open(text(AUTHORITY), text(AUTHORITY_KEY))?)
 }
 
@@ -37,6 +40,12 @@ pub(crate) fn with_authority_of(earlier: &KeyFiles, mut files: KeyFiles) -> Opti
         files.extend(authority);
     }
     files.contains_key(AUTHORITY_KEY).then_some(files)
+}
+
+/// Whether the newest CA in the files is `authority`.
+pub(crate) fn has_key_of(files: &KeyFiles, authority: &Authority) -> bool {
+    files.get(AUTHORITY_KEY).is_some_and(|key| key == authority.key_pem())
+        && files.get(AUTHORITIES).is_none_or(|both| *both == authority.to_json())
 }
 
 pub(crate) fn is_of_authority(file: &str) -> bool {

@@ -1,24 +1,27 @@
 //! Signs the certificates of nodes. A node whose Node object was deleted gets no renewal and must
 //! rejoin with a new token.
+use apiserver::authentication::agent::AgentCertificate;
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
-use link::message::{RenewalRequest, RenewalResponse};
+use model::object::Object;
+use model::revision::Millis;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The address of the Service `kubernetes`.
 const API_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 
-/// Answers a node whose Node object exists.
+/// Signs a certificate (PEM) that is bound to this Node and its present machine.
 pub(super) fn renew(
     authority: &Authority,
-    node: &str,
-    request: RenewalRequest,
-) -> Result<RenewalResponse, LinkError> {
-    let Some(key) = request.public_key else { return Ok(RenewalResponse::Current) };
-    let subject = CertificateSubject::Node { name: node.into() };
-    let certificate = authority.sign(&subject, &key, rt::wall())?;
-    tracing::info!(node, "renewed a node's certificate");
-    Ok(RenewalResponse::Renewed { certificate })
+    node: &Object,
+    key: &str,
+    now: Millis,
+) -> Result<String, LinkError> {
+    let subject = CertificateSubject::Node { name: node.key.name.to_string() };
+    let uris = AgentCertificate::for_node(node).uris();
+    let certificate = authority.sign_with(&subject, &uris, key, now)?;
+    tracing::info!(node = &*node.key.name, "renewed a node's certificate");
+    Ok(certificate)
 }
 
 /// Whether a node whose session comes from `remote` may have a serving certificate for `address`.

@@ -81,6 +81,13 @@ pub(crate) fn register(
     put_if_changed(old, &new)
 }
 
+/// The write that sets one annotation of a Node; `None` if it has that value.
+pub(crate) fn annotate(node: &Object, name: &str, text: &str) -> Result<Option<Write>, Rejection> {
+    let mut new = node.value();
+    Node::FIELD.metadata().annotations().insert(&mut new, name, text);
+    put_if_changed(node, &new)
+}
+
 /// Rejects fields that a node may not set on a new Node, such as owner references, finalizers and
 /// the pod CIDR.
 fn forbidden_fields(node: &str, reported: Node<'_>) -> Option<Rejection> {

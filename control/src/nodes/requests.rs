@@ -1,19 +1,25 @@
 //! Answers the requests that a node sends on streams of their own: those for its certificates, and
 //! the reviews of the clients of its kubelet port.
+use crate::authority::NODE_AUTHORITY;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::nodes::certificate;
+use crate::nodes::guard::NodeGuard;
+use crate::nodes::report::annotate;
+use crate::submit::{Actor, submit};
 use api::status::Status;
-use api::typed::core_v1::Node;
+use apiserver::authentication::signer::Signer;
 use apiserver::authentication::x509;
 use apiserver::node_access::NodeAccess;
 use consensus::Member;
-use link::authority::{Authority, CertificateSubject};
+use link::authority::{Authority, CertificateSubject, fingerprint};
 use link::error::LinkError;
 use link::limits::NODE_STREAMS_MAX;
 use link::message::{
     Access, Credential, PortRequest, PortResponse, RenewalRequest, RenewalResponse, Subresource,
 };
 use link::session::{Receiver, Sender, Session};
+use model::command::Outcome;
+use model::object::Object;
 use serde::Deserialize;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
@@ -22,8 +28,10 @@ use tokio::sync::Semaphore;
 pub(super) struct NodeRequests {
     pub(super) session: Session,
     pub(super) node: String,
+    pub(super) guard: Arc<NodeGuard>,
     pub(super) member: Member,
     pub(super) authority: Arc<Authority>,
+    pub(super) signer: Arc<Signer>,
     pub(super) access: Arc<OnceLock<NodeAccess>>,
 }
 
@@ -61,13 +69,14 @@ impl NodeRequests {
 
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), LinkError> {
         let Some(request) = receiver.json::<Request>().await? else { return Ok(()) };
-        let known = self.member.view().get(Node::RESOURCE, "", &self.node).is_some();
+        let node = self.guard.check(&self.member.view()).map(Option::<&_>::cloned);
+        let known = matches!(node, Ok(Some(_)));
         match request {
             Request::Renewal(request) => {
-                let response = match (known, self.session.may_register()) {
-                    (true, _) => certificate::renew(&self.authority, &self.node, request)?,
-                    (false, true) => RenewalResponse::NotRegistered,
-                    (false, false) => RenewalResponse::Deleted,
+                let response = match node {
+                    Ok(Some(node)) => self.renew(&node, request).await?,
+                    Ok(None) => RenewalResponse::NotRegistered,
+                    Err(_) => RenewalResponse::Deleted,
                 };
                 sender.json(&response).await?;
             }
@@ -78,6 +87,47 @@ impl NodeRequests {
             }
         }
         sender.finish().await
+    }
+
+    async fn renew(
+        &self,
+        node: &Object,
+        request: RenewalRequest,
+    ) -> Result<RenewalResponse, LinkError> {
+        let renew =
+            |key: String| certificate::renew(&self.authority, node, &key, self.member.now());
+        let certificate = request.public_key.map(renew).transpose()?;
+        let Some(trust) = request.trust else {
+            let renewed = |certificate| RenewalResponse::Renewed { certificate };
+            return Ok(certificate.map_or(RenewalResponse::Current, renewed));
+        };
+
+        let token_header = self.signer.header().to_owned();
+        if self.authority.previous().is_some()
+            && trust.authority == fingerprint(&self.authority.pin()?)
+            && trust.token_header.as_ref() == Some(&token_header)
+            && !self.record_authority(node, &trust.authority).await
+        {
+            // The node asks again soon.
+            return Ok(RenewalResponse::NotRegistered);
+        }
+        Ok(RenewalResponse::Checked {
+            certificate,
+            authority: self.authority.bundle_pem(),
+            token_header,
+        })
+    }
+
+    /// Records that the node no longer needs the old CA. Returns whether that has succeeded.
+    async fn record_authority(&self, node: &Object, fingerprint: &str) -> bool {
+        let write = match annotate(node, NODE_AUTHORITY, fingerprint) {
+            Ok(Some(write)) => write,
+            unchanged => return unchanged.is_ok(),
+        };
+        let actor = format!("system:node:{}", self.node);
+        let by = Actor { actor: &actor, agent: "authority" };
+        let outcome = submit(&self.member, by, self.member.view().revision(), vec![write]).await;
+        matches!(outcome, Ok(Outcome::Done { .. }))
     }
 
     async fn for_port(&self, request: PortRequest) -> PortResponse {

@@ -1,13 +1,16 @@
 //! Submits a node's reports in order, so that an older status never overwrites a newer one, and
 //! retries after conflicts. `report` decides what each report may write.
 use crate::limits::REPORT_RETRIES;
+use crate::nodes::guard::NodeGuard;
 use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::nodes::volumes;
+use crate::operator::join_tokens;
 use crate::submit::{Actor, submit};
 use api::admission::configuration::Configuration;
 use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
 use apiserver::admission::node_restriction::addresses;
+use apiserver::authentication::agent::JOIN_ANNOTATION;
 use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
@@ -21,7 +24,6 @@ use model::revision::Revision;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use store::view::View;
 use tokio::sync::mpsc;
@@ -33,25 +35,24 @@ pub(crate) struct ReportWriter {
     access: Arc<OnceLock<NodeAccess>>,
     pub(crate) node: String,
     pub(crate) version: String,
-    /// Whether the node may create its Node object.
-    may_register: AtomicBool,
+    guard: Arc<NodeGuard>,
     /// The node connects over loopback, so it may report loopback addresses.
     local: bool,
 }
 
 impl ReportWriter {
-    pub(crate) fn new(
+    pub(super) fn new(
         member: Member,
         signer: Arc<Signer>,
         access: Arc<OnceLock<NodeAccess>>,
         session: &Session,
         node: &str,
+        guard: Arc<NodeGuard>,
         version: String,
     ) -> Self {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
-        let may_register = AtomicBool::new(session.may_register());
-        Self { member, signer, access, node: node.to_owned(), version, may_register, local }
+        Self { member, signer, access, node: node.to_owned(), version, guard, local }
     }
 
     /// Writes reports until the session ends, and returns the reason.
@@ -115,25 +116,27 @@ impl ReportWriter {
             Ok(object)
         });
         let register = |view: &View| {
-            let object = object.clone()?;
-            if view.get(Node::RESOURCE, "", node).is_none()
-                && !self.may_register.load(Ordering::Relaxed)
+            let mut object = object.clone()?;
+            if let Some(join) = self.guard.join()
+                && object.is_object()
+                && view.get(Node::RESOURCE, "", node).is_none()
             {
-                return Err(format!(
-                    "Node {node} was deleted: its machine must join again with a new token"
-                ));
+                Node::FIELD.metadata().annotations().insert(&mut object, JOIN_ANNOTATION, join);
             }
             report::register(view, node, object)
         };
 
-        match self.write(register).await {
-            // If the Node is deleted later, registering again needs a new token.
-            Ok(_) => self.may_register.store(false, Ordering::Relaxed),
-            Err(error) => tracing::warn!(
+        let mut written = self.write(register).await;
+        // If the Node is deleted later, registering again needs a new token.
+        if let (Ok(_), Some(token)) = (&written, self.guard.token()) {
+            written = self.write(|view| Ok(join_tokens::mark_registered(view, token))).await;
+        }
+        if let Err(error) = written {
+            tracing::warn!(
                 node,
                 error,
                 "cannot create or update the Node object from its agent's report"
-            ),
+            );
         }
     }
 
@@ -169,6 +172,7 @@ impl ReportWriter {
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
         let (view, now) = (self.member.view(), self.member.now());
+        self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
     }
@@ -185,6 +189,7 @@ impl ReportWriter {
     ) -> Result<Revision, Rejection> {
         for _ in 0..REPORT_RETRIES {
             let view = self.member.view();
+            self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let write = self.admit(&view, write).await?;
             let agent = format!("rutter-node/{}", self.version);

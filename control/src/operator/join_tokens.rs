@@ -21,6 +21,8 @@ const NAMESPACE: &str = "kube-system";
 /// Keys for the name and the public key hash of the machine that used the token.
 const USED_BY: &str = "used-by";
 const USED_KEY: &str = "used-key";
+/// The key that marks a token whose machine has registered its Node.
+const REGISTERED: &str = "registered";
 
 fn key(id: &str) -> Key {
     Key::new(Secret::RESOURCE, NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
@@ -117,6 +119,7 @@ pub(crate) async fn redeem(
     if let Some(by) = decoded(Secret::new(&value), USED_BY) {
         let same =
             by == name && decoded(Secret::new(&value), USED_KEY).as_deref() == Some(&fingerprint);
+        let same = same && is_registered(view, &token.id) != Some(true);
         return if same { Ok(()) } else { Err(used(&by)) };
     }
     Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
@@ -137,6 +140,25 @@ pub(crate) async fn redeem(
             "the log cannot be written at the moment ({error}); try again"
         ))),
     }
+}
+
+/// Whether the token's machine has registered its Node; `None` if the token does not exist.
+pub(crate) fn is_registered(view: &View, id: &str) -> Option<bool> {
+    let secret = view.get_key(&key(id))?.value();
+    Some(Secret::new(&secret).data().get(REGISTERED).is_some())
+}
+
+/// The write after which the token and its certificate cannot create a Node again; `None` if none
+/// is needed.
+pub(crate) fn mark_registered(view: &View, id: &str) -> Option<Write> {
+    if is_registered(view, id)? {
+        return None;
+    }
+    let secret = view.get_key(&key(id))?;
+    let mut value = secret.value();
+    Secret::FIELD.data().insert(&mut value, REGISTERED, STANDARD.encode("true"));
+    let change = Change::Put(api::kinds::body(Secret::RESOURCE, &value).ok()?);
+    Some(Write { key: key(id), condition: Condition::Revision(secret.revision), change })
 }
 
 /// Lists the stored tokens without their hashes.

@@ -1,7 +1,7 @@
 //! The cluster's certificate authority (CA). Keys are ECDSA P-256, which rustls and all Kubernetes
 //! clients accept. The caller stores the files and provides the time.
 use crate::error::LinkError;
-use crate::limits::{AUTHORITY_DAYS, NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVER_DAYS};
+use crate::limits::{NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVER_DAYS};
 use crate::peer::{MEMBER_PURPOSE, NEW_NODE_PURPOSE, NODE_GROUP, NODE_PREFIX, check_name};
 use crate::stateless_reset::ResetSecret;
 use crate::x509_name;
@@ -9,12 +9,19 @@ use model::reserved_names::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
 use model::revision::Millis;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData, SubjectPublicKeyInfo,
+    KeyUsagePurpose, PublicKeyData, SanType, SubjectPublicKeyInfo,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-/// A certificate, its private key and the CA certificate, all in PEM.
+/// The start of an Ed25519 key in PKCS #8 (RFC 8410, section 7). The seed follows.
+pub(crate) const ED25519_PREFIX: [u8; 16] =
+    [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+
+/// A certificate with its intermediates, its private key, and the trusted CA certificates (the
+/// newest first), all in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
     pub authority_pem: String,
@@ -58,10 +65,29 @@ pub type AuthorityPin = [u8; 32];
 /// The key for hashing stored join tokens.
 pub type TokenKey = [u8; 32];
 
+/// What members must agree on about a CA, besides its certificate. Nothing in it is secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Lineage {
+    /// Counts the steps of all rotations, so it is odd during one.
+    pub step: u64,
+    /// A certificate (PEM) for this CA from the one before it. With it, a client that knows only
+    /// that CA accepts the servers of this one.
+    pub endorsement: Option<String>,
+    /// A certificate (PEM) with the same name and key that is valid at all times.
+    pub extended: Option<String>,
+    /// The certificates (PEM) of CAs that are no longer trusted, the newest last.
+    pub retired: Vec<String>,
+}
+
+/// The newest CA and, during a rotation, the one that it replaces.
+#[derive(Clone)]
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    certificate_pem: String,
-    key_pem: String,
+    pub(crate) issuer: Arc<Issuer<'static, KeyPair>>,
+    pub(crate) certificate_pem: String,
+    pub(crate) key_pem: String,
+    pub(crate) lineage: Lineage,
+    pub(crate) previous: Option<Arc<Authority>>,
 }
 
 /// Names under which every API server is known inside a cluster.
@@ -82,6 +108,19 @@ impl Key {
     /// If the system's random generator fails.
     pub fn generate() -> Result<Self, LinkError> {
         Ok(Self::of(&KeyPair::generate().map_err(certificate_error)?))
+    }
+
+    /// Generates a key pair with the algorithm of the private key `replaced` (PEM). An Ed25519 key
+    /// comes from `rt` and signs without random numbers, which simulations rely on.
+    ///
+    /// # Errors
+    /// If `replaced` is malformed, or the system's random generator fails.
+    pub fn generate_like(replaced: &str) -> Result<Self, LinkError> {
+        let replaced = KeyPair::from_pem(replaced).map_err(certificate_error)?;
+        if replaced.algorithm() != &rcgen::PKCS_ED25519 {
+            return Self::generate();
+        }
+        Self::of_der(&[&ED25519_PREFIX[..], &random_seed()].concat())
     }
 
     /// Parses a private key (PKCS #8, PEM).
@@ -106,21 +145,19 @@ impl Key {
 }
 
 impl Authority {
-    /// Generates a self-signed CA for the cluster with the id `cluster`.
+    /// Generates a self-signed CA for the cluster with the id `cluster`. It is valid at all times,
+    /// so a wrong `now` only shows in its name.
     ///
     /// # Errors
     /// If the system's random generator fails.
     pub fn generate(cluster: &str, now: Millis) -> Result<Self, LinkError> {
-        let key = KeyPair::generate().map_err(certificate_error)?;
-        let mut params = params("rutter", &[cluster.to_owned()], now, AUTHORITY_DAYS);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![
-            KeyUsagePurpose::KeyCertSign,
-            KeyUsagePurpose::CrlSign,
-            KeyUsagePurpose::DigitalSignature,
-        ];
-        let certificate = params.self_signed(&key).map_err(certificate_error)?;
-        Self::open(&certificate.pem(), &key.serialize_pem())
+        let name = format!("rutter@{}", now.0 / 1_000);
+        Self::self_signed(&authority_params(&name, cluster), &Key::generate()?)
+    }
+
+    pub(crate) fn self_signed(params: &CertificateParams, key: &Key) -> Result<Self, LinkError> {
+        let pair = KeyPair::from_pem(&key.private_pem).map_err(certificate_error)?;
+        Self::open(&params.self_signed(&pair).map_err(certificate_error)?.pem(), &key.private_pem)
     }
 
     /// Loads a CA from its certificate and key.
@@ -142,9 +179,11 @@ impl Authority {
         }
         let issuer = Issuer::from_ca_cert_der(&der, key).map_err(certificate_error)?;
         Ok(Self {
-            issuer,
+            issuer: Arc::new(issuer),
             certificate_pem: certificate_pem.to_owned(),
             key_pem: key_pem.to_owned(),
+            lineage: Lineage::default(),
+            previous: None,
         })
     }
 
@@ -197,13 +236,9 @@ impl Authority {
     /// # Errors
     /// If a name is not valid in a certificate.
     pub fn issue(&self, holder: &CertificateSubject, now: Millis) -> Result<Identity, LinkError> {
-        let key = Key::generate()?;
+        let key = Key::generate_like(&self.key_pem)?;
         let certificate_pem = self.sign(holder, &key.public_pem, now)?;
-        Ok(Identity {
-            authority_pem: self.certificate_pem.clone(),
-            certificate_pem,
-            key_pem: key.private_pem,
-        })
+        Ok(Identity { authority_pem: self.bundle_pem(), certificate_pem, key_pem: key.private_pem })
     }
 
     /// Signs a certificate (PEM) for the subject's own public key (PEM).
@@ -216,6 +251,21 @@ impl Authority {
         public_pem: &str,
         now: Millis,
     ) -> Result<String, LinkError> {
+        self.sign_with(holder, &[], public_pem, now)
+    }
+
+    /// Like `sign`, with `uris` as further alternative names. A server's certificate is followed
+    /// by the CA's endorsement.
+    ///
+    /// # Errors
+    /// As `sign`.
+    pub fn sign_with(
+        &self,
+        holder: &CertificateSubject,
+        uris: &[String],
+        public_pem: &str,
+        now: Millis,
+    ) -> Result<String, LinkError> {
         let public = SubjectPublicKeyInfo::from_pem(public_pem).map_err(|why| {
             LinkError::Certificate(format!("the public key cannot be read: {why}"))
         })?;
@@ -225,7 +275,9 @@ impl Authority {
         let (mut params, names, uses) = match holder {
             CertificateSubject::Member { name } => {
                 check_name(name)?;
-                let params = params(&format!("{MEMBER_PREFIX}{name}"), &[], now, AUTHORITY_DAYS);
+                // A member has the CA's key, so an expiry would only let a wrong clock split the
+                // cluster.
+                let params = lasting_params(&format!("{MEMBER_PREFIX}{name}"), &[]);
                 let own = ExtendedKeyUsagePurpose::Other(MEMBER_PURPOSE.to_vec());
                 (params, vec![MEMBER_SERVER_NAME.to_owned()], vec![server, client, own])
             }
@@ -254,11 +306,17 @@ impl Authority {
         };
         params.subject_alt_names =
             CertificateParams::new(names).map_err(certificate_error)?.subject_alt_names;
+        for uri in uris {
+            let uri = uri.as_str().try_into().map_err(certificate_error)?;
+            params.subject_alt_names.push(SanType::URI(uri));
+        }
+        let serves = uses.contains(&ExtendedKeyUsagePurpose::ServerAuth);
+        let endorsement = self.lineage.endorsement.as_deref().filter(|_| serves);
         params.extended_key_usages = uses;
         params.key_usages =
             vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&public, &self.issuer).map_err(certificate_error)?;
+        let certificate = params.signed_by(&public, self.issuer()).map_err(certificate_error)?;
         match holder {
             CertificateSubject::Client { user, groups } if groups.len() > 1 => {
                 let certificate_error =
@@ -270,7 +328,7 @@ impl Authority {
                 )
                 .ok_or_else(certificate_error)
             }
-            _ => Ok(certificate.pem()),
+            _ => Ok(certificate.pem() + endorsement.unwrap_or_default()),
         }
     }
 }
@@ -286,16 +344,61 @@ pub fn pin(certificate_pem: &str) -> Result<AuthorityPin, LinkError> {
     Ok(blake3::hash(&der).into())
 }
 
+/// Computes the pins of all certificates in a bundle (PEM), in order.
+#[must_use]
+pub fn pins(bundle_pem: &str) -> Vec<AuthorityPin> {
+    let certificates = CertificateDer::pem_slice_iter(bundle_pem.as_bytes());
+    certificates.flatten().map(|der| blake3::hash(&der).into()).collect()
+}
+
+/// A short name for a CA: the start of its pin, in hexadecimal.
+#[must_use]
+pub fn fingerprint(pin: &AuthorityPin) -> String {
+    blake3::Hash::from_bytes(*pin).to_hex()[..16].to_owned()
+}
+
 /// Returns the cluster id, which is the organization in the CA certificate.
 ///
 /// # Errors
 /// If the certificate is malformed or has no organization.
 pub fn cluster_of(certificate_pem: &str) -> Result<String, LinkError> {
-    let none = || LinkError::Certificate("the CA certificate has no cluster id".into());
-    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|_| none())?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|_| none())?;
-    let id = parsed.subject().iter_organization().next().and_then(|id| id.as_str().ok());
-    id.map(str::to_owned).ok_or_else(none)
+    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok();
+    der.and_then(|der| cluster_of_issuer(&der))
+        .ok_or_else(|| LinkError::Certificate("the CA certificate has no cluster id".into()))
+}
+
+/// The cluster id of the CA that issued a certificate (DER).
+pub(crate) fn cluster_of_issuer(der: &[u8]) -> Option<String> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+    parsed.issuer().iter_organization().next()?.as_str().ok().map(str::to_owned)
+}
+
+/// Unpredictable bytes.
+pub(crate) fn random_seed() -> [u8; 32] {
+    let mut seed = [0; 32];
+    for word in seed.chunks_exact_mut(8) {
+        word.copy_from_slice(&rt::random().to_le_bytes());
+    }
+    seed
+}
+
+/// One intermediate may follow: the endorsement of the next CA.
+pub(crate) fn authority_params(name: &str, cluster: &str) -> CertificateParams {
+    let mut params = lasting_params(name, &[cluster.to_owned()]);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::CrlSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
+    params
+}
+
+/// Valid from 1970, and without an end (RFC 5280, 4.1.2.5).
+fn lasting_params(user: &str, groups: &[String]) -> CertificateParams {
+    let mut params = params(user, groups, Millis::EPOCH, 0);
+    params.not_after = rcgen::date_time_ymd(9999, 12, 31);
+    params
 }
 
 fn node(name: &str, now: Millis, days: u64) -> Result<CertificateParams, LinkError> {
@@ -303,7 +406,7 @@ fn node(name: &str, now: Millis, days: u64) -> Result<CertificateParams, LinkErr
     Ok(params(&format!("{NODE_PREFIX}{name}"), &[NODE_GROUP.to_owned()], now, days))
 }
 
-fn params(user: &str, groups: &[String], now: Millis, days: u64) -> CertificateParams {
+pub(crate) fn params(user: &str, groups: &[String], now: Millis, days: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     let mut name = rcgen::DistinguishedName::new();
     name.push(DnType::CommonName, user);
@@ -321,6 +424,6 @@ fn params(user: &str, groups: &[String], now: Millis, days: u64) -> CertificateP
     params
 }
 
-fn certificate_error(why: rcgen::Error) -> LinkError {
+pub(crate) fn certificate_error(why: rcgen::Error) -> LinkError {
     LinkError::Certificate(why.to_string())
 }

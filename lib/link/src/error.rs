@@ -24,7 +24,13 @@ pub enum LinkError {
          blocks UDP"
     )]
     Unreachable { address: String, why: String },
-    /// The peer's certificate is from another cluster, expired, missing, or for the wrong role.
+    /// One side considers the other's certificate expired or not yet valid.
+    #[error(
+        "a certificate of the session with {address} is expired or not yet valid, so a clock is \
+         probably wrong: this machine's shows {}; check it and that of {address}", now.rfc3339()
+    )]
+    Clock { address: String, now: model::revision::Millis },
+    /// The peer's certificate is from another cluster, missing, or for the wrong role.
     #[error("the peer's certificate is not valid for this cluster: {0}")]
     ForeignCluster(String),
     /// A local certificate or key cannot be used.

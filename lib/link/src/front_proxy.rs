@@ -6,15 +6,12 @@
 //!
 //! Both keys are derived from the cluster's key, and never stored or sent. They are Ed25519, whose
 //! signatures are deterministic, so all members compute the same certificates.
-use crate::authority::{Authority, Identity};
+use crate::authority::{Authority, ED25519_PREFIX, Identity};
 use crate::error::LinkError;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose,
 };
-
-/// The start of an Ed25519 key in PKCS #8 (RFC 8410, section 7). The seed follows.
-const PKCS8_PREFIX: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
 
 /// Derives the client certificate with the common name `name`, its key and its CA. They do not
 /// expire.
@@ -28,7 +25,7 @@ pub fn identity(cluster: &Authority, name: &str) -> Result<Identity, LinkError> 
 fn derive(cluster: &Authority, name: &str) -> Result<Identity, rcgen::Error> {
     let key = |context: &str| {
         let seed = blake3::derive_key(context, cluster.key_pem().as_bytes());
-        KeyPair::try_from([&PKCS8_PREFIX[..], &seed].concat())
+        KeyPair::try_from([&ED25519_PREFIX[..], &seed].concat())
     };
     let params = |name: &str, usage: KeyUsagePurpose| {
         let mut params = CertificateParams::default();

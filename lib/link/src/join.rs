@@ -3,7 +3,7 @@
 //!
 //! The session has no client certificate: the token authenticates the machine, and the token's pin
 //! authenticates the cluster. A new member gets the CA key later, after the cluster has added it.
-use crate::authority::{Identity, Key, pin};
+use crate::authority::{Identity, Key, cluster_of_issuer, pins};
 use crate::error::LinkError;
 use crate::limits::CONNECT_MAX;
 use crate::quic::Endpoint;
@@ -100,6 +100,26 @@ pub async fn join(
     Err(last)
 }
 
+/// Returns the id of the cluster that a token is for, without using the token.
+///
+/// # Errors
+/// If no member of that cluster answers at `addresses`.
+pub async fn cluster_of_token(addresses: &[String], token: &Token) -> Result<String, LinkError> {
+    let endpoint = Endpoint::join(token.pin)?;
+    let mut last = LinkError::Closed("no address of a member is known".into());
+    for address in addresses {
+        match endpoint.connect(address).await {
+            Ok(session) => {
+                session.close("asked for the cluster's id");
+                let unnamed = || LinkError::ForeignCluster("it has no cluster id".into());
+                return session.certificate().and_then(cluster_of_issuer).ok_or_else(unnamed);
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
 /// Sends the join request and verifies the returned CA against the pin.
 async fn request_join(
     session: &Session,
@@ -129,7 +149,7 @@ async fn request_join(
             members,
             replaces,
         } => {
-            if pin(&authority)? != token.pin {
+            if !pins(&authority).contains(&token.pin) {
                 return Err(LinkError::ForeignCluster(
                     "its CA does not match the join token".into(),
                 ));

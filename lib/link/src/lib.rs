@@ -15,6 +15,8 @@ pub mod peer;
 pub mod quic;
 mod quinn_runtime;
 pub mod renewal;
+mod rotation;
+pub mod sealing;
 pub mod session;
 pub mod sessions;
 pub mod stateless_reset;

@@ -23,9 +23,11 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(5);
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// Above this number of handshakes, new peers must pass address validation first.
 pub const UNVALIDATED_HANDSHAKES_MAX: usize = 64;
-/// Lifetime of the CA's and members' certificates (a member issues a new one at each start), and of
-/// API server certificates.
-pub const AUTHORITY_DAYS: u64 = 3_650;
+/// A CA certificate is extended when less than this is left of it.
+pub(crate) const AUTHORITY_LEFT_MIN: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// The certificates of earlier CAs that are remembered. A rotation adds two or three.
+pub(crate) const RETIRED_CERTIFICATES_MAX: usize = 64;
+/// Lifetime of an API server's certificate.
 pub const SERVER_DAYS: u64 = 825;
 /// Lifetime of a user's certificate.
 pub const PERSON_DAYS: u64 = 30;

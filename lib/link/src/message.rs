@@ -115,6 +115,19 @@ pub struct CsiNodeDriver {
 pub struct RenewalRequest {
     /// A new public key (PEM), to request renewal.
     pub public_key: Option<String>,
+    /// An agent that sends this is answered with `Checked`, in place of `Current` and `Renewed`.
+    #[serde(default)]
+    pub trust: Option<NodeTrust>,
+}
+
+/// Which CA a node uses.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeTrust {
+    /// The fingerprint of the CA of the node's saved certificate.
+    pub authority: String,
+    /// The header of the key for which the node has renewed its pods' tokens.
+    pub token_header: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +137,10 @@ pub enum RenewalResponse {
     Current,
     /// PEM.
     Renewed { certificate: String },
+    /// The renewed certificate if one was requested, the trusted CAs (both PEM), and the text with
+    /// which new service account tokens begin.
+    #[serde(rename_all = "camelCase")]
+    Checked { certificate: Option<String>, authority: String, token_header: String },
     /// The cluster has no Node object of this name yet: ask again.
     NotRegistered,
     /// The Node object was deleted: the machine needs a new token to come back.

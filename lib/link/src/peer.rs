@@ -62,9 +62,9 @@ fn has_key_usage(certificate: &X509Certificate<'_>, purpose: [u64; 3]) -> bool {
     usage.is_some_and(|usage| usage.value.other.iter().any(same))
 }
 
-/// Whether a verified certificate is one that a node got with its token.
+/// Whether a verified certificate (DER) is one that a node got with its token.
 #[must_use]
-pub fn is_new_node(certificate: &CertificateDer<'_>) -> bool {
+pub fn is_new_node(certificate: &[u8]) -> bool {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     parsed.is_ok_and(|(_, parsed)| has_key_usage(&parsed, NEW_NODE_PURPOSE))
 }

@@ -1,14 +1,14 @@
 //! Implements `Sessions` and `SessionTransport` with QUIC. One UDP socket both accepts and opens
 //! connections.
 use crate::address_validation;
-use crate::authority::{AuthorityPin, Identity};
+use crate::authority::{AuthorityPin, Identity, pins, random_seed};
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
     CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX,
     NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
 };
-use crate::peer::{Peer, is_new_node};
+use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
 use crate::session::{BoxFuture, Reader, Session, SessionTransport, Writer};
 use crate::sessions::{IncomingSession, Sessions};
@@ -16,26 +16,50 @@ use crate::stateless_reset::{self, ResetSecret};
 use crate::tls;
 use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
-    Runtime as _, ServerConfig, TransportConfig, VarInt,
+    Runtime as _, ServerConfig, TransportConfig, TransportErrorCode, VarInt,
 };
 use rt::fair::{Slot, Slots, address_holder};
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// The TLS alert for a certificate that is expired or not yet valid (RFC 8446, 6.2).
+const CERTIFICATE_EXPIRED: u8 = 45;
+/// The other alerts that reject a certificate: bad, unknown CA, and a wrong signature.
+const CERTIFICATE_REJECTED: [u8; 3] = [42, 48, 51];
+const AUTHORITY_RETIRED: &str = "the cluster's certificate authority was replaced";
 
 /// A QUIC endpoint with its TLS identity. Clones share the socket.
 #[derive(Clone)]
 pub struct Endpoint {
     quinn: quinn::Endpoint,
-    client: Arc<Mutex<ClientConfig>>,
+    trust: Arc<Mutex<Trust>>,
     handshakes: Slots,
+}
+
+/// An endpoint's TLS settings, and the sessions that depend on them.
+struct Trust {
+    client: ClientConfig,
+    provider: Arc<CryptoProvider>,
+    serves: bool,
+    authorities: Vec<AuthorityPin>,
+    /// Counts the times that trust in a CA has ended.
+    generation: u64,
+    sessions: Vec<Weak<QuicTransport>>,
+}
+
+/// A handshake that began in a generation of `Trust`.
+struct Attempt {
+    trust: Arc<Mutex<Trust>>,
+    generation: u64,
 }
 
 /// An incoming connection before its handshake.
 pub struct IncomingConnection {
     incoming: quinn::Incoming,
     handshake: Slot,
+    attempt: Attempt,
 }
 
 impl Endpoint {
@@ -56,12 +80,7 @@ impl Endpoint {
         };
         let socket =
             QuinnRuntime.wrap_udp_socket(datagrams::udp(address).map_err(bind)?).map_err(bind)?;
-        let provider = tls::provider();
-        Self::with_socket(
-            socket,
-            tls::client(identity, &provider)?,
-            Some((server(identity, &provider)?, secret)),
-        )
+        Self::with_identity(socket, &tls::provider(), identity, Some(secret))
     }
 
     /// Creates a node's endpoint, which only connects and needs no open port.
@@ -69,7 +88,7 @@ impl Endpoint {
     /// # Errors
     /// If no socket can be bound or the identity is unusable.
     pub fn dial(identity: &Identity) -> Result<Self, LinkError> {
-        Self::with_socket(any_socket()?, tls::client(identity, &tls::provider())?, None)
+        Self::with_identity(any_socket()?, &tls::provider(), identity, None)
     }
 
     /// Creates an endpoint without a certificate, which trusts the CA with this pin.
@@ -91,10 +110,25 @@ impl Endpoint {
         identity: &Identity,
         secret: Option<ResetSecret>,
     ) -> Result<Self, LinkError> {
+        Self::with_identity(Arc::new(Socket(network)), provider, identity, secret)
+    }
+
+    fn with_identity(
+        socket: Arc<dyn AsyncUdpSocket>,
+        provider: &Arc<CryptoProvider>,
+        identity: &Identity,
+        secret: Option<ResetSecret>,
+    ) -> Result<Self, LinkError> {
         let serving = secret
             .map(|secret| server(identity, provider).map(|server| (server, secret)))
             .transpose()?;
-        Self::with_socket(Arc::new(Socket(network)), tls::client(identity, provider)?, serving)
+        let endpoint = Self::with_socket(socket, tls::client(identity, provider)?, serving)?;
+
+        let mut trust = lock(&endpoint.trust);
+        trust.provider = provider.clone();
+        trust.authorities = pins(&identity.authority_pem);
+        drop(trust);
+        Ok(endpoint)
     }
 
     /// The endpoint accepts connections if `serving` is set.
@@ -103,6 +137,7 @@ impl Endpoint {
         crypto: quinn::crypto::rustls::QuicClientConfig,
         serving: Option<(ServerConfig, ResetSecret)>,
     ) -> Result<Self, LinkError> {
+        let serves = serving.is_some();
         let (server, mut config) = match serving {
             Some((server, secret)) => {
                 let mut config = stateless_reset::endpoint(secret);
@@ -112,9 +147,9 @@ impl Endpoint {
                 })?;
                 (Some(server), config)
             }
-            None => (None, stateless_reset::endpoint(ResetSecret(seed()))),
+            None => (None, stateless_reset::endpoint(ResetSecret(random_seed()))),
         };
-        let _: &mut EndpointConfig = config.rng_seed(Some(seed()));
+        let _: &mut EndpointConfig = config.rng_seed(Some(random_seed()));
         let bind =
             |why: std::io::Error| LinkError::Bind { address: "UDP".into(), why: why.to_string() };
         let quinn = quinn::Endpoint::new_with_abstract_socket(
@@ -124,21 +159,20 @@ impl Endpoint {
             Arc::new(QuinnRuntime),
         )
         .map_err(bind)?;
-        Ok(Self {
-            quinn,
-            client: Arc::new(Mutex::new(client(crypto)?)),
-            handshakes: Slots::new(HANDSHAKES_MAX),
-        })
+        let trust = Trust {
+            client: client(crypto)?,
+            provider: tls::provider(),
+            serves,
+            authorities: Vec::new(),
+            generation: 0,
+            sessions: Vec::new(),
+        };
+        let handshakes = Slots::new(HANDSHAKES_MAX);
+        Ok(Self { quinn, trust: Arc::new(Mutex::new(trust)), handshakes })
     }
 
-    /// Uses another certificate for new connections. Existing sessions continue.
-    ///
-    /// # Errors
-    /// If the identity is unusable.
-    pub fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
-        let client = client(tls::client(identity, &tls::provider())?)?;
-        *self.client.lock().unwrap_or_else(PoisonError::into_inner) = client;
-        Ok(())
+    fn attempt(&self) -> Attempt {
+        Attempt { trust: self.trust.clone(), generation: lock(&self.trust).generation }
     }
 
     /// Connects to the member at `address` (`host:port`).
@@ -168,23 +202,18 @@ impl Endpoint {
     async fn connect_to(&self, address: SocketAddr) -> Result<Session, LinkError> {
         let unreachable =
             |why: String| LinkError::Unreachable { address: address.to_string(), why };
-        let client = self.client.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let attempt = self.attempt();
+        let client = lock(&self.trust).client.clone();
         let connecting = self.quinn.connect_with(client, address, tls::member_name());
         let connecting = connecting.map_err(|why| unreachable(why.to_string()))?;
         let connection = match rt::timeout(CONNECT_MAX, connecting).await {
             None => {
                 return Err(unreachable(format!("no answer in {} seconds", CONNECT_MAX.as_secs())));
             }
-            Some(Err(ConnectionError::TransportError(why))) => {
-                return Err(LinkError::ForeignCluster(format!(
-                    "the TLS handshake with {address} failed ({})",
-                    why.reason
-                )));
-            }
-            Some(Err(why)) => return Err(unreachable(reason(&why))),
+            Some(Err(why)) => return Err(handshake_error(address, &why)),
             Some(Ok(connection)) => connection,
         };
-        let session = session(connection, MEMBER_STREAMS_MAX)?;
+        let session = attempt.finish(connection, MEMBER_STREAMS_MAX)?;
         if matches!(session.peer(), Peer::Member(_)) {
             return Ok(session);
         }
@@ -205,7 +234,10 @@ impl Endpoint {
                 continue;
             }
             match self.handshakes.acquire_busy(address_holder(incoming.remote_address().ip())) {
-                Some(handshake) => return Some(IncomingConnection { incoming, handshake }),
+                Some(handshake) => {
+                    let attempt = self.attempt();
+                    return Some(IncomingConnection { incoming, handshake, attempt });
+                }
                 None => incoming.refuse(),
             }
         }
@@ -235,18 +267,15 @@ impl IncomingConnection {
     /// # Errors
     /// If the peer disconnects, or its certificate is not from this cluster.
     pub async fn session(self) -> Result<Session, LinkError> {
-        let Self { incoming, handshake } = self;
+        let Self { incoming, handshake, attempt } = self;
         let address = incoming.remote_address();
         let unreachable =
             |why: String| LinkError::Unreachable { address: address.to_string(), why };
         let finished = handshake.run(rt::timeout(CONNECT_MAX, incoming.into_future())).await;
         match finished.ok_or_else(|| unreachable("its address has too many handshakes".into()))? {
             None => Err(unreachable("its handshake took too long".into())),
-            Some(Err(ConnectionError::TransportError(why))) => {
-                Err(LinkError::ForeignCluster(format!("{address}: {}", why.reason)))
-            }
-            Some(Err(why)) => Err(unreachable(reason(&why))),
-            Some(Ok(connection)) => session(connection, NODE_STREAMS_MAX),
+            Some(Err(why)) => Err(handshake_error(address, &why)),
+            Some(Ok(connection)) => attempt.finish(connection, NODE_STREAMS_MAX),
         }
     }
 }
@@ -261,9 +290,53 @@ impl Sessions for Endpoint {
             self.accept().await.map(|connection| Box::pin(connection.session()) as IncomingSession)
         })
     }
+
+    fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
+        let mut trust = lock(&self.trust);
+        let client = client(tls::client(identity, &trust.provider)?)?;
+        if trust.serves {
+            self.quinn.set_server_config(Some(server(identity, &trust.provider)?));
+        }
+        trust.client = client;
+
+        let before = std::mem::replace(&mut trust.authorities, pins(&identity.authority_pem));
+        if !before.iter().all(|pin| trust.authorities.contains(pin)) {
+            trust.generation += 1;
+            for session in trust.sessions.drain(..).filter_map(|session| session.upgrade()) {
+                session.close(AUTHORITY_RETIRED);
+            }
+        }
+        Ok(())
+    }
 }
 
-fn session(connection: quinn::Connection, streams: u32) -> Result<Session, LinkError> {
+fn lock(trust: &Mutex<Trust>) -> MutexGuard<'_, Trust> {
+    trust.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Attempt {
+    /// Makes a session of the connection, unless trust in a CA has ended during its handshake.
+    fn finish(self, connection: quinn::Connection, streams: u32) -> Result<Session, LinkError> {
+        let transport = Arc::new(QuicTransport(connection));
+        let mut trust = lock(&self.trust);
+        if trust.generation != self.generation {
+            transport.close(AUTHORITY_RETIRED);
+            return Err(LinkError::Closed(AUTHORITY_RETIRED.into()));
+        }
+        // Before the list grows, so that a session costs constant time on average.
+        if trust.sessions.len() == trust.sessions.capacity() {
+            trust.sessions.retain(|session| session.strong_count() > 0);
+            let open = trust.sessions.len();
+            trust.sessions.reserve(open);
+        }
+        trust.sessions.push(Arc::downgrade(&transport));
+        drop(trust);
+        session(transport, streams)
+    }
+}
+
+fn session(transport: Arc<QuicTransport>, streams: u32) -> Result<Session, LinkError> {
+    let connection = &transport.0;
     let shown = connection
         .peer_identity()
         .and_then(|shown| shown.downcast::<Vec<CertificateDer<'static>>>().ok());
@@ -284,9 +357,11 @@ fn session(connection: quinn::Connection, streams: u32) -> Result<Session, LinkE
     };
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(streams));
     let remote = connection.remote_address().to_string();
-    let new = shown.as_deref().and_then(|chain| chain.first()).is_some_and(is_new_node);
-    let session = Session::new(peer, &remote, Arc::new(QuicTransport(connection)));
-    Ok(if new { session } else { session.without_registration() })
+    let session = Session::new(peer, &remote, transport);
+    Ok(match shown.as_deref().and_then(|chain| chain.first()) {
+        Some(certificate) => session.with_certificate(certificate),
+        None => session,
+    })
 }
 
 struct QuicTransport(quinn::Connection);
@@ -294,20 +369,20 @@ struct QuicTransport(quinn::Connection);
 impl SessionTransport for QuicTransport {
     fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
-            let (send, receive) = self.0.open_bi().await.map_err(closed_error)?;
+            let (send, receive) = self.0.open_bi().await.map_err(|why| self.error(&why))?;
             Ok((Box::new(send) as Writer, Box::new(receive) as Reader))
         })
     }
 
     fn accept(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
-            let (send, receive) = self.0.accept_bi().await.map_err(closed_error)?;
+            let (send, receive) = self.0.accept_bi().await.map_err(|why| self.error(&why))?;
             Ok((Box::new(send) as Writer, Box::new(receive) as Reader))
         })
     }
 
     fn closed(&self) -> BoxFuture<'_, LinkError> {
-        Box::pin(async move { closed_error(self.0.closed().await) })
+        Box::pin(async move { self.error(&self.0.closed().await) })
     }
 
     fn close(&self, why: &str) {
@@ -315,9 +390,41 @@ impl SessionTransport for QuicTransport {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "used as map_err's function")]
-fn closed_error(why: ConnectionError) -> LinkError {
-    LinkError::Closed(reason(&why))
+impl QuicTransport {
+    /// A client learns only after its handshake that the server has rejected its certificate.
+    fn error(&self, why: &ConnectionError) -> LinkError {
+        certificate_error(self.0.remote_address(), why)
+            .unwrap_or_else(|| LinkError::Closed(reason(why)))
+    }
+}
+
+fn handshake_error(address: SocketAddr, why: &ConnectionError) -> LinkError {
+    certificate_error(address, why).unwrap_or_else(|| match why {
+        ConnectionError::TransportError(why) => LinkError::ForeignCluster(format!(
+            "the TLS handshake with {address} failed ({})",
+            why.reason
+        )),
+        why => LinkError::Unreachable { address: address.to_string(), why: reason(why) },
+    })
+}
+
+/// The error if either side has rejected a certificate for its time, or the peer has rejected ours.
+fn certificate_error(address: SocketAddr, why: &ConnectionError) -> Option<LinkError> {
+    let expired = TransportErrorCode::crypto(CERTIFICATE_EXPIRED);
+    let clock = || Some(LinkError::Clock { address: address.to_string(), now: rt::wall() });
+    match why {
+        ConnectionError::TransportError(error) if error.code == expired => clock(),
+        ConnectionError::ConnectionClosed(close) if close.error_code == expired => clock(),
+        ConnectionError::ConnectionClosed(close)
+            if CERTIFICATE_REJECTED.map(TransportErrorCode::crypto).contains(&close.error_code) =>
+        {
+            Some(LinkError::Refused(format!(
+                "{address} does not accept this machine's certificate: it belongs to another \
+                 cluster, or its certificate authority was replaced; join again with a new token"
+            )))
+        }
+        _ => None,
+    }
 }
 
 fn reason(why: &ConnectionError) -> String {
@@ -338,17 +445,10 @@ fn any_socket() -> Result<Arc<dyn AsyncUdpSocket>, LinkError> {
     QuinnRuntime.wrap_udp_socket(datagrams::any_udp().map_err(bind)?).map_err(bind)
 }
 
-/// Unpredictable bytes.
-fn seed() -> [u8; 32] {
-    let mut seed = [0; 32];
-    seed.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&rt::random().to_le_bytes()));
-    seed
-}
-
 fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<ServerConfig, LinkError> {
     let mut config = ServerConfig::new(
         Arc::new(tls::server(identity, provider)?),
-        address_validation::key(&seed()),
+        address_validation::key(&random_seed()),
     );
     address_validation::use_runtime_clock(&mut config);
     config.transport_config(Arc::new(transport(NODE_STREAMS_MAX, false)?));

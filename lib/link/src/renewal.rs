@@ -4,15 +4,57 @@ use crate::peer::is_new_node;
 use model::revision::Millis;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use std::time::Duration;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
+
+/// Both ends of a certificate's lifetime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub begins: Millis,
+    pub ends: Millis,
+}
+
+impl Validity {
+    /// Reads a certificate (DER); `None` if it is malformed.
+    pub(crate) fn of_der(der: &[u8]) -> Option<Self> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let millis = |seconds: i64| Millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
+        let validity = parsed.validity();
+        let (begins, ends) = (validity.not_before.timestamp(), validity.not_after.timestamp());
+        Some(Self { begins: millis(begins), ends: millis(ends) })
+    }
+
+    /// Whether the certificate is valid at `now`, and for longer than `left`.
+    #[must_use]
+    pub fn lasts(self, now: Millis, left: Duration) -> bool {
+        self.begins <= now && now + left < self.ends
+    }
+}
+
+/// Reads the first certificate of `certificate_pem`; `None` if it is malformed.
+#[must_use]
+pub fn validity(certificate_pem: &str) -> Option<Validity> {
+    Validity::of_der(&CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok()?)
+}
 
 /// Returns the expiry of a certificate (PEM), or `None` if it is malformed.
 #[must_use]
 pub fn expires(certificate_pem: &str) -> Option<Millis> {
-    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok()?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
-    Some(Millis(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1_000)))
+    validity(certificate_pem).map(|valid| valid.ends)
+}
+
+/// Whether the first CA of `authority_pem` has signed the certificate (PEM).
+#[must_use]
+pub fn is_signed_by(certificate_pem: &str, authority_pem: &str) -> bool {
+    let verify = || {
+        let own = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok()?;
+        let authority = CertificateDer::from_pem_slice(authority_pem.as_bytes()).ok()?;
+        let (_, own) = x509_parser::parse_x509_certificate(&own).ok()?;
+        let (_, authority) = x509_parser::parse_x509_certificate(&authority).ok()?;
+        own.verify_signature(Some(authority.public_key())).ok()
+    };
+    verify().is_some()
 }
 
 /// Whether a node should renew its certificate (PEM): it expires soon, came with the join token, or

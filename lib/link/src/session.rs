@@ -34,7 +34,7 @@ pub trait SessionTransport: Send + Sync {
 pub struct Session {
     peer: Peer,
     remote: Arc<str>,
-    may_register: bool,
+    certificate: Option<Arc<[u8]>>,
     wire: Arc<dyn SessionTransport>,
 }
 
@@ -42,19 +42,20 @@ impl Session {
     /// A session with `peer` at the address `remote`.
     #[must_use]
     pub fn new(peer: Peer, remote: &str, wire: Arc<dyn SessionTransport>) -> Self {
-        Self { peer, remote: remote.into(), may_register: true, wire }
+        Self { peer, remote: remote.into(), certificate: None, wire }
     }
 
-    /// Marks the peer's certificate as not allowed to create a Node object.
+    /// Sets the certificate (DER) that the peer has shown.
     #[must_use]
-    pub fn without_registration(self) -> Self {
-        Self { may_register: false, ..self }
+    pub fn with_certificate(self, certificate: &[u8]) -> Self {
+        Self { certificate: Some(certificate.into()), ..self }
     }
 
-    /// Whether the peer may create its Node object.
+    /// The peer's certificate (DER). Its signature is verified, but it may have expired. Anonymous
+    /// peers and sessions in memory have none.
     #[must_use]
-    pub fn may_register(&self) -> bool {
-        self.may_register
+    pub fn certificate(&self) -> Option<&[u8]> {
+        self.certificate.as_deref()
     }
 
     /// Returns the peer's identity.

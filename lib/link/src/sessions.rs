@@ -1,4 +1,5 @@
 //! The interface for opening and accepting sessions. `quic::Endpoint` implements it.
+use crate::authority::Identity;
 use crate::error::LinkError;
 use crate::session::{BoxFuture, Session};
 
@@ -11,4 +12,11 @@ pub trait Sessions: Send + Sync {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Session, LinkError>>;
     /// Returns the next incoming session, or `None` if the endpoint is closed.
     fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>>;
+    /// Uses `identity` for new sessions. If it no longer trusts a CA, all sessions are closed.
+    ///
+    /// # Errors
+    /// If the identity is unusable.
+    fn renew(&self, _identity: &Identity) -> Result<(), LinkError> {
+        Err(LinkError::Certificate("these sessions have no certificate".into()))
+    }
 }

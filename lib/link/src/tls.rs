@@ -2,12 +2,14 @@
 //! for a joining machine.
 use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
+use crate::renewal::Validity;
 use model::reserved_names::MEMBER_SERVER_NAME;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme, version::TLS13,
@@ -39,35 +41,38 @@ fn unusable(why: impl std::fmt::Display) -> LinkError {
     LinkError::Certificate(why.to_string())
 }
 
-fn certificate(pem: &str) -> Result<CertificateDer<'static>, LinkError> {
-    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(unusable)
+fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, LinkError> {
+    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(unusable)
 }
 
-fn roots(authority: CertificateDer<'static>) -> Result<Arc<RootCertStore>, LinkError> {
+fn roots(identity: &Identity) -> Result<Arc<RootCertStore>, LinkError> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority).map_err(unusable)?;
+    for authority in certificates(&identity.authority_pem)? {
+        roots.add(authority).map_err(unusable)?;
+    }
+    if roots.is_empty() {
+        return Err(unusable("the CA certificate is missing"));
+    }
     Ok(Arc::new(roots))
 }
 
-/// Returns chain and key. The chain includes the CA certificate, which a joining machine compares
+/// Returns chain and key. The chain includes the CA certificates, which a joining machine compares
 /// with its pin.
 fn chain(
     identity: &Identity,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), LinkError> {
-    let chain =
-        vec![certificate(&identity.certificate_pem)?, certificate(&identity.authority_pem)?];
+    let chain = [certificates(&identity.certificate_pem)?, certificates(&identity.authority_pem)?];
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
-    Ok((chain, key))
+    Ok((chain.concat(), key))
 }
 
 /// The server side. A client certificate must be from this cluster; a client without one may only
-/// join.
+/// join. It may have expired: a node's certificate counts for as long as its Node exists.
 pub(crate) fn server(
     identity: &Identity,
     provider: &Arc<CryptoProvider>,
 ) -> Result<QuicServerConfig, LinkError> {
-    let roots = roots(certificate(&identity.authority_pem)?)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(identity)?, provider.clone())
         .allow_unauthenticated()
         .build();
     let (chain, key) = chain(identity)?;
@@ -75,7 +80,7 @@ pub(crate) fn server(
         rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
-            .with_client_cert_verifier(verifier.map_err(unusable)?)
+            .with_client_cert_verifier(Arc::new(AtAnyTime(verifier.map_err(unusable)?)))
             .with_single_cert(chain, key)
             .map_err(unusable)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
@@ -92,7 +97,7 @@ pub(crate) fn client(
         rustls::ClientConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
-            .with_root_certificates(roots(certificate(&identity.authority_pem)?)?)
+            .with_root_certificates(roots(identity)?)
             .with_client_auth_cert(chain, key)
             .map_err(unusable)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
@@ -117,6 +122,53 @@ pub(crate) fn joining(pin: AuthorityPin) -> Result<QuicClientConfig, LinkError> 
 /// The server name in every member's certificate.
 pub(crate) fn member_name() -> &'static str {
     MEMBER_SERVER_NAME
+}
+
+/// Verifies a client's certificate at a time when it was valid.
+#[derive(Debug)]
+struct AtAnyTime(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for AtAnyTime {
+    fn client_auth_mandatory(&self) -> bool {
+        self.0.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[rustls::DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        let time = Validity::of_der(end_entity)
+            .map_or(now, |valid| UnixTime::since_unix_epoch(Duration::from_millis(valid.begins.0)));
+        self.0.verify_client_cert(end_entity, intermediates, time)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
 }
 
 /// Verifies the server normally, with the certificate that matches the pin as the only root.

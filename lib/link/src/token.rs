@@ -141,7 +141,10 @@ impl Token {
             |why: String| LinkError::Token(format!("{why}; make a new one with `rutter token`"));
         // Check the token's own expiry first, because the cluster deletes expired records.
         if now >= self.expires {
-            return Err(bad(format!("it expired at {}", self.expires.rfc3339())));
+            let (expires, now) = (self.expires.rfc3339(), now.rfc3339());
+            return Err(bad(format!(
+                "it expired at {expires}, and the member's clock shows {now}"
+            )));
         }
         let known =
             stored.and_then(|stored| Some((stored, blake3::Hash::from_hex(&stored.hash).ok()?)));

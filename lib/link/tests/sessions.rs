@@ -202,15 +202,62 @@ async fn only_members_are_dialled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_certificate_is_rejected() {
+async fn certificates_from_1970_and_from_next_year_open_sessions() {
+    for time in [Millis(1_000), Millis(now().0 + 400 * 86_400_000)] {
+        let authority = Authority::generate("c1", time).expect("founds");
+        let issue = |holder| authority.issue(&holder, time).expect("issues");
+        let (serving, address) = serve(&issue(CertificateSubject::Member { name: "m1".into() }));
+        let dialling = Endpoint::dial(&issue(CertificateSubject::Node { name: "n1".into() }));
+        let (accepted, _) = connect_pair(&serving, &dialling.expect("dials"), &address).await;
+        assert!(accepted.expect("accepts").certificate().is_some());
+    }
+}
+
+/// The members of earlier versions have certificates that expire.
+#[tokio::test(flavor = "multi_thread")]
+async fn both_sides_name_the_clock_if_a_server_certificate_is_not_valid_now() {
     let authority = Authority::generate("c1", now()).expect("founds");
-    let (serving, address) = serve(&member(&authority, "m1"));
-    let old = authority
-        .issue(&CertificateSubject::Node { name: "n1".into() }, Millis(1_000))
-        .expect("issues");
-    let (accepted, _) =
-        connect_pair(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
+    let holder = CertificateSubject::ApiServer { names: vec!["member.rutter".into()] };
+    for time in [Millis(1_000), Millis(now().0 + 400 * 86_400_000)] {
+        let (serving, address) = serve(&authority.issue(&holder, time).expect("issues"));
+        let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
+        let (accepted, dialled) = connect_pair(&serving, &dialling, &address).await;
+        for result in [accepted, dialled] {
+            let message = result.expect_err("is refused").to_string();
+            assert!(message.contains("a clock is probably wrong"), "{message}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_authority_counts_until_its_rotation_ends() {
+    use link::sessions::Sessions as _;
+    let old = Authority::generate("c1", now()).expect("founds");
+    let both = old.successor(1, now()).expect("rotates");
+    let (serving, address) = serve(&member(&old, "m1"));
+    serving.renew(&member(&both, "m1")).expect("renews");
+    let [of_old, of_both] =
+        [&old, &both].map(|authority| Endpoint::dial(&node(authority, "n1")).expect("dials"));
+    let mut open = Vec::new();
+    for dialling in [&of_old, &of_both, &Endpoint::join(old.pin().expect("a pin")).expect("dials")]
+    {
+        let (accepted, dialled) = connect_pair(&serving, dialling, &address).await;
+        open.push((accepted.expect("accepts"), dialled.expect("connects")));
+    }
+
+    let new = both.with_lineage(both.finished_lineage(String::new()));
+    serving.renew(&member(&new, "m1")).expect("renews");
+    for (_, dialled) in &open {
+        assert!(dialled.closed().await.to_string().contains("authority was replaced"));
+    }
+    assert!(connect_pair(&serving, &of_both, &address).await.0.is_ok());
+    let (accepted, dialled) = connect_pair(&serving, &of_old, &address).await;
     assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    let error = match dialled {
+        Ok(session) => session.closed().await,
+        Err(error) => error,
+    };
+    assert!(error.to_string().contains("join again with a new token"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

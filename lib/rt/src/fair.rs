@@ -84,10 +84,21 @@ impl<K: Ord + Clone> Slots<K> {
         drop(table);
 
         if let Some(entry) = evicted {
-            entry.eviction.happened.store(true, Ordering::Release);
-            entry.eviction.notify.notify_waiters();
+            entry.eviction.signal();
         }
         Some(Slot(Arc::new(Lease { slots: self.clone(), id, eviction })))
+    }
+
+    /// Evicts every slot that is taken now.
+    pub fn evict_all(&self) {
+        let mut table = self.table();
+        let ids: Vec<u64> = table.entries.keys().copied().collect();
+        let evicted: Vec<_> = ids.into_iter().filter_map(|id| table.remove(id)).collect();
+        drop(table);
+
+        for entry in evicted {
+            entry.eviction.signal();
+        }
     }
 
     fn table(&self) -> MutexGuard<'_, Table<K>> {
@@ -172,6 +183,13 @@ impl<K: Ord + Clone> Drop for Lease<K> {
 struct Eviction {
     happened: AtomicBool,
     notify: Notify,
+}
+
+impl Eviction {
+    fn signal(&self) {
+        self.happened.store(true, Ordering::Release);
+        self.notify.notify_waiters();
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
 mod error;
+mod identity;
 mod volumes;
 
 pub use error::AgentError;
@@ -30,12 +31,9 @@ use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use link::authority::pin;
 use link::quic::Endpoint;
-use link::renewal::expires;
-use link::token::Token;
 use node::agent::machine::Machine;
-use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_cluster};
+use node::agent::{Agent, AgentParts, IdentityFiles, NodeIdentity, PodInterfaces, Renewal};
 use node::agent::{ImageSharing, NodeSettings, PullRecords};
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
@@ -174,7 +172,7 @@ async fn open_agent(
     dir: &Path,
 ) -> Result<(Agent, BoxFuture<'static, ()>), AgentError> {
     let handlers = find_handlers(config).await?;
-    let identity = load_or_join(config, dir).await?;
+    let identity = identity::load_or_join(&join_flags(config), dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
     let towards = match identity.members.first() {
         Some(address) => {
@@ -236,7 +234,8 @@ async fn open_agent(
         file,
         cluster: identity.cluster.clone(),
     });
-    let renewal = Renewal::new(dir, endpoint, identity, config.token.clone());
+    let files = Arc::new(IdentityFiles(dir.to_owned()));
+    let renewal = Renewal::new(files, Arc::new(endpoint), identity, config.token.clone());
     Ok((agent.with_renewal(renewal).with_kubelet_port(port), serving))
 }
 
@@ -261,6 +260,11 @@ async fn open_kubelet_port(
     (server.clone(), server.run(listener, identity.authority.clone()).boxed())
 }
 
+fn join_flags(config: &Config) -> identity::JoinFlags<'_> {
+    let (token, runtime) = (config.token.as_deref(), config.runtime.to_string());
+    identity::JoinFlags { name: &config.name, join: &config.join, token, runtime }
+}
+
 /// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file
 /// systems.
 fn create_private_dir(dir: &Path) -> Result<(), AgentError> {
@@ -278,61 +282,6 @@ fn lock_dir(dir: &Path) -> Result<std::fs::File, AgentError> {
         Ok(()) => Ok(file),
         Err(_) => Err(AgentError::DirectoryInUse { dir: dir.to_owned() }),
     }
-}
-
-/// Loads the node's identity. Joins with the token if there is no identity or its certificate has
-/// expired.
-async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, AgentError> {
-    let before = NodeIdentity::read(dir).map_err(|error| AgentError::Identity(error.into()))?;
-    let expired = |identity: &NodeIdentity| {
-        expires(&identity.certificate).is_none_or(|end| end <= rt::wall())
-    };
-    if let Some(mut identity) = before.clone() {
-        if identity.node != config.name {
-            return Err(AgentError::OtherNode {
-                dir: dir.to_owned(),
-                owner: identity.node,
-                node: config.name.clone(),
-            });
-        }
-        if let Some(token) = &config.token {
-            let token = Token::parse(token)?;
-            if token.pin != pin(&identity.authority)? {
-                return Err(AgentError::OtherCluster {
-                    dir: dir.to_owned(),
-                    cluster: identity.cluster,
-                });
-            }
-        }
-        for address in &config.join {
-            if !identity.members.contains(address) {
-                identity.members.push(address.clone());
-            }
-        }
-        if !expired(&identity) {
-            return Ok(identity);
-        }
-    }
-    let Some(token) = &config.token else {
-        let dir = dir.to_owned();
-        return Err(match before {
-            Some(_) => AgentError::CertificateExpired { dir },
-            None => AgentError::NotJoined { dir },
-        });
-    };
-    let token = Token::parse(token)?;
-    let mut members = config.join.clone();
-    members.extend(
-        before
-            .into_iter()
-            .flat_map(|identity| identity.members)
-            .filter(|member| !config.join.contains(member)),
-    );
-    // The saved objects belong to an earlier identity, perhaps of another cluster.
-    DiskStateFile::new(dir).remove().await?;
-    join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string())
-        .await
-        .map_err(|error| AgentError::Identity(error.into()))
 }
 
 /// A short id for the names of this agent's bridges, links and nftables tables. Several agents may

@@ -91,6 +91,10 @@ impl KubeletPort for Server {
     fn set_leader(&self, session: Session) {
         self.leader.set(session);
     }
+
+    fn set_authority(&self, authority: String) {
+        self.leader.set_authority(authority);
+    }
 }
 
 impl Server {

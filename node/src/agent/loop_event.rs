@@ -24,6 +24,8 @@ pub(crate) enum LoopEvent {
     /// the result for ever.
     Panicked(Box<dyn Any + Send>),
     Message(ToNode),
+    /// The text with which the tokens of the cluster's newest key begin.
+    TokenHeader(String),
     Offline(OfflineEvent),
     /// The runtime announced a change of a pod's sandbox or containers.
     RuntimeChanged(String),

@@ -41,6 +41,15 @@ impl PodManager {
         self.pods.values_mut()
     }
 
+    /// Requests the tokens again that do not begin with `header`.
+    pub(super) fn renew_tokens(&mut self, header: &str, context: &mut NodeContext) {
+        for state in self.iter_mut() {
+            if state.tokens.renew_unless_signed(header) {
+                pod_worker::request_tokens(state, context);
+            }
+        }
+    }
+
     /// The uids of the matching pods.
     pub(super) fn select(&self, matches: impl Fn(&PodState) -> bool) -> Vec<String> {
         self.iter().filter(|state| matches(state)).map(|state| state.uid.clone()).collect()

@@ -195,6 +195,7 @@ impl SyncLoop {
             LoopEvent::Connected => self.context.outbox.connected = true,
             LoopEvent::Disconnected => self.handle_disconnect(),
             LoopEvent::Message(message) => self.handle_message(message),
+            LoopEvent::TokenHeader(header) => self.pods.renew_tokens(&header, &mut self.context),
             LoopEvent::Offline(event) => {
                 let follow_up = self.state_file.handle(event, &self.context);
                 self.follow_up(follow_up);

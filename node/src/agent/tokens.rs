@@ -63,6 +63,16 @@ impl Tokens {
         self.requested.insert(key, (id, now + REPORT_AGAIN_AFTER));
     }
 
+    /// Makes the tokens of other keys than that of `header` due. Returns whether there are any.
+    pub(crate) fn renew_unless_signed(&mut self, header: &str) -> bool {
+        let mut found = false;
+        for issued in self.issued.values_mut().filter(|issued| !issued.token.starts_with(header)) {
+            issued.renew_at = Millis::EPOCH;
+            found = true;
+        }
+        found
+    }
+
     /// Forgets pending requests, because a new session does not answer them.
     pub(crate) fn forget_requests(&mut self) {
         self.requested.clear();

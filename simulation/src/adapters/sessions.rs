@@ -12,6 +12,7 @@ mod stream;
 use crate::world::trace::Node;
 use connection::Connection;
 use endpoint_state::SessionEnd;
+use link::authority::Identity;
 use link::error::LinkError;
 use link::limits::CONNECT_MAX;
 use link::peer::Peer;
@@ -19,7 +20,9 @@ use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
 pub use routing::Addresses;
 use routing::{Listener, ProcessEndpoint, RETRANSMIT_MAX};
-use std::sync::Arc;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
 
 /// The endpoint of one process.
@@ -27,6 +30,8 @@ pub struct Endpoint {
     addresses: Addresses,
     process: ProcessEndpoint,
     peer: Peer,
+    /// The certificate (DER) that servers see. They do not verify it.
+    certificate: Mutex<Option<Vec<u8>>>,
     accept_queue: AsyncMutex<mpsc::UnboundedReceiver<IncomingSession>>,
 }
 
@@ -44,6 +49,7 @@ impl Endpoint {
             addresses: addresses.clone(),
             process,
             peer,
+            certificate: Mutex::default(),
             accept_queue: AsyncMutex::new(receiver),
         }
     }
@@ -67,6 +73,7 @@ impl Endpoint {
             let (sender, response) = oneshot::channel();
             let (addresses, own, address) =
                 (self.addresses.clone(), self.peer.clone(), address.to_owned());
+            let shown = self.certificate.lock().unwrap_or_else(PoisonError::into_inner).clone();
             self.addresses.send(here, async move {
                 if !addresses.deliver(here, to, 0, || !sender.is_closed()).await {
                     return;
@@ -77,7 +84,7 @@ impl Endpoint {
                 else {
                     return;
                 };
-                let (dialled, incoming) = session_pair(&addresses, (here, own), &listener);
+                let (dialled, incoming) = session_pair(&addresses, (here, own), shown, &listener);
                 // This fails if the listening process is exiting.
                 let accepted = listener.accept_queue.send(incoming).is_ok();
                 if accepted
@@ -108,6 +115,7 @@ impl Endpoint {
 fn session_pair(
     addresses: &Addresses,
     (dialler, own): (ProcessEndpoint, Peer),
+    certificate: Option<Vec<u8>>,
     listener: &Listener,
 ) -> ((Session, oneshot::Sender<()>), IncomingSession) {
     let (one, two) = SessionEnd::pair(addresses, dialler, listener.process);
@@ -118,6 +126,10 @@ fn session_pair(
         Session::new(peer, &at, Arc::new(handle))
     };
     let (dialled, served) = (session(listener.peer.clone(), one), session(own, two));
+    let served = match certificate {
+        Some(certificate) => served.with_certificate(&certificate),
+        None => served,
+    };
     let incoming: IncomingSession = Box::pin(async move {
         match rt::timeout(CONNECT_MAX, confirmed).await {
             Some(Ok(())) => Ok(served),
@@ -137,6 +149,13 @@ impl Sessions for Endpoint {
 
     fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
         Box::pin(async move { self.accept_queue.lock().await.recv().await })
+    }
+
+    fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
+        let der = CertificateDer::from_pem_slice(identity.certificate_pem.as_bytes());
+        let der = der.map_err(|error| LinkError::Certificate(error.to_string()))?;
+        *self.certificate.lock().unwrap_or_else(PoisonError::into_inner) = Some(der.to_vec());
+        Ok(())
     }
 }
 

@@ -97,6 +97,11 @@ pub(crate) trait FaultTarget {
     fn webhooks(&self) -> &SimulatedWebhooks;
     /// Destroys a machine that Rutter has added, unless a workload depends on local volumes.
     fn destroy_added_machine(&self);
+    fn agents(&self) -> Vec<Node>;
+    /// Advances all wall clocks, as if the machines had been off for so long.
+    fn pass_days(&self, days: u64);
+    /// Lets an operator rotate the CA, unless a rotation is in progress.
+    fn rotate_authority(&self);
     /// The clients that watch.
     fn watchers(&self) -> Vec<Node>;
     /// Applies `change` to each directed link that `between` selects, including those of future

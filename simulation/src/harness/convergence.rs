@@ -68,6 +68,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         }
     })?;
     check_addresses(harness)?;
+    harness.check_certificates(&view)?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;

@@ -158,6 +158,7 @@ impl FaultTarget for Harness {
     fn reinstall(&self, agent: Node) {
         if let Some(host) = self.hosts.get(&agent) {
             host.machine.reinstall();
+            self.certificates.forget_identity(agent);
             host.state_file.lock().content = None;
             host.generation_file.lock().content = None;
             host.network.reinstall();
@@ -230,6 +231,19 @@ impl FaultTarget for Harness {
         if !["volumes", "stateful-sets"].iter().any(|name| self.scenario.has_workload(name)) {
             self.cloud.iter().for_each(SimulatedCloud::destroy_added);
         }
+    }
+
+    fn agents(&self) -> Vec<Node> {
+        self.hosts.keys().copied().collect()
+    }
+
+    fn pass_days(&self, days: u64) {
+        self.world.shift_wall_clocks(days * 86_400_000);
+        self.certificates.record_expiry();
+    }
+
+    fn rotate_authority(&self) {
+        self.begin_rotation();
     }
 
     fn watchers(&self) -> Vec<Node> {

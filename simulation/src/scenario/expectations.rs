@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 38] = [
+pub const COUNTERS: [&str; 39] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -58,6 +58,7 @@ pub const COUNTERS: [&str; 38] = [
     "recoveries",
     "revisions lost",
     "former members removed",
+    "rotations finished",
 ];
 
 impl Expectation {

@@ -40,6 +40,7 @@ fn arguments(kind: &str) -> &'static str {
         "power-loss" | "network-outage" | "stalled-watchers" => "",
         "unlisted-machine" | "replaced-machine" => "n2",
         "zone-down" => "1",
+        "long-power-off" | "rotate-authority" => "",
         "cloud-throttled" | "cloud-lost-replies" | "cloud-late-calls" | "cloud-stale-lists"
         | "lost-machine" => "",
         "webhook-slow" | "webhook-down" | "webhook-wrong" | "webhook-inconsistent" => "",

@@ -33,6 +33,8 @@ file_cases! { two_seeds_pass:
     network_policies,
     pod_addresses,
     preemption,
+    long_power_off,
+    authority_rotation,
     quic,
     quotas,
     restore,

@@ -1,5 +1,6 @@
 //! The APIServices that name a Service, in the form that requests need.
 use super::documents::Documents;
+use crate::authentication::cluster_keys::SharedKeys;
 use crate::extension::client::{Address, ClientCertificate, Server, Trust};
 use crate::filters::holder::Holder;
 use crate::limits::{AGGREGATED_OWN_CALLS_MAX, AGGREGATED_REQUESTS_MAX, AGGREGATED_STREAMS_MAX};
@@ -58,11 +59,13 @@ pub(crate) struct Shared {
 }
 
 impl RouteCache {
-    pub(crate) fn current(
-        &self,
-        member: &Member,
-        identity: Option<&ClientCertificate>,
-    ) -> Arc<Routes> {
+    /// Makes the next request build the routes again, with the newest client certificate.
+    pub(crate) fn invalidate(&self) {
+        let mut cached = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        *cached = Arc::new(Routes { apis: cached.apis.clone(), ..Routes::default() });
+    }
+
+    pub(crate) fn current(&self, member: &Member, keys: &SharedKeys) -> Arc<Routes> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
         if known.is_for(&member.view()) {
             return known;
@@ -72,6 +75,8 @@ impl RouteCache {
         let mut cached = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let view = member.view();
         if !cached.is_for(&view) {
+            let keys = keys.get();
+            let identity = keys.front_proxy.as_ref().map(|proxy| &proxy.client);
             let remote =
                 view.list(APIService::RESOURCE, None).filter(|one| api_service::has_service(one));
             let apis = remote.map(|one| Arc::new(RemoteApi::new(&view, one, identity, &cached)));

@@ -14,7 +14,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const JOIN_WAIT: Duration = Duration::from_secs(30);
 
 /// Interval between checks for a renewed kubeconfig.
-const KUBECONFIG_EVERY: Duration = Duration::from_secs(60);
+const KUBECONFIG_EVERY: Duration = Duration::from_secs(1);
 
 /// The retry state of a member's replacement.
 struct ReplacementRetry {

@@ -28,8 +28,6 @@ pub enum AgentError {
     OtherCluster { dir: PathBuf, cluster: String },
     #[error("{dir} has not joined a cluster; {HOW_TO_JOIN}")]
     NotJoined { dir: PathBuf },
-    #[error("{dir} was offline for too long: its certificate has expired; {HOW_TO_JOIN}")]
-    CertificateExpired { dir: PathBuf },
     /// The node's identity cannot be read, or no member has issued one.
     #[error(transparent)]
     Identity(Box<dyn std::error::Error + Send + Sync>),

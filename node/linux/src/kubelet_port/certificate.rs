@@ -15,26 +15,29 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
 
 pub(super) struct ServingCertificate {
-    /// PEM.
-    authority: String,
     state: Mutex<Issued>,
 }
 
 struct Issued {
+    /// The CAs (PEM) that sign the certificates of clients.
+    authority: String,
     acceptor: Option<TlsAcceptor>,
     renew_at: rt::Instant,
 }
 
 impl ServingCertificate {
     pub(super) fn new(authority: String) -> Self {
-        Self { authority, state: Mutex::new(Issued { acceptor: None, renew_at: rt::now() }) }
+        Self { state: Mutex::new(Issued { authority, acceptor: None, renew_at: rt::now() }) }
     }
 
     /// Returns `None` until the leader has signed a first certificate.
     pub(super) async fn acceptor(&self, leader: &Leader, address: IpAddr) -> Option<TlsAcceptor> {
         let mut state = self.state.lock().await;
+        if let Some(authority) = leader.authority().filter(|new| *new != state.authority) {
+            *state = Issued { authority, acceptor: None, renew_at: rt::now() };
+        }
         if state.renew_at <= rt::now() {
-            let pause = match self.request(leader, address).await {
+            let pause = match Self::request(leader, &state.authority, address).await {
                 Ok(config) => {
                     state.acceptor = Some(Arc::new(config).into());
                     KUBELET_CERTIFICATE_AGE
@@ -54,8 +57,8 @@ impl ServingCertificate {
     }
 
     async fn request(
-        &self,
         leader: &Leader,
+        authority: &str,
         address: IpAddr,
     ) -> Result<ServerConfig, Box<dyn Error + Send + Sync>> {
         let key = Key::generate()?;
@@ -66,9 +69,12 @@ impl ServingCertificate {
 
         let provider = Arc::new(crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(self.authority.as_bytes())?)?;
+        for root in CertificateDer::pem_slice_iter(authority.as_bytes()) {
+            roots.add(root?)?;
+        }
         let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
+        let chain =
+            CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<_, _>>()?;
         Ok(ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(clients.allow_unauthenticated().build()?)

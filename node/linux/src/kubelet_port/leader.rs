@@ -6,17 +6,29 @@ use link::session::Session;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Default)]
-pub(super) struct Leader(Mutex<Option<Session>>);
+pub(super) struct Leader {
+    session: Mutex<Option<Session>>,
+    /// The CAs (PEM) that a leader has last named.
+    authority: Mutex<Option<String>>,
+}
 
 impl Leader {
     pub(super) fn set(&self, session: Session) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
+        *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
+    }
+
+    pub(super) fn set_authority(&self, authority: String) {
+        *self.authority.lock().unwrap_or_else(PoisonError::into_inner) = Some(authority);
+    }
+
+    pub(super) fn authority(&self) -> Option<String> {
+        self.authority.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// # Errors
     /// If there is no session, or the leader refuses the request or does not answer in time.
     pub(super) async fn ask(&self, request: &PortRequest) -> Result<PortResponse, LinkError> {
-        let session = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let session = self.session.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let session = session.ok_or_else(|| LinkError::Closed("no leader has answered".into()))?;
         let asking = async {
             let (mut sender, mut receiver) = session.open().await?;

@@ -1,6 +1,7 @@
 //! Stores the node's name, certificate, key and member addresses. Files are replaced atomically and
 //! have mode 0600.
-use link::authority::{Identity, Key};
+use link::authority::{AuthorityPin, Identity, Key, fingerprint, pins};
+use link::error::LinkError;
 use serde::{Deserialize, Serialize};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -16,7 +17,7 @@ const JOINING: &str = "joining.key";
 pub struct NodeIdentity {
     pub node: String,
     pub cluster: String,
-    /// In PEM, like the node's certificate and key below: the CA's certificate.
+    /// In PEM, like the node's certificate and key below: the trusted CAs, the newest first.
     pub authority: String,
     pub certificate: String,
     pub key: String,
@@ -24,6 +25,48 @@ pub struct NodeIdentity {
     pub members: Vec<String>,
     /// The `--runtime` choice at the time of joining. `purge` opens the same runtime.
     pub runtime: String,
+    /// The fingerprints of the CAs that the node has trusted before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<String>,
+}
+
+/// Why a file of the identity cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    #[error("{path}: {source}")]
+    File { path: PathBuf, source: std::io::Error },
+    #[error("{path}: {source}; delete it")]
+    Damaged { path: PathBuf, source: LinkError },
+    #[error(transparent)]
+    NoKey(#[from] LinkError),
+}
+
+/// Where a node keeps its identity.
+pub trait IdentityStore: Send + Sync {
+    /// Replaces the identity atomically and durably.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    fn save(&self, identity: &NodeIdentity) -> Result<(), IdentityError>;
+    /// Loads or creates the key for joining. Retries must use the same key, because a token admits
+    /// only one.
+    ///
+    /// # Errors
+    /// If the key cannot be read or stored.
+    fn joining_key(&self) -> Result<Key, IdentityError>;
+}
+
+/// The files in an agent's directory.
+pub struct IdentityFiles(pub PathBuf);
+
+impl IdentityStore for IdentityFiles {
+    fn save(&self, identity: &NodeIdentity) -> Result<(), IdentityError> {
+        identity.write(&self.0)
+    }
+
+    fn joining_key(&self) -> Result<Key, IdentityError> {
+        joining_key(&self.0)
+    }
 }
 
 impl NodeIdentity {
@@ -34,6 +77,19 @@ impl NodeIdentity {
             certificate_pem: self.certificate.clone(),
             key_pem: self.key.clone(),
         }
+    }
+
+    /// Whether the node trusts this CA, or has trusted it.
+    #[must_use]
+    pub fn knows(&self, pin: &AuthorityPin) -> bool {
+        pins(&self.authority).contains(pin) || self.retired.contains(&fingerprint(pin))
+    }
+
+    /// The value of `retired` when the node trusts the CAs of `authority` (PEM).
+    pub(super) fn retired_with(&self, authority: &str) -> Vec<String> {
+        let trusted = pins(authority);
+        let dropped = pins(&self.authority).into_iter().filter(|pin| !trusted.contains(pin));
+        self.retired.iter().cloned().chain(dropped.map(|pin| fingerprint(&pin))).collect()
     }
 
     /// Reads the identity in `dir`; `None` if the node has not joined.
@@ -56,43 +112,34 @@ impl NodeIdentity {
         serde_json::from_slice(&text).map(Some).map_err(damaged)
     }
 
-    /// # Errors
-    /// If the directory cannot be written.
-    pub(crate) fn write(&self, dir: &Path) -> Result<(), String> {
-        let text = serde_json::to_vec_pretty(self).map_err(|error| error.to_string())?;
+    fn write(&self, dir: &Path) -> Result<(), IdentityError> {
+        let text = serde_json::to_vec_pretty(self).expect("strings are valid JSON");
         write(dir, FILE, &text)?;
         // The joining key is now in `agent.json`, or belongs to a certificate that has been
         // renewed.
         match std::fs::remove_file(dir.join(JOINING)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(format!("{}: {error}", dir.join(JOINING).display()))
+                Err(IdentityError::File { path: dir.join(JOINING), source: error })
             }
             _ => Ok(()),
         }
     }
 }
 
-/// Loads or creates the key for joining. Retries must use the same key, because a token admits only
-/// one.
-///
-/// # Errors
-/// If the key cannot be read or stored.
-pub(crate) fn joining_key(dir: &Path) -> Result<Key, String> {
+fn joining_key(dir: &Path) -> Result<Key, IdentityError> {
     let path = dir.join(JOINING);
     match std::fs::read_to_string(&path) {
-        Ok(pem) => {
-            Key::of_pem(&pem).map_err(|error| format!("{}: {error}; delete it", path.display()))
-        }
+        Ok(pem) => Key::of_pem(&pem).map_err(|source| IdentityError::Damaged { path, source }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let key = Key::generate().map_err(|error| error.to_string())?;
+            let key = Key::generate()?;
             write(dir, JOINING, key.private_pem.as_bytes())?;
             Ok(key)
         }
-        Err(error) => Err(format!("{}: {error}", path.display())),
+        Err(source) => Err(IdentityError::File { path, source }),
     }
 }
 
-fn write(dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
+fn write(dir: &Path, name: &str, text: &[u8]) -> Result<(), IdentityError> {
     let (temporary, path): (PathBuf, PathBuf) =
         (dir.join(format!("{name}.coming")), dir.join(name));
     let write = || {
@@ -104,7 +151,8 @@ fn write(dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
             .open(&temporary)?;
         file.write_all(text)?;
         file.sync_all()?;
-        std::fs::rename(&temporary, &path)
+        std::fs::rename(&temporary, &path)?;
+        std::fs::File::open(dir)?.sync_all()
     };
-    write().map_err(|error| format!("{}: {error}", path.display()))
+    write().map_err(|source| IdentityError::File { path, source })
 }

@@ -1,37 +1,41 @@
-//! Obtains the node's certificate with a join token and renews it over the session. If the Node
-//! object was deleted, the agent joins again once, provided that it was started with an unused
-//! token.
-use super::identity::{NodeIdentity, joining_key};
-use crate::limits::{CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
-use link::authority::Key;
+//! Obtains the node's certificate with a join token and renews it over the session, also after it
+//! has expired. It follows a rotation of the CA. If the Node object was deleted, the agent joins
+//! again once, provided that it was started with an unused token.
+use super::identity::{IdentityStore, NodeIdentity};
+use crate::limits::{CERTIFICATE_ASK_AGAIN, CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
+use link::authority::{Key, fingerprint, pin};
 use link::error::LinkError;
 use link::frame::FrameError;
 use link::join::join;
-use link::message::{RenewalRequest, RenewalResponse};
-use link::quic::Endpoint;
+use link::message::{NodeTrust, RenewalRequest, RenewalResponse};
 use link::renewal::node_is_due;
 use link::session::Session;
+use link::sessions::Sessions;
 use link::token::{Role, Token};
-use std::path::{Path, PathBuf};
+use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Joins with the token and stores the new identity in `dir`.
+/// Joins with the token and saves the new identity. `before` is the node's earlier identity in this
+/// cluster.
 ///
 /// # Errors
 /// One line that tells the operator what to fix.
 pub async fn join_cluster(
-    dir: &Path,
+    store: &dyn IdentityStore,
     node: &str,
     members: &[String],
     token: &Token,
     runtime: &str,
+    before: Option<&NodeIdentity>,
 ) -> Result<NodeIdentity, String> {
-    let key = joining_key(dir)?;
+    let key = store.joining_key().map_err(|error| error.to_string())?;
     let joined =
         join(members, token, Role::Node, node, &key).await.map_err(|error| error.to_string())?;
     let mut all = members.to_vec();
     all.extend(joined.members.into_iter().filter(|member| !members.contains(member)));
+    let retired = before.map(|before| before.retired_with(&joined.identity.authority_pem));
     let identity = NodeIdentity {
         node: node.to_owned(),
         cluster: joined.cluster,
@@ -40,15 +44,24 @@ pub async fn join_cluster(
         key: joined.identity.key_pem,
         members: all,
         runtime: runtime.to_owned(),
+        retired: retired.unwrap_or_default(),
     };
-    identity.write(dir)?;
+    store.save(&identity).map_err(|error| error.to_string())?;
     Ok(identity)
+}
+
+/// What the leader has said about the cluster's CA.
+pub(crate) struct ClusterTrust {
+    /// The trusted CAs (PEM).
+    pub(crate) authority: String,
+    /// The text with which the tokens of the newest key begin.
+    pub(crate) token_header: String,
 }
 
 /// Renews the node's certificate while a session lasts.
 pub struct Renewal {
-    dir: PathBuf,
-    endpoint: Endpoint,
+    store: Arc<dyn IdentityStore>,
+    sessions: Arc<dyn Sessions>,
     state: Mutex<RenewalState>,
 }
 
@@ -58,83 +71,125 @@ struct RenewalState {
     token: Option<String>,
     /// The deletion of the Node object has been logged.
     deleted: bool,
+    /// The last `ClusterTrust::token_header` that was passed on.
+    token_header: Option<String>,
 }
 
 impl Renewal {
     pub fn new(
-        dir: &Path,
-        endpoint: Endpoint,
+        store: Arc<dyn IdentityStore>,
+        sessions: Arc<dyn Sessions>,
         identity: NodeIdentity,
         token: Option<String>,
     ) -> Self {
-        Self {
-            dir: dir.to_owned(),
-            endpoint,
-            state: Mutex::new(RenewalState { identity, token, deleted: false }),
-        }
+        let state = RenewalState { identity, token, deleted: false, token_header: None };
+        Self { store, sessions, state: Mutex::new(state) }
     }
 
-    /// Checks the certificate periodically until the session ends.
-    pub(crate) async fn run(self: std::sync::Arc<Self>, session: Session) {
+    /// Checks the certificate periodically until the session ends. `members` are link addresses.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        session: Session,
+        members: Vec<String>,
+        on_trust: impl Fn(ClusterTrust) + Send + Sync,
+    ) {
         let mut wait = CERTIFICATE_ASK_FIRST;
         while rt::timeout(wait, session.closed()).await.is_none() {
-            wait = match self.check(&session).await {
+            wait = match self.check(&session, &members, &on_trust).await {
                 Ok(wait) => wait,
                 Err(error) => {
-                    tracing::warn!(error, "renewing the node's certificate failed; will retry");
-                    CERTIFICATE_ASK_EVERY
+                    tracing::warn!(%error, "renewing the node's certificate failed; will retry");
+                    CERTIFICATE_ASK_AGAIN
                 }
             };
         }
     }
 
-    /// Checks the certificate and renews it if it is due. Returns the time until the next
+    /// Renews the certificate if it is due or the CAs have changed. Returns the time until the next
     /// check.
-    async fn check(&self, session: &Session) -> Result<Duration, String> {
-        let mut state = self.state.lock().await;
-        let due = node_is_due(&state.identity.certificate, rt::wall());
-        let key = due.then(Key::generate).transpose().map_err(|error| error.to_string())?;
-        match request_certificate(session, key.as_ref()).await.map_err(|error| error.to_string())? {
-            RenewalResponse::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),
-            RenewalResponse::Current => {}
-            RenewalResponse::Renewed { certificate } => {
-                let Some(key) = key else {
-                    return Err("the member sent a certificate that was not requested".into());
-                };
-                let identity =
-                    NodeIdentity { certificate, key: key.private_pem, ..state.identity.clone() };
-                self.endpoint.renew(&identity.identity()).map_err(|error| error.to_string())?;
-                identity.write(&self.dir)?;
-                state.identity = identity;
-                tracing::info!("renewed the node's certificate");
+    async fn check(
+        &self,
+        session: &Session,
+        members: &[String],
+        on_trust: &(impl Fn(ClusterTrust) + Sync),
+    ) -> Result<Duration, Box<dyn Error + Send + Sync>> {
+        let state = &mut *self.state.lock().await;
+        let mut due = node_is_due(&state.identity.certificate, rt::wall());
+        let (key, certificate, trust) = loop {
+            let key = due.then(|| Key::generate_like(&state.identity.key)).transpose()?;
+            match request_certificate(session, key.as_ref(), state).await? {
+                RenewalResponse::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),
+                RenewalResponse::Deleted => {
+                    self.rejoin(state, session, members).await;
+                    return Ok(CERTIFICATE_ASK_EVERY);
+                }
+                RenewalResponse::Current => break (key, None, None),
+                RenewalResponse::Renewed { certificate } => break (key, Some(certificate), None),
+                // New CAs are saved only together with a certificate from the newest.
+                RenewalResponse::Checked { authority, .. }
+                    if !due && authority != state.identity.authority =>
+                {
+                    due = true;
+                }
+                RenewalResponse::Checked { certificate, authority, token_header } => {
+                    break (key, certificate, Some(ClusterTrust { authority, token_header }));
+                }
             }
-            RenewalResponse::Deleted => {
-                self.rejoin(&mut state, session).await;
-                return Ok(CERTIFICATE_ASK_EVERY);
-            }
+        };
+        if let (Some(key), Some(certificate)) = (key, certificate) {
+            let authority = trust.as_ref().map(|trust| trust.authority.clone());
+            self.replace(&mut state.identity, key, certificate, authority)?;
         }
         state.token = None;
         state.deleted = false;
-        Ok(CERTIFICATE_ASK_EVERY)
+
+        if let Some(trust) = trust {
+            let before = state.token_header.replace(trust.token_header.clone());
+            let is_rotating = link::authority::pins(&trust.authority).len() > 1;
+            on_trust(trust);
+            if is_rotating && before != state.token_header {
+                // The next request tells the leader that the node no longer needs the old CA.
+                return Ok(CERTIFICATE_ASK_FIRST);
+            }
+        }
+        // A new certificate is due if this machine's clock and the leader's differ.
+        let due = node_is_due(&state.identity.certificate, rt::wall());
+        Ok(if due { CERTIFICATE_ASK_AGAIN } else { CERTIFICATE_ASK_EVERY })
+    }
+
+    fn replace(
+        &self,
+        identity: &mut NodeIdentity,
+        key: Key,
+        certificate: String,
+        authority: Option<String>,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let authority = authority.unwrap_or_else(|| identity.authority.clone());
+        let newest = pin(&authority)?;
+        if newest != pin(&identity.authority)? && identity.knows(&newest) {
+            return Err("the leader does not have the newest certificate authority yet".into());
+        }
+
+        let retired = identity.retired_with(&authority);
+        let key = key.private_pem;
+        let renewed = NodeIdentity { authority, certificate, key, retired, ..identity.clone() };
+        // First, because it refuses an unusable certificate.
+        self.sessions.renew(&renewed.identity())?;
+        self.store.save(&renewed)?;
+        *identity = renewed;
+        tracing::info!("renewed the node's certificate");
+        Ok(())
     }
 
     /// Joins again after the Node object was deleted, if there is an unused token.
-    async fn rejoin(&self, state: &mut RenewalState, session: &Session) {
+    async fn rejoin(&self, state: &mut RenewalState, session: &Session, members: &[String]) {
         let node = state.identity.node.clone();
         if let Some(token) = state.token.take().and_then(|token| Token::parse(&token).ok()) {
-            let joined = join_cluster(
-                &self.dir,
-                &node,
-                &state.identity.members,
-                &token,
-                &state.identity.runtime,
-            )
-            .await;
+            let (runtime, before) = (&state.identity.runtime, Some(&state.identity));
+            let joined = join_cluster(&*self.store, &node, members, &token, runtime, before).await;
             match joined.and_then(|identity| {
-                self.endpoint
-                    .renew(&identity.identity())
-                    .map_err(|error| error.to_string())
-                    .map(|()| identity)
+                let renewed = self.sessions.renew(&identity.identity());
+                renewed.map_err(|error| error.to_string()).map(|()| identity)
             }) {
                 Ok(identity) => {
                     state.identity = identity;
@@ -159,10 +214,13 @@ impl Renewal {
 async fn request_certificate(
     session: &Session,
     key: Option<&Key>,
+    state: &RenewalState,
 ) -> Result<RenewalResponse, LinkError> {
     let garbage =
         |error: serde_json::Error| LinkError::Frame(FrameError::Malformed(error.to_string()));
-    let request = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
+    let authority = fingerprint(&pin(&state.identity.authority)?);
+    let trust = Some(NodeTrust { authority, token_header: state.token_header.clone() });
+    let request = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()), trust };
     let answer = session.call(&serde_json::to_vec(&request).map_err(garbage)?).await?;
     serde_json::from_slice(&answer).map_err(garbage)
 }

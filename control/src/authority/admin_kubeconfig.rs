@@ -3,13 +3,12 @@
 use crate::directory::Directory;
 use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig};
-use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, KUBECONFIG_POLL, SETUP_RETRY_PAUSE};
-use crate::stop::Stop;
+use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, SETUP_RETRY_PAUSE};
 use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
 use consensus::{Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject, Identity};
-use link::renewal::expires;
+use link::renewal::{Validity, is_signed_by, validity};
 use model::revision::Millis;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +17,6 @@ const USER: &str = "kubernetes-admin";
 
 pub(crate) struct AdminKubeconfig {
     directory: Directory,
-    authority: Arc<Authority>,
     cluster: Arc<str>,
     /// Where clients reach the API: `https://host:port`.
     server: String,
@@ -28,7 +26,6 @@ impl AdminKubeconfig {
     /// `address` is the address to which the API server is bound.
     pub(crate) fn new(
         directory: &Directory,
-        authority: &Arc<Authority>,
         cluster: &Arc<str>,
         info: &MemberInfo,
         address: SocketAddr,
@@ -41,59 +38,59 @@ impl AdminKubeconfig {
             }
             _ => format!("https://{}", info.api),
         };
-        Self {
-            directory: directory.clone(),
-            authority: authority.clone(),
-            cluster: cluster.clone(),
-            server,
-        }
+        Self { directory: directory.clone(), cluster: cluster.clone(), server }
     }
 
-    fn text(&self, identity: &Identity) -> String {
-        kubeconfig(&self.cluster, &self.server, USER, identity)
+    fn text(&self, authority: &Authority, certificate_pem: String, key_pem: String) -> String {
+        let identity =
+            Identity { authority_pem: authority.published_pem(), certificate_pem, key_pem };
+        kubeconfig(&self.cluster, &self.server, USER, &identity)
     }
 
-    /// Whether the file exists, matches this member and does not expire soon.
-    fn is_valid(&self, now: Millis) -> Result<bool, ControlError> {
-        let Some(old) = self.directory.kubeconfig()? else { return Ok(false) };
-        let Some((certificate_pem, key_pem)) = certificate(&old) else { return Ok(false) };
-        let left = expires(&certificate_pem).map_or(0, |end| end.0.saturating_sub(now.0));
-        let authority_pem = self.authority.certificate_pem().to_owned();
-        let same = self.text(&Identity { authority_pem, certificate_pem, key_pem }) == old;
-        Ok(same && u128::from(left) > KUBECONFIG_LEFT_MIN.as_millis())
+    /// The validity of the file's certificate; `None` unless the file matches this member and its
+    /// CA, is valid at `now` and does not expire soon.
+    fn usable(&self, authority: &Authority, now: Millis) -> Result<Option<Validity>, ControlError> {
+        let Some(old) = self.directory.kubeconfig()? else { return Ok(None) };
+        let Some((certificate_pem, key_pem)) = certificate(&old) else { return Ok(None) };
+        let valid =
+            validity(&certificate_pem).filter(|valid| valid.lasts(now, KUBECONFIG_LEFT_MIN));
+        let fits = is_signed_by(&certificate_pem, authority.certificate_pem())
+            && self.text(authority, certificate_pem, key_pem) == old;
+        Ok(if fits { valid } else { None })
     }
 
-    /// Writes the file unless it is still valid.
-    fn ensure(&self, now: Millis) -> Result<(), ControlError> {
-        if self.is_valid(now)? {
-            return Ok(());
+    /// Writes the file unless it is still usable.
+    pub(crate) fn ensure(
+        &self,
+        authority: &Authority,
+        now: Millis,
+    ) -> Result<Validity, ControlError> {
+        if let Some(valid) = self.usable(authority, now)? {
+            return Ok(valid);
         }
         let holder =
             CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
-        self.directory.save_kubeconfig(&self.text(&self.authority.issue(&holder, now)?))
+        let own = authority.issue(&holder, now)?;
+        let valid = validity(&own.certificate_pem).expect("an issued certificate can be read");
+        self.directory.save_kubeconfig(&self.text(authority, own.certificate_pem, own.key_pem))?;
+        Ok(valid)
     }
 
     /// Writes the file at startup. First waits, with a timeout, for the administrators' role
     /// binding, without which the file grants no access.
-    pub(crate) async fn begin(&self, member: &Member, now: Millis) -> Result<(), ControlError> {
+    pub(crate) async fn begin(
+        &self,
+        member: &Member,
+        authority: &Authority,
+    ) -> Result<(), ControlError> {
         let began = rt::now();
-        while !self.is_valid(now)?
+        while self.usable(authority, rt::wall())?.is_none()
             && !has_administrators(&member.view())
             && rt::now().since(began) < ADMINISTRATORS_MAX
         {
             rt::sleep(SETUP_RETRY_PAUSE / 10).await;
         }
-        self.ensure(now)
-    }
-
-    /// Renews the file before it expires, until `stop`.
-    pub(crate) async fn run(self, stop: Stop) {
-        while !stop.stopping() {
-            if let Err(error) = self.ensure(rt::wall()) {
-                tracing::warn!(%error, "cannot renew admin.kubeconfig, will retry");
-            }
-            stop.unless(rt::sleep(KUBECONFIG_POLL)).await;
-        }
+        self.ensure(authority, rt::wall()).map(drop)
     }
 }
 
@@ -115,9 +112,8 @@ mod tests {
         };
         let address = "10.0.0.1:6443".parse().expect("an address");
         let keep = |api: &str, days: u64| {
-            let own =
-                AdminKubeconfig::new(&directory, &authority, &"c1".into(), &info(api), address);
-            own.ensure(Millis(now.0 + days * 86_400_000)).expect("writes");
+            let own = AdminKubeconfig::new(&directory, &"c1".into(), &info(api), address);
+            own.ensure(&authority, Millis(now.0 + days * 86_400_000)).expect("writes");
             directory.kubeconfig().expect("reads").expect("a file")
         };
         let first = keep("10.0.0.1:6443", 0);
@@ -125,6 +121,7 @@ mod tests {
         assert_eq!(keep("10.0.0.1:6443", 19), first, "the second start writes no other");
         let renewed = keep("10.0.0.1:6443", 21);
         assert_ne!(renewed, first, "it ends soon");
+        assert_ne!(keep("10.0.0.1:6443", 0), renewed, "it is not valid yet");
         let moved = keep("10.0.0.2:0", 21);
         assert!(moved.contains("server: https://10.0.0.2:6443"), "the API is elsewhere");
         let (certificate, _) = certificate(&moved).expect("a certificate");

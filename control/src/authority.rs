@@ -1,0 +1,127 @@
+//! A member's view of the cluster's CA, which a rotation replaces while the member runs.
+//!
+//! The log holds the CA's public parts, and the new key encrypted for each member (`record`). The
+//! operator writes each step of a rotation in one command (`rotation`), and each member follows
+//! (`keeper`).
+pub(crate) mod admin_kubeconfig;
+pub(crate) mod keeper;
+mod record;
+pub(crate) mod rotation;
+pub(crate) mod serving;
+
+use crate::authentication;
+use crate::error::ControlError;
+use crate::limits::OLD_REQUESTS_GRACE;
+use apiserver::authentication::signer::Signer;
+use link::authority::Authority;
+use link::sealing::SealingKey;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+
+/// The annotation in which the leader records that a node uses a new CA, by its fingerprint.
+pub(crate) const NODE_AUTHORITY: &str = "rutter.dev/authority";
+
+/// Where a member keeps its keys. Each write is atomic and durable.
+pub trait AuthorityStore: Send + Sync {
+    /// # Errors
+    /// If it cannot be written.
+    fn save_authority(&self, authority: &Authority) -> Result<(), ControlError>;
+    /// # Errors
+    /// If they cannot be read.
+    fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError>;
+    /// # Errors
+    /// If they cannot be written.
+    fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError>;
+}
+
+/// The keys for which a new CA's key is encrypted.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct MemberKeys {
+    own: SealingKey,
+    /// The first public key that was seen for each member id. A holder of the CA's key can pose as
+    /// a member and change the log, but not this.
+    known: BTreeMap<u64, String>,
+}
+
+/// The CA that a member uses now. Clones share it.
+#[derive(Clone)]
+pub struct CurrentAuthority(Arc<(Mutex<Held>, Notify)>);
+
+struct Held {
+    authority: Arc<Authority>,
+    signer: Arc<Signer>,
+    /// When the CA last changed in this process.
+    changed: Option<rt::Instant>,
+    known: BTreeMap<u64, String>,
+}
+
+impl CurrentAuthority {
+    #[must_use]
+    pub fn new(authority: Arc<Authority>) -> Self {
+        let signer = authentication::signer(&authority);
+        let held = Held { authority, signer, changed: None, known: BTreeMap::new() };
+        Self(Arc::new((Mutex::new(held), Notify::new())))
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[must_use]
+    pub fn get(&self) -> Arc<Authority> {
+        self.held().authority.clone()
+    }
+
+    /// The CA, and the signer of service account tokens that is derived from it.
+    pub(crate) fn with_signer(&self) -> (Arc<Authority>, Arc<Signer>) {
+        let held = self.held();
+        (held.authority.clone(), held.signer.clone())
+    }
+
+    /// The CA, for a request that leads to its key: a member's token, a join, a backup.
+    ///
+    /// # Errors
+    /// During a rotation, because the request may come from a holder of the old key.
+    pub fn exportable(&self) -> Result<Arc<Authority>, RotationInProgress> {
+        let held = self.held();
+        let is_recent = held.changed.is_some_and(|at| rt::now().since(at) < OLD_REQUESTS_GRACE);
+        if held.authority.previous().is_some() || is_recent {
+            return Err(RotationInProgress);
+        }
+        Ok(held.authority.clone())
+    }
+
+    fn set(&self, authority: Arc<Authority>) {
+        let signer = authentication::signer(&authority);
+        let mut held = self.held();
+        if held.authority.previous().is_some() {
+            held.changed = Some(rt::now());
+        }
+        held.authority = authority;
+        held.signer = signer;
+        drop(held);
+        self.0.1.notify_waiters();
+    }
+
+    /// Waits until the CA satisfies `wanted`.
+    pub(crate) async fn until(&self, wanted: impl Fn(&Arc<Authority>) -> bool) {
+        loop {
+            // A `Notified` receives `notify_waiters` from its creation, so no change is missed.
+            let changed = self.0.1.notified();
+            if wanted(&self.get()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// The CA's key is not handed out now.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "the certificate authority is being rotated, so its key goes to nobody new; try again after \
+     `rutter authority finish`"
+)]
+pub struct RotationInProgress;

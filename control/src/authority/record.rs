@@ -1,0 +1,126 @@
+//! The object `authority` of the reserved resource: what the log says about the cluster's CA.
+use crate::submit::{Actor, command};
+use api::status::Status;
+use consensus::Member;
+use link::authority::{Authority, Lineage};
+use link::sealing::SealingKey;
+use model::cluster;
+use model::command::Outcome;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use store::view::View;
+
+const NAME: &str = "authority";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Record {
+    /// The newest CA (PEM); `None` until the first one is rotated or extended.
+    pub(super) certificate: Option<String>,
+    pub(super) lineage: Lineage,
+    /// During a rotation: the new key, encrypted for each member id.
+    pub(super) sealed: BTreeMap<u64, String>,
+    pub(super) members: BTreeMap<u64, MemberRecord>,
+}
+
+/// What a member has recorded about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MemberRecord {
+    /// The public part of its `SealingKey`.
+    pub(super) key: String,
+    /// The last step of a rotation that it has saved.
+    pub(super) step: u64,
+}
+
+/// The record is ahead of this member, which cannot obtain the key.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the log names a certificate authority whose key this member does not have")]
+pub(super) struct MissingKey;
+
+impl Record {
+    /// Only members write the object, so one that does not parse counts as absent.
+    pub(super) fn read(view: &View) -> Self {
+        let object = view.cluster_object(NAME);
+        object.and_then(|object| serde_json::from_slice(&object.bytes).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn describe(&mut self, authority: &Authority, lineage: Lineage) {
+        self.certificate = Some(authority.certificate_pem().to_owned());
+        self.lineage = lineage;
+    }
+
+    /// The CA that member `id` must use in place of `own`; `None` if it is not behind. A view can
+    /// be older than a member's files: while the member starts, and after a recovery.
+    pub(super) fn successor_of(
+        &self,
+        own: &Authority,
+        id: u64,
+        key: &SealingKey,
+    ) -> Result<Option<Authority>, MissingKey> {
+        let (known, lineage) = (own.lineage(), self.lineage.clone());
+        let Some(certificate) = &self.certificate else { return Ok(None) };
+        let is_extended = lineage.extended.is_some() && known.extended.is_none();
+        if certificate == own.certificate_pem() {
+            let is_newer = lineage.step > known.step || lineage.step == known.step && is_extended;
+            return Ok(is_newer.then(|| own.with_lineage(lineage)));
+        }
+        if lineage.step <= known.step {
+            return Ok(None);
+        }
+
+        let key = self.sealed.get(&id).and_then(|sealed| key.open(sealed)).ok_or(MissingKey)?;
+        let new = Authority::open(certificate, &key).map_err(|_| MissingKey)?;
+        Ok(Some(new.replacing(own, lineage)))
+    }
+
+    /// Replaces the record of `view`, which must be linearizable. Drops the entries of removed
+    /// members. Returns false if the record has changed meanwhile.
+    pub(super) async fn write(
+        mut self,
+        member: &Member,
+        view: &View,
+        by: Actor<'_>,
+        note: &str,
+    ) -> Result<bool, Status> {
+        let membership = member.members();
+        self.members.retain(|id, _| membership.iter().any(|entry| entry.info.id == *id));
+        let fields = serde_json::to_value(self).expect("strings and numbers are valid JSON");
+        let write = cluster::write(NAME, fields, view.cluster_object(NAME));
+        let write = write.map_err(|error| Status::internal(error.to_string()))?;
+
+        let outcome = command(member, by, view.revision(), note, vec![write]).await;
+        let outcome = outcome.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(matches!(outcome, Outcome::Done { .. }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use link::sealing::seal;
+    use model::revision::Millis;
+
+    #[test]
+    fn only_a_recipient_follows_a_rotation_and_nobody_follows_an_older_record() {
+        let old = Authority::generate("c", Millis(0)).expect("a CA");
+        let new = old.successor(1, Millis(0)).expect("a CA");
+        let (ours, theirs) = (SealingKey::generate(), SealingKey::generate());
+        let mut record = Record::default();
+        record.describe(&new, new.lineage().clone());
+        record.sealed.extend(seal(new.key_pem(), &ours.public().expect("a key")).map(|s| (1, s)));
+        let follow = |record: &Record, own: &Authority, key| {
+            record.successor_of(own, 1, key).map(|next| next.map(|next| next.to_json()))
+        };
+
+        assert_eq!(follow(&record, &old, &ours), Ok(Some(new.to_json())));
+        assert_eq!(follow(&record, &old, &theirs), Err(MissingKey), "the old key does not help");
+        assert_eq!(follow(&record, &new, &ours), Ok(None));
+
+        let mut ended = Record::default();
+        ended.describe(&new, new.finished_lineage(String::new()));
+        let finished = new.with_lineage(ended.lineage.clone());
+        assert_eq!(follow(&ended, &new, &ours), Ok(Some(finished.to_json())));
+        assert_eq!(follow(&ended, &old, &ours), Err(MissingKey));
+        assert_eq!(follow(&record, &finished, &ours), Ok(None));
+    }
+}

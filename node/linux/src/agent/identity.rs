@@ -1,0 +1,62 @@
+//! Finds the identity with which an agent starts: the saved one, or a new one for its token.
+use super::error::AgentError;
+use crate::state_file::DiskStateFile;
+use link::token::Token;
+use node::agent::{IdentityFiles, NodeIdentity, join_cluster};
+use node::state_file::StateFile as _;
+use std::path::Path;
+
+/// The flags that say how the node joins.
+pub(super) struct JoinFlags<'a> {
+    pub(super) name: &'a str,
+    pub(super) join: &'a [String],
+    pub(super) token: Option<&'a str>,
+    pub(super) runtime: String,
+}
+
+/// Loads the node's identity, whatever the clock says about its certificate. Joins if there is
+/// none, or if the token shows that the cluster's CA was replaced without this node.
+pub(super) async fn load_or_join(
+    flags: &JoinFlags<'_>,
+    dir: &Path,
+) -> Result<NodeIdentity, AgentError> {
+    let before = NodeIdentity::read(dir).map_err(|error| AgentError::Identity(error.into()))?;
+    let Some(mut identity) = before else {
+        let token = flags.token.ok_or(AgentError::NotJoined { dir: dir.to_owned() })?;
+        let token = Token::parse(token)?;
+        // The saved objects belong to an earlier identity, perhaps of another cluster.
+        DiskStateFile::new(dir).remove().await?;
+        return join(flags, dir, flags.join, &token, None).await;
+    };
+    if identity.node != flags.name {
+        let (owner, node) = (identity.node, flags.name.to_owned());
+        return Err(AgentError::OtherNode { dir: dir.to_owned(), owner, node });
+    }
+    for address in flags.join {
+        if !identity.members.contains(address) {
+            identity.members.push(address.clone());
+        }
+    }
+
+    let token = flags.token.map(Token::parse).transpose()?;
+    let Some(token) = token.filter(|token| !identity.knows(&token.pin)) else {
+        return Ok(identity);
+    };
+    let members = if flags.join.is_empty() { &identity.members } else { flags.join };
+    if link::join::cluster_of_token(members, &token).await.as_ref() != Ok(&identity.cluster) {
+        return Err(AgentError::OtherCluster { dir: dir.to_owned(), cluster: identity.cluster });
+    }
+    join(flags, dir, members, &token, Some(&identity)).await
+}
+
+async fn join(
+    flags: &JoinFlags<'_>,
+    dir: &Path,
+    members: &[String],
+    token: &Token,
+    before: Option<&NodeIdentity>,
+) -> Result<NodeIdentity, AgentError> {
+    let (files, runtime) = (IdentityFiles(dir.to_owned()), &flags.runtime);
+    let joined = join_cluster(&files, flags.name, members, token, runtime, before).await;
+    joined.map_err(|error| AgentError::Identity(error.into()))
+}

@@ -1,0 +1,300 @@
+//! The keys and certificates on the simulated machines, and the operator who rotates the CA.
+use super::Harness;
+use super::addresses::{CLIENTS, CLUSTER, link, name};
+use super::api_client::{ApiClient, ApiRequest};
+use crate::faults::{FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
+use crate::world::clock::Nanos;
+use crate::world::trace::Node;
+use api::kinds::core::service_account::ROOT_CA;
+use apiserver::authentication::agent::AgentCertificate;
+use control::authority::{AuthorityStore, MemberKeys};
+use control::error::ControlError;
+use link::authority::{Authority, CertificateSubject, Key};
+use link::error::LinkError;
+use link::peer::Peer;
+use link::renewal::{is_signed_by, validity};
+use link::sessions::Sessions;
+use node::agent::{IdentityError, IdentityStore, NodeIdentity, Renewal};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use store::view::View;
+
+const OPERATOR: Node = Node(CLIENTS + 97);
+const OPERATOR_PAUSE: Duration = Duration::from_millis(700);
+/// The minimum time between two new join tokens for the agent of a deleted Node.
+const REJOIN_INTERVAL: Nanos = 20_000_000_000;
+/// Simulated agents get their first certificate without a token.
+const JOIN: &str = "simulated@0";
+
+type OpenedMember = (Option<Arc<Authority>>, Arc<dyn Sessions>);
+
+/// The files of all machines. A write is atomic and durable.
+#[derive(Clone, Default)]
+pub(super) struct Certificates(Arc<Mutex<Files>>);
+
+#[derive(Default)]
+struct Files {
+    authorities: BTreeMap<Node, Arc<Authority>>,
+    member_keys: BTreeMap<Node, MemberKeys>,
+    identities: BTreeMap<Node, NodeIdentity>,
+    /// The rotations that faults have asked for, and those that have ended.
+    rotations: (u64, u64),
+    /// A power-off has let all certificates expire.
+    have_expired: bool,
+}
+
+/// The files of one machine.
+struct MachineFiles(Certificates, Node);
+
+impl Certificates {
+    fn lock(&self) -> MutexGuard<'_, Files> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn of_member(&self, member: Node) -> Arc<dyn AuthorityStore> {
+        Arc::new(MachineFiles(self.clone(), member))
+    }
+
+    /// Makes the agent start as if it had joined with a new token.
+    pub(super) fn forget_identity(&self, agent: Node) {
+        self.lock().identities.remove(&agent);
+    }
+
+    pub(super) fn record_expiry(&self) {
+        self.lock().have_expired = true;
+    }
+}
+
+impl AuthorityStore for MachineFiles {
+    fn save_authority(&self, authority: &Authority) -> Result<(), ControlError> {
+        self.0.lock().authorities.insert(self.1, Arc::new(authority.clone()));
+        Ok(())
+    }
+
+    fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError> {
+        Ok(self.0.lock().member_keys.get(&self.1).cloned())
+    }
+
+    fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError> {
+        self.0.lock().member_keys.insert(self.1, keys.clone());
+        Ok(())
+    }
+}
+
+impl IdentityStore for MachineFiles {
+    fn save(&self, identity: &NodeIdentity) -> Result<(), IdentityError> {
+        self.0.lock().identities.insert(self.1, identity.clone());
+        Ok(())
+    }
+
+    fn joining_key(&self) -> Result<Key, IdentityError> {
+        Err(LinkError::Token("simulated agents have none".into()).into())
+    }
+}
+
+impl Harness {
+    fn newest_authority(&self) -> Arc<Authority> {
+        let files = self.certificates.lock();
+        let newest = files.authorities.values().max_by_key(|one| one.lineage().step);
+        newest.unwrap_or(&self.authority).clone()
+    }
+
+    /// The CA with which a member starts, and its sessions. After a rotation has begun, a new
+    /// member gets the CA only by joining.
+    pub(super) fn open_member(&self, member: Node, peer: &Peer) -> Result<OpenedMember, LinkError> {
+        let sessions = self.sessions(member, peer, &link(member))?;
+        let files = self.certificates.lock();
+        if files.rotations.0 == 0 {
+            return Ok((Some(self.authority.clone()), sessions));
+        }
+        let saved = files.authorities.get(&member).cloned();
+        drop(files);
+
+        let signing = saved.clone().unwrap_or_else(|| self.newest_authority());
+        let subject = CertificateSubject::Member { name: name(member) };
+        sessions.renew(&signing.issue(&subject, rt::wall())?)?;
+        Ok((saved, sessions))
+    }
+
+    /// Saves the CA of a member that has joined.
+    pub(super) fn keep_authority(&self, member: Node, authority: Arc<Authority>) {
+        self.certificates.lock().authorities.entry(member).or_insert(authority);
+    }
+
+    /// Makes `sessions` use the agent's saved certificate, or a first one.
+    pub(super) fn renewal(&self, agent: Node, sessions: &Arc<dyn Sessions>) -> Renewal {
+        let node = self.node_name(agent);
+        let saved = self.certificates.lock().identities.get(&agent).cloned();
+        let identity = saved.filter(|saved| saved.node == node).unwrap_or_else(|| {
+            self.first_identity(node).expect("the simulated CA signs for every node")
+        });
+        self.certificates.lock().identities.insert(agent, identity.clone());
+        sessions.renew(&identity.identity()).expect("a saved identity is usable");
+        let files = Arc::new(MachineFiles(self.certificates.clone(), agent));
+        Renewal::new(files, sessions.clone(), identity, None)
+    }
+
+    fn first_identity(&self, node: String) -> Result<NodeIdentity, LinkError> {
+        let authority = self.newest_authority();
+        let key = Key::generate_like(authority.key_pem())?;
+        // The Node of a real cluster's backup stays with its join.
+        let backup = self.scenario.from.as_ref().map(|backup| backup.initial_state().view());
+        let known = backup.and_then(|view| view.get("nodes", "", &node).cloned());
+        let join = known.and_then(|known| AgentCertificate::for_node(&known).join);
+        let binding = AgentCertificate { join: join.or(Some(JOIN.into())), ..Default::default() };
+
+        let subject = CertificateSubject::NewNode { name: node.clone() };
+        Ok(NodeIdentity {
+            certificate: authority.sign_with(
+                &subject,
+                &binding.uris(),
+                &key.public_pem,
+                rt::wall(),
+            )?,
+            node,
+            cluster: CLUSTER.into(),
+            authority: authority.bundle_pem(),
+            key: key.private_pem,
+            members: Vec::new(),
+            runtime: String::new(),
+            retired: Vec::new(),
+        })
+    }
+
+    /// Restarts the agents of deleted Nodes, as if with a new join token. Only then do they
+    /// register again.
+    pub(super) fn rejoin_deleted_nodes(&self) {
+        let Some(view) = self.view() else { return };
+        let now = self.world.time();
+        for agent in self.hosts.keys().filter(|agent| self.needs_token(**agent, &view)) {
+            let mut inner = self.lock();
+            let soon = inner.rejoined_at.get(agent).is_some_and(|at| now < at + REJOIN_INTERVAL);
+            if soon || !inner.running.contains_key(agent) {
+                continue;
+            }
+            inner.rejoined_at.insert(*agent, now);
+            drop(inner);
+            self.kill(*agent, false);
+            self.certificates.forget_identity(*agent);
+            self.start(*agent);
+        }
+    }
+
+    fn needs_token(&self, agent: Node, view: &View) -> bool {
+        let Some(node) = view.get("nodes", "", &self.node_name(agent)) else { return true };
+        if self.lock().recovery.begun.is_none() {
+            return false;
+        }
+        // A recovery can bring back an earlier Node of this name.
+        let files = self.certificates.lock();
+        let saved = files.identities.get(&agent).map(|identity| identity.certificate.as_bytes());
+        let der = saved.and_then(|pem| CertificateDer::from_pem_slice(pem).ok());
+        let uid = der.and_then(|der| AgentCertificate::read(&der)?.uid);
+        uid.is_some_and(|uid| uid != node.uid.to_string())
+    }
+
+    /// Rotates the CA as an operator does, who repeats each command until it succeeds.
+    pub(super) fn begin_rotation(&self) {
+        // A recovery can return to the old CA, and every node then needs a new token.
+        let recovers = |step: &PlannedFault| {
+            ["lost-majority", "damaged-survivor", "restore"].contains(&step.fault.name)
+        };
+        if self.scenario.plan.iter().any(recovers) {
+            return;
+        }
+        {
+            let rotations = &mut self.certificates.lock().rotations;
+            if rotations.0 > rotations.1 {
+                return;
+            }
+            rotations.0 += 1;
+        }
+        let harness = self.clone();
+        self.world.spawn_on(OPERATOR, "rotation", async move {
+            let mut client = harness.api_client(OPERATOR);
+            let before = harness.newest_authority().lineage().step;
+            while harness.newest_authority().lineage().step < before + 2 {
+                harness.advance_rotation(&mut client, before).await;
+                rt::sleep(OPERATOR_PAUSE).await;
+            }
+            harness.certificates.lock().rotations.1 += 1;
+            *harness.lock().outcomes.entry("rotations finished").or_insert(0) += 1;
+        });
+    }
+
+    async fn advance_rotation(&self, client: &mut ApiClient, before: u64) {
+        // A lost member whose replacement has not joined.
+        let lost = {
+            let inner = self.lock();
+            let is_missing =
+                |lost: &Node| !inner.entered.contains(&Node(lost.0 + REPLACEMENT_OFFSET));
+            inner.lost.map(|(lost, _)| lost).filter(is_missing)
+        };
+        if self.newest_authority().lineage().step == before {
+            if lost.is_none() {
+                call(client, "POST", "authority/rotate", Value::Null).await;
+            }
+            return;
+        }
+        let Some(status) = call(client, "GET", "authority", Value::Null).await else { return };
+        let force = lost.is_some_and(|lost| status["lackingMembers"] == json!([name(lost)]))
+            && status["lackingNodes"] == json!([]);
+        call(client, "POST", "authority/finish", json!({"force": force})).await;
+    }
+
+    /// Checks that every rotation has ended, and that all machines and namespaces have only the
+    /// newest CA. After a long power-off, each node must have renewed its certificate.
+    pub(crate) fn check_certificates(&self, view: &View) -> Result<(), String> {
+        let (newest, members) = (self.newest_authority(), self.members());
+        let nodes: Vec<String> = self.existing_hosts().map(|(name, _)| name).collect();
+        let files = self.certificates.lock();
+        if files.rotations.0 > files.rotations.1 {
+            return Err(format!("a rotation is at step {}", newest.lineage().step));
+        }
+        if files.rotations.0 == 0 && !files.have_expired {
+            return Ok(());
+        }
+
+        let pem = newest.certificate_pem();
+        // A certificate from a time when all clocks were wrong is renewed only ten minutes later.
+        let must_renew = files.have_expired
+            && self.scenario.plan.iter().all(|step| step.fault.name != "wrong-clocks");
+        for member in members {
+            if files.authorities.get(&member).is_none_or(|own| own.bundle_pem() != pem) {
+                return Err(format!("member {} trusts another authority", name(member)));
+            }
+        }
+        for identity in files.identities.values().filter(|one| nodes.contains(&one.node)) {
+            let valid = validity(&identity.certificate);
+            if identity.authority != pem || !is_signed_by(&identity.certificate, pem) {
+                return Err(format!("node {} trusts another authority", identity.node));
+            }
+            if must_renew && valid.is_none_or(|valid| valid.ends <= rt::wall()) {
+                return Err(format!("node {} has not renewed its certificate", identity.node));
+            }
+        }
+        let mut maps = view.list("configmaps", None).filter(|map| &*map.key.name == ROOT_CA);
+        match maps.find(|map| map.value()["data"]["ca.crt"] != pem) {
+            Some(map) if files.rotations.0 > 0 => Err(format!("{} has another authority", map.key)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The answer if the call succeeds. Otherwise the next call goes to another member.
+async fn call(client: &mut ApiClient, method: &str, verb: &str, body: Value) -> Option<Value> {
+    let (method, path) = (method.into(), format!("/rutter/v1/{verb}"));
+    let content_type = "application/json".into();
+    let request = ApiRequest { method, path, content_type, body, ..ApiRequest::default() };
+    match client.bytes(&request).await {
+        Some((200 | 201, answer)) => serde_json::from_slice(&answer).ok(),
+        _ => {
+            client.turn();
+            None
+        }
+    }
+}
