@@ -123,7 +123,7 @@ pub(super) async fn refuse(
     let answering = async {
         if matches!(refusal, NodeRefusal::Deleted | NodeRefusal::Replaced) {
             sender.json(welcome).await?;
-            sender.json(&ToNode::Through { revision: 0 }).await?;
+            sender.json(&ToNode::Through { revision: 0, position: None }).await?;
         }
         let discarding = async {
             while receiver.frame().await?.is_some() {}
