@@ -126,6 +126,11 @@ fn emit(
     if level == Level::None {
         return;
     }
+    // The bodies of a request about Secrets have their values, and the file is not encrypted.
+    let is_secret = context.target.as_ref().is_some_and(|target| {
+        target.group.is_empty() && crate::encryption::applies_to(&target.resource)
+    });
+    let level = if is_secret { Level::Metadata } else { level };
     let annotations = context.admission.annotations();
     let mut event = AuditEvent::new(context, stage, level, code);
     for (key, value) in &annotations {
@@ -138,6 +143,10 @@ fn emit(
     }
     if let Some((media, bytes)) = response_body {
         copy_status(&mut event, code, media, bytes);
+    }
+    if let Some(status) = event.response_status.as_mut().filter(|_| is_secret) {
+        // The error about an invalid patch quotes the whole object.
+        status.status_fields.retain(|field, _| matches!(*field, "status" | "reason"));
     }
     if level >= Level::Request && stage != Stage::RequestReceived {
         event.request_object = object(&mut event, context.content_type(), &context.body);

@@ -7,6 +7,7 @@ pub mod authorization;
 pub mod bootstrap;
 pub mod discovery;
 mod encoding;
+pub mod encryption;
 pub mod extension;
 mod filters;
 mod handlers;

@@ -232,3 +232,9 @@ pub const AGGREGATED_CHECK_STAGGER: Duration = Duration::from_millis(250);
 pub const AGGREGATED_DELETIONS_MAX: usize = 8;
 /// In a webhook's patch with more operations, the one that fails is not searched for.
 pub const NAMED_OPERATIONS_MAX: usize = 256;
+/// How long the write of a Secret waits for the encryption key.
+pub const KEY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How often it looks whether the cluster has got its first key.
+pub const KEY_POLL: Duration = Duration::from_millis(20);
+/// Decrypted Secrets that stay in memory although no request uses them.
+pub const OPENED_SECRETS_KEPT: usize = 16;

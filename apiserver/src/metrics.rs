@@ -1,5 +1,6 @@
 //! Request counters and latency histograms, with kube-apiserver's metric names.
 pub mod flow_control;
+pub(crate) mod monitored;
 pub mod page;
 
 use crate::limits::METRIC_SHARDS;

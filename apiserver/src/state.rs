@@ -12,6 +12,7 @@ use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
 use crate::discovery::catalog::{Catalog, CatalogCache};
+use crate::encryption::Keys;
 use crate::extension::aggregation::identity::FrontProxy;
 use crate::extension::aggregation::routes::{RouteCache, Routes};
 use crate::extension::client::ExtensionClient;
@@ -20,7 +21,7 @@ use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
 use crate::filters::priority_and_fairness::FlowControl;
 use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, TURN, WATCH_SHARDS, WATCHES_MAX};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, monitored};
 use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::state::metrics_source::MetricsSource;
 use crate::state::nodes::Nodes;
@@ -44,6 +45,9 @@ use tokio::sync::Notify;
 /// Clients cannot choose watch ids, so the hasher needs no random keys.
 type WatchIdHasher = BuildHasherDefault<DefaultHasher>;
 
+/// The resource of each open watch, and its `WatchGuard::is_sending`.
+type OpenWatches = DashMap<u64, (Arc<str>, Arc<AtomicBool>), WatchIdHasher>;
+
 /// The dependencies of an API server.
 #[derive(Clone)]
 pub struct ServerConfig {
@@ -61,6 +65,8 @@ pub struct ServerConfig {
     pub authentication: AuthenticationConfig,
     /// `None`: no audit log. The Raft log still records the author of each write.
     pub audit: Option<AuditConfig>,
+    /// The keys that encrypt Secrets.
+    pub keys: Keys,
     /// Open connections, which clients share fairly.
     pub connections_max: usize,
     /// Open watches, which clients share fairly.
@@ -80,6 +86,7 @@ impl ServerConfig {
             metrics: None,
             authentication: AuthenticationConfig::default(),
             audit: None,
+            keys: Keys::default(),
             connections_max: CONNECTIONS_MAX,
             watches_max: WATCHES_MAX,
         }
@@ -99,8 +106,8 @@ pub(crate) struct ServerState {
     pub expressions: ExpressionThreads,
     pub flows: FlowControl,
     pub conversions: ConversionCache,
-    /// The resource of each open watch.
-    watches: DashMap<u64, Arc<str>, WatchIdHasher>,
+    watches: Arc<OpenWatches>,
+    _metrics: rt::monitor::Registration,
     watch_slots: Slots<Holder>,
     pub encoded_events: EncodedEventCache,
     watch_ids: AtomicU64,
@@ -124,8 +131,23 @@ impl ServerState {
             front_proxy: front_proxy.clone(),
             withdrawn: Vec::new(),
         });
+        let watches = OpenWatches::with_hasher_and_shard_amount(Default::default(), WATCH_SHARDS);
+        let watches = Arc::new(watches);
+        let open = watches.clone();
+        let _metrics = config.member.monitor().register(move |report| {
+            let blocked = open.iter().filter(|watch| watch.1.load(Ordering::Relaxed));
+            report.count(&monitored::WATCHES_BLOCKED, &[], blocked.count() as u64);
+            report.declare(&monitored::WEBHOOK_DURATION);
+            report.declare(&monitored::WEBHOOK_FAILED_OPEN);
+            report.declare(&monitored::WEBHOOK_REJECTIONS);
+        });
         Self {
-            authenticators: TokenAuthenticators::new(member, keys.clone(), authentication),
+            authenticators: TokenAuthenticators::new(
+                member,
+                keys.clone(),
+                authentication,
+                &config.keys,
+            ),
             keys,
             watch_slots: Slots::new(config.watches_max),
             config,
@@ -137,7 +159,8 @@ impl ServerState {
             expressions: ExpressionThreads::default(),
             flows: FlowControl::default(),
             conversions: ConversionCache::default(),
-            watches: DashMap::with_hasher_and_shard_amount(WatchIdHasher::default(), WATCH_SHARDS),
+            watches,
+            _metrics,
             encoded_events: EncodedEventCache::default(),
             watch_ids: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
@@ -218,16 +241,17 @@ impl ServerState {
             return Err(status);
         };
         let id = self.watch_ids.fetch_add(1, Ordering::Relaxed);
-        self.watches.insert(id, resource);
-        Ok(WatchGuard { state: self.clone(), id, slot })
+        let is_sending = Arc::new(AtomicBool::new(false));
+        self.watches.insert(id, (resource, is_sending.clone()));
+        Ok(WatchGuard { state: self.clone(), id, slot, is_sending })
     }
 
     /// Open watches by resource.
     #[must_use]
     pub(crate) fn open_watches(&self) -> BTreeMap<Arc<str>, u64> {
         let mut counts = BTreeMap::new();
-        for entry in &self.watches {
-            *counts.entry(entry.value().clone()).or_insert(0) += 1;
+        for entry in self.watches.iter() {
+            *counts.entry(entry.0.clone()).or_insert(0) += 1;
         }
         counts
     }
@@ -261,6 +285,8 @@ pub(crate) struct WatchGuard {
     id: u64,
     /// The watch must end if another client takes it.
     pub slot: Slot<Holder>,
+    /// The connection has taken a chunk, and has not asked for the next one.
+    pub is_sending: Arc<AtomicBool>,
 }
 
 impl Drop for WatchGuard {

@@ -10,6 +10,7 @@ pub mod deletion;
 pub mod managed_fields;
 pub mod patch;
 pub mod quota;
+mod secrets;
 pub mod submit;
 pub mod subresource;
 mod validation;
@@ -181,7 +182,8 @@ pub async fn guaranteed_update(
         admission::check_attempt(request, number)?;
         let (view, current) = read_current(request, number).await?;
         request.check_definition(&view)?;
-        let current = conversion::object(request, current).await?;
+        let current =
+            conversion::object(request, request.state.config.keys.open(&current)?).await?;
         let mut old = crate::encoding::object::value(request, &current);
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change.

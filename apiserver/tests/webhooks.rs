@@ -1,5 +1,6 @@
 //! Admission webhooks. Each webhook is a function behind a fake `ExtensionClient`; `transport`
 //! tests the real one.
+mod encryption;
 mod failures;
 mod mutation;
 mod requests;
@@ -68,6 +69,7 @@ impl Sink for Outside {
 struct Cluster {
     api: ApiServer,
     member: Member,
+    keys: apiserver::encryption::Keys,
     outside: Arc<Outside>,
 }
 
@@ -77,13 +79,15 @@ impl Cluster {
         let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
             rules: [{level: Request, verbs: [create]}, {level: Metadata}]";
         let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
+        let keys = apiserver::encryption::Keys::default();
         let api = ApiServer::new(ServerConfig {
+            keys: keys.clone(),
             extensions: outside.clone(),
             audit: Some(AuditConfig { policy, sink: outside.clone() }),
             ..ServerConfig::new(member.clone())
         });
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
-        Self { api, member, outside }
+        Self { api, member, keys, outside }
     }
 
     /// Registers the webhook `NAME.example.com`, whose `response` is what `respond` returns for the

@@ -15,6 +15,7 @@ pub(crate) mod node;
 pub(crate) mod purge;
 pub(crate) mod recover;
 pub(crate) mod replay;
+pub(crate) mod secrets;
 pub(crate) mod simulate;
 pub(crate) mod status;
 pub(crate) mod token;

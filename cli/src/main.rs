@@ -52,6 +52,9 @@ enum Command {
     ///
     /// If the cluster is degraded, it says what to do and exits with 5.
     Status(cluster::ClusterFlags),
+    /// Rotates and forgets the keys that encrypt Secrets.
+    #[command(subcommand)]
+    Secrets(commands::secrets::SecretsCommand),
     /// Prints the cluster's log: who changed what, and why.
     Log(log::Log),
     /// Explains why a pod runs on its node, or what would have to change for it to run:
@@ -200,6 +203,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Image(image) => image::run(image, cli.output),
         Command::Status(cluster) => status::run(cluster, cli.output).await,
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
+        Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,
         Command::Log(log) => log::run(log, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,

@@ -19,6 +19,7 @@ use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{
     CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, NODE_PROVISION_MAX, SETUP_RETRY_PAUSE,
 };
+use crate::metrics::{CLOUD_ERRORS, MACHINES_MISSING};
 use crate::operator::join_tokens;
 use crate::stop::Stop;
 use crate::submit::{self, Actor};
@@ -84,6 +85,7 @@ impl CloudManager {
                     stop.unless(self.announce()).await;
                 }
                 stop.unless(rt::race(self.observe(term), self.scale(term))).await;
+                self.member.monitor().series(&MACHINES_MISSING, &[]).set(0);
             }
         }
     }
@@ -96,6 +98,8 @@ impl CloudManager {
     async fn observe(&self, term: u64) {
         let (mut observer, mut calls) = (Observer::default(), Calls::default());
         let (mut wanted, mut is_outdated) = (Vec::new(), true);
+        let errors = self.member.monitor().series(&CLOUD_ERRORS, &[]);
+        let missing = self.member.monitor().series(&MACHINES_MISSING, &[]);
         while self.is_active(term) {
             is_outdated |= observer.follow(&self.member.view());
             // The view must be newer than the lists. Otherwise something that a newer leader has
@@ -117,7 +121,9 @@ impl CloudManager {
             for finished in finished {
                 // A call that has succeeded must not start again if the next plan fails.
                 wanted.retain(|call| call.subject() != finished.call.subject());
+                errors.add(matches!(finished.result, Err(CallError::Cloud(_))).into());
                 observer.record(context(&view, self.member.now()), finished, &mut events);
+                missing.set(observer.machines_missing());
                 is_outdated = true;
             }
             self.submit(term, OBSERVER_AGENT, &view, events).await;

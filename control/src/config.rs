@@ -27,6 +27,8 @@ pub struct Config {
     pub issuers: Option<PathBuf>,
     /// The kubeconfig of a token authentication webhook.
     pub webhook: Option<PathBuf>,
+    /// An EncryptionConfiguration file. `None`: the members make and share their own keys.
+    pub encryption_provider_config: Option<PathBuf>,
     /// The cloud provider.
     pub cloud: Option<crate::cloud::grpc::CloudEndpoint>,
     /// The parts that the member turns off for the whole cluster when it starts.

@@ -3,6 +3,7 @@
 pub(crate) mod recovery;
 
 use crate::authority::{AuthorityStore, MemberKeys};
+use crate::encryption::key_store::{KEY_FILE, KeyFile};
 use crate::error::ControlError;
 use link::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use model::cluster::Format;
@@ -99,6 +100,16 @@ const AUTHORITIES: &str = "authority.json";
 const MEMBER_KEYS: &str = "member-keys.json";
 const JOINING: &str = "joining.json";
 const KUBECONFIG: &str = "admin.kubeconfig";
+
+impl KeyFile for Directory {
+    fn read(&self) -> Result<Option<String>, ControlError> {
+        self.read(KEY_FILE)
+    }
+
+    fn write(&self, text: Option<&str>) -> Result<(), ControlError> {
+        text.map_or_else(|| self.remove(KEY_FILE), |text| self.write(KEY_FILE, text))
+    }
+}
 
 impl Directory {
     /// Opens the directory, creating it if necessary.
@@ -254,7 +265,7 @@ impl Directory {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
         self.remove_folder("log")?;
         self.remove_folder("state")?;
-        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, IDENTITY]
+        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, IDENTITY]
             .into_iter()
             .try_for_each(|name| self.remove(name))
     }

@@ -19,6 +19,12 @@ pub enum ControlError {
     /// The audit policy or the audit log cannot be opened.
     #[error("audit: {}: {why}", path.display())]
     Audit { path: PathBuf, why: String },
+    /// The member's own file of encryption keys is damaged.
+    #[error("encryption.yaml is damaged: {0}")]
+    KeyFile(apiserver::encryption::config::ConfigError),
+    /// The operator's file of encryption keys is unreadable or invalid.
+    #[error("--encryption-provider-config {}: {why}", path.display())]
+    ProviderConfig { path: PathBuf, why: String },
     /// The log cannot be opened or has failed.
     #[error("{0}")]
     Log(String),
@@ -95,6 +101,9 @@ impl ControlError {
                 "check the directory's permissions and free disk space, then start it again"
                     .to_owned()
             }
+            Self::KeyFile(_) => "restore it from a backup; or move it away if other members run, \
+                which then send the keys"
+                .to_owned(),
             Self::JoinRefused(_) => {
                 "start it again with --join and a valid token: it then requests a new member ID"
                     .to_owned()

@@ -207,3 +207,15 @@ pub(crate) const RESERVE_PARTS: u64 = 32;
 pub(crate) const RESERVE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// How long a member that stops waits for its last checkpoint.
 pub(crate) const STOP_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Encryption keys that are not forgotten.
+pub(crate) const KEYS_MAX: usize = 256;
+/// Keys in a member's file, with those of rotations that did not complete.
+pub(crate) const KEYS_HELD_MAX: usize = 1_024;
+/// The ids of forgotten keys that the log keeps for members that return.
+pub(crate) const KEYS_FORGOTTEN_MAX: usize = 4_096;
+/// Bounds of the pause before a failed step of encryption is repeated.
+pub(crate) const ENCRYPTION_RETRY_MIN: Duration = Duration::from_millis(50);
+pub(crate) const ENCRYPTION_RETRY_MAX: Duration = Duration::from_secs(30);
+/// The Secrets that the leader rewrites at once, by number and by bytes.
+pub(crate) const REWRITE_SECRETS: usize = 256;
+pub(crate) const REWRITE_BYTES: usize = 1024 * 1024;

@@ -1,6 +1,7 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
 use crate::authority::CurrentAuthority;
+use crate::encryption::Encryption;
 use crate::format;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
@@ -34,6 +35,7 @@ use store::view::View;
 pub struct LinkServer {
     pub member: Member,
     pub cluster: Arc<str>,
+    pub encryption: Encryption,
     node_services: Arc<OnceLock<NodeServices>>,
     /// The sessions of peers without a certificate, by address.
     joins: Slots<Option<IpAddr>>,
@@ -74,6 +76,7 @@ fn is_open_to_all(request: &MemberRequest) -> bool {
             | MemberRequest::Status
             | MemberRequest::Recovered { .. }
             | MemberRequest::Clock
+            | MemberRequest::Keys(_)
     )
 }
 
@@ -101,9 +104,10 @@ fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
 
 impl LinkServer {
     #[must_use]
-    pub fn new(member: Member, cluster: &str) -> Self {
+    pub fn new(member: Member, cluster: &str, encryption: Encryption) -> Self {
         Self {
             member,
+            encryption,
             cluster: cluster.into(),
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
@@ -217,6 +221,7 @@ impl LinkServer {
                 crate::recovery::former_members::hear(&self.member, from, generation);
                 MemberResponse::Status(Box::new(self.status()))
             }
+            MemberRequest::Keys(request) => self.encryption.serve(from, request).await,
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
             MemberRequest::Usage(subjects) => {
                 MemberResponse::Usage(self.node_services()?.nodes.samples_as_leader(&subjects))
@@ -290,6 +295,11 @@ impl LinkServer {
             {
                 return MemberResponse::Retry { why: why.to_string() };
             }
+        }
+        if let Err(why) = self.encryption.hand_over(&info).await {
+            return MemberResponse::Retry {
+                why: format!("cannot send the encryption keys: {why}"),
+            };
         }
         let change = async {
             match replaces {

@@ -7,6 +7,7 @@ use crate::cloud::grpc::GrpcCloud;
 use crate::cloud::provider::CloudProvider;
 use crate::config::{Config, StartMode};
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
+use crate::encryption::key_store::KeyStore;
 use crate::error::ControlError;
 use crate::limits::{
     DISK_SEGMENTS_MIN, HEALTH_POLL, KEPT_SEGMENTS_MIN, RESERVE_BYTES_MAX, RESERVE_PARTS,
@@ -51,6 +52,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         link::peer::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
         directory.check_not_recovering()?;
+        let keys = KeyStore::open(directory.clone(), config.encryption_provider_config.clone())?;
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
                 check_start_mode(config, &identity, &credentials)?;
@@ -104,6 +106,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             others,
             extensions: None,
             load_generator: config.load_generator,
+            keys,
         };
         let mut wired = match wire(parts).await {
             // A concurrent join won. This member has never acknowledged an entry, so it can start

@@ -40,6 +40,8 @@ pub enum MemberRequest {
     /// The cluster was recovered, so members of earlier generations are removed. Answered by
     /// `MemberResponse::Status`.
     Recovered { generation: u64 },
+    /// Exchanges encryption keys. Answered by `MemberResponse::Keys`.
+    Keys(KeyRequest),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ pub enum MemberResponse {
     Nodes(Vec<NodeSession>),
     /// The time that the member's own wall clock shows.
     Clock(Millis),
+    Keys(KeyResponse),
     /// `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
     /// One item for each subject; `None` if the member is not the leader.
@@ -68,6 +71,32 @@ pub enum MemberResponse {
     Retry {
         why: String,
     },
+}
+
+/// Gives keys to another member, and asks for keys. Members send it only in format 2.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct KeyRequest {
+    /// The keys that the receiver saves before it answers.
+    pub(crate) add: Vec<String>,
+    /// The ids of the keys that the sender lacks.
+    pub(crate) want: Vec<String>,
+}
+
+impl fmt::Debug for KeyRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyRequest").field("want", &self.want).finish_non_exhaustive()
+    }
+}
+
+/// The answer to a `KeyRequest`.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct KeyResponse {
+    /// The ids of the member's usable keys.
+    pub(crate) held: Vec<String>,
+    /// The id of the first key of its `--encryption-provider-config`.
+    pub(crate) provided: Option<String>,
+    /// Those of the wanted keys that are in its own file.
+    pub(crate) wanted: Vec<String>,
 }
 
 /// A member's role, progress and health.

@@ -13,6 +13,7 @@ mod report;
 mod requests;
 mod resume;
 mod routes;
+mod secrets;
 mod sessions;
 mod stream_relay;
 mod tokens;
@@ -35,6 +36,7 @@ use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::authentication::agent::NodeRefusal;
 use apiserver::authentication::signer::Signer;
+use apiserver::encryption::Keys;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::{Member, Watch};
@@ -53,6 +55,7 @@ use requests::NodeRequests;
 use routes::{ROUTES, RouteCache};
 use rt::fair::Slots;
 use rt::race;
+use secrets::SecretFeed;
 use sessions::SessionTable;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -84,6 +87,7 @@ pub struct Nodes {
     /// The CA that renews node certificates; `None` disables renewal.
     authority: Option<CurrentAuthority>,
     access: Arc<OnceLock<NodeAccess>>,
+    keys: Keys,
 }
 
 impl Nodes {
@@ -101,6 +105,7 @@ impl Nodes {
             signer,
             authority: None,
             access: Arc::default(),
+            keys: Keys::default(),
         }
     }
 
@@ -113,6 +118,12 @@ impl Nodes {
     /// Closes the sessions of all nodes, which then connect again.
     pub(crate) fn close_sessions(&self, reason: &str) {
         self.table.close_all(reason);
+    }
+
+    /// Sets the keys that open the Secrets which nodes receive.
+    #[must_use]
+    pub fn opening(self, keys: Keys) -> Self {
+        Self { keys, ..self }
     }
 
     /// Starts to review the clients of the nodes' kubelet ports.
@@ -334,9 +345,12 @@ impl Nodes {
         watches.follow(&self.member, policies.resources(), view.revision())?;
         let position = resume::position(&self.member, view.index());
         drop(view);
+        let mut secrets = SecretFeed::new(&self.keys);
+        secrets.open(&mut updates).await;
         enqueue_updates(outbox, features, updates).await?;
         let (mut through, mut sent_at) = (watches.through(), rt::now());
-        enqueue(outbox, json(&ToNode::Through { revision: through.0, position })?).await?;
+        enqueue(outbox, json(&ToNode::Through { revision: secrets.resumable(through), position })?)
+            .await?;
         let mut outdated = OutdatedAgent::detect(node, features);
         loop {
             if let Some(agent) = &mut outdated {
@@ -353,14 +367,22 @@ impl Nodes {
             watches.follow(&self.member, policies.resources(), view.revision())?;
             let index = view.index();
             drop(view);
+            if secrets.has_new_key() {
+                return Err(FeedError::Behind);
+            }
             let has_updates = !updates.is_empty();
+            secrets.open(&mut updates).await;
             enqueue_updates(outbox, features, updates).await?;
             if has_updates
                 || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN)
             {
                 (through, sent_at) = (watches.through(), rt::now());
                 let position = resume::position(&self.member, index);
-                enqueue(outbox, json(&ToNode::Through { revision: through.0, position })?).await?;
+                enqueue(
+                    outbox,
+                    json(&ToNode::Through { revision: secrets.resumable(through), position })?,
+                )
+                .await?;
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Implements the API server's administrative operations: status, join tokens, membership and the
 //! log. It queries other members over link.
-pub(crate) mod health;
+mod health;
 pub(crate) mod join_tokens;
 pub(crate) mod load_generator;
 pub(crate) mod member_changes;
@@ -95,6 +95,9 @@ impl Operator {
             }
             ("authority", false) | ("authority/rotate" | "authority/finish", true) => {
                 self.rotation(by, &operation).await.map(OperationOutput::Value)
+            }
+            (verb, change) if verb.starts_with("secrets") => {
+                self.link_server.encryption.call(by, verb, change).await.map(OperationOutput::Value)
             }
             ("log", false) => self.log(number("from"), number("to"), number("after")).await,
             ("decisions", false) => Ok(OperationOutput::Value(value(

@@ -12,6 +12,8 @@ use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
 use crate::controller_manager::reconciler::Reconciler;
 use crate::csr_signer::CsrSigner;
 use crate::directory::MemberIdentity;
+use crate::encryption::Encryption;
+use crate::encryption::key_store::KeyStore;
 use crate::error::ControlError;
 use crate::limits::{JOIN_TIMEOUT, SETUP_RETRY_PAUSE};
 use crate::link_server::{LinkServer, NodeServices};
@@ -62,6 +64,8 @@ pub struct MemberParts {
     pub extensions: Option<Arc<dyn ExtensionClient>>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
+    /// The keys that encrypt Secrets.
+    pub keys: KeyStore,
 }
 
 /// A member that has joined the cluster. The caller attaches a listener to its API server.
@@ -92,18 +96,15 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
-        let member = Member::start(Options {
-            info: info.clone(),
-            log,
-            disk,
-            checkpoints,
-            transport,
-            tuning,
-        })
-        .await?;
+        let options = Options { info: info.clone(), log, disk, checkpoints, transport, tuning };
+        let member = Member::start(options).await?;
         check_link_address(&member, &info)?;
-        let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
-        let link_server = LinkServer::new(member.clone(), &identity.cluster);
+        let keys = parts.keys.keys.clone();
+        let nodes =
+            Nodes::new(member.clone(), &identity.name, Some(peers.clone())).opening(keys.clone());
+        let encryption =
+            Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
+        let link_server = LinkServer::new(member.clone(), &identity.cluster, encryption);
         if let Some(authority) = &authority {
             link_server.open(&nodes, authority);
         }
@@ -141,6 +142,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             metrics: Some(metrics.clone()),
             audit,
             authentication: authentication::of(&cluster_keys, others),
+            keys,
             ..ServerConfig::new(member.clone())
         };
         let api = ApiServer::new(parts);
@@ -182,7 +184,8 @@ impl WiredMember {
             };
             self.tasks.push(rt::spawn("authority", keeper.run(stop.clone())));
         }
-        self.registrations.push(crate::operator::health::register_nodes(member));
+        self.tasks.push(rt::spawn("encryption", link_server.encryption.clone().run(stop.clone())));
+        self.registrations.push(crate::metrics::register(member));
         let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
             member: member.clone(),
             api: self.api.clone(),

@@ -25,6 +25,7 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         audit: None,
         issuers: None,
         webhook: None,
+        encryption_provider_config: None,
         cloud: None,
         disable: Vec::new(),
         load_generator: false,

@@ -9,6 +9,7 @@ mod cloud;
 pub(crate) mod convergence;
 mod fault_target;
 pub(crate) mod ingress;
+mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod recovery;
@@ -137,6 +138,8 @@ struct HarnessState {
     led: BTreeMap<Node, Option<u64>>,
     versions: Versions,
     recovery: recovery::RecoveryState,
+    /// The encryption keys of each member, as of its last start.
+    keys: BTreeMap<Node, control::encryption::key_store::KeyStore>,
 }
 
 struct RunningProcess {
@@ -362,6 +365,7 @@ impl Harness {
             return self.handle_damage(node, life, "undetected losses of synced data", error);
         }
         let (id, name) = (self.member_id(node), name(node));
+        let Some(keys) = self.open_keys(node, life, disk.clone()) else { return };
         let members = self.members().into_iter().map(link).collect();
         let identity = MemberIdentity {
             cluster: CLUSTER.into(),
@@ -393,6 +397,7 @@ impl Harness {
             others: Vec::new(),
             extensions: Some(Arc::new(self.webhooks.clone())),
             load_generator: false,
+            keys,
         };
         let mut wired = match wire(parts).await {
             Ok(wired) => wired,

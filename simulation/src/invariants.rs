@@ -45,6 +45,7 @@ mod recovery;
 mod resource_quota;
 mod revision_monotonic;
 mod rollout_surge;
+mod secrets_encrypted;
 mod state_machine_safety;
 mod stateful_set_identity;
 mod stateful_set_order;
@@ -246,6 +247,10 @@ pub const ALL: &[Invariant] = &[
     ),
     invariant!(ingress_hosts, "one namespace serves each host, and keeps it while it names it"),
     invariant!(authorization, "no request succeeds without a rule that authorizes it"),
+    invariant!(
+        secrets_encrypted,
+        "in format 2 no password is logged, each one reads back, and no Secret has a forgotten key"
+    ),
     invariant!(dry_run, "a dry run stores nothing"),
     invariant!(
         preemption,

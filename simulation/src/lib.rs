@@ -16,6 +16,7 @@ mod minimize;
 mod report;
 mod run;
 pub mod scenario;
+pub mod scrape;
 mod sweep;
 pub mod workloads;
 pub mod world;

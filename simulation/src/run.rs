@@ -29,7 +29,7 @@ use std::time::Duration;
 
 const SECOND: Nanos = 1_000_000_000;
 /// The limit of a run's virtual time, in addition to its fault phase.
-const RUN_MAX: Nanos = 3_600 * SECOND;
+pub(crate) const RUN_MAX: Nanos = 3_600 * SECOND;
 /// Time limits for forming and for converging. A container's restart backoff alone can take five
 /// minutes.
 const FORM_MAX: Duration = Duration::from_secs(120);
@@ -418,7 +418,7 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
 }
 
 /// Starts clients and watchers. Returns a counter of the clients that are still running.
-fn start_clients(
+pub(crate) fn start_clients(
     harness: &Harness,
     scenario: &Scenario,
     watches: &ApiWatches,
@@ -472,7 +472,7 @@ fn start_clients(
     working
 }
 
-fn schedule_faults(harness: &Harness, scenario: &Scenario) {
+pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
     let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
     for (number, step) in scenario.plan.iter().cloned().enumerate() {
         let (here, active) = (harness.clone(), active.clone());

@@ -22,6 +22,7 @@ pub(crate) mod network_policies;
 mod priorities;
 mod quotas;
 mod rollouts;
+pub(crate) mod secrets;
 mod stateful_sets;
 pub(crate) mod timers;
 mod verbs;
@@ -37,7 +38,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 25] = [
+pub const ALL: [&Workload; 26] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -63,6 +64,7 @@ pub const ALL: [&Workload; 25] = [
     &network_policies::WORKLOAD,
     &cloud::WORKLOAD,
     &webhooks::WORKLOAD,
+    &secrets::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

@@ -24,6 +24,7 @@ macro_rules! file_cases {
 mod backup;
 mod determinism;
 mod disks;
+mod fault_metrics;
 mod faults;
 mod injected_bugs;
 mod log;
@@ -31,6 +32,7 @@ mod log_size;
 mod member_equivalence;
 mod random;
 pub(crate) mod scenarios;
+mod secrets;
 pub(crate) mod seeds;
 
 /// Runs the seeds and asserts that all pass.

@@ -221,6 +221,7 @@ impl<'a> DynamicAdmission<'a> {
     fn context(&self) -> CallContext<'a> {
         let ResourceRequest { state, holder, origin, .. } = self.request;
         CallContext {
+            monitor: self.request.state.member().monitor(),
             client: &*state.config.extensions,
             all_calls: &state.admission.all_calls,
             holder,

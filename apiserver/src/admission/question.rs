@@ -1,6 +1,7 @@
 //! Runs the admission chain for the writes of controllers and nodes, which are not requests.
 use super::AdmissionChain;
 use crate::encoding::negotiation::ResponseFormat;
+use crate::encryption::{self, MissingKey};
 use crate::extension::conversion;
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
@@ -19,12 +20,56 @@ use api::user::UserInfo;
 use api::{kinds, validation};
 use model::answers::Action;
 use model::command::{Change, Condition, Write};
+use model::object::{Body, Object};
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
 /// See `ApiServer::review`.
 pub(crate) async fn review(
+    state: &Arc<ServerState>,
+    view: &View,
+    question: &Question,
+) -> Result<Review, Status> {
+    match question.old.as_ref().filter(|old| encryption::applies_to(&old.key.resource)) {
+        Some(old) => Box::pin(review_secret(state, view, question, old)).await,
+        None => review_plain(state, view, question).await,
+    }
+}
+
+/// Webhooks and policies see the open Secret. The answer enters the log, so it has no plain text.
+async fn review_secret(
+    state: &Arc<ServerState>,
+    view: &View,
+    question: &Question,
+    old: &Arc<Object>,
+) -> Result<Review, Status> {
+    let (keys, key) = (&state.config.keys, &question.key);
+    let open = |new: &Body| {
+        keys.open(&Arc::new(new.join(key.clone(), old.uid, old.created, old.revision)))
+    };
+    let new = question.new.as_ref().map(open).transpose()?.map(|new| new.body());
+    let opened = Question { old: Some(keys.open(old)?), new, ..question.clone() };
+    let mut review = review_plain(state, view, &opened).await.map_err(|mut status| {
+        status.message = format!(
+            "admission has refused to change {key} with code {}; its message is withheld, because \
+             it may quote the Secret: try the change with `kubectl --dry-run=server`",
+            status.code
+        );
+        status
+    })?;
+
+    if let (Some(object), Some(id)) = (&mut review.object, encryption::sealed_with(&old.bytes)) {
+        let missing = || MissingKey { id: id.to_owned(), secret: key.clone() };
+        let cipher = keys.get(id).ok_or_else(missing)?;
+        let sealed = kinds::body(&key.resource, object).and_then(|body| cipher.seal(key, &body));
+        let sealed = sealed.map_err(|error| Status::internal(error.to_string()))?;
+        *object = sealed.join(key.clone(), old.uid, old.created, old.revision).value();
+    }
+    Ok(review)
+}
+
+async fn review_plain(
     state: &Arc<ServerState>,
     view: &View,
     question: &Question,

@@ -7,6 +7,7 @@ use crate::filters::holder::Holder;
 use crate::limits::{
     WEBHOOK_CALLS_MAX, WEBHOOK_CALLS_RESERVED, WEBHOOK_REQUESTS_MAX, WEBHOOK_RESPONSE_BYTES_MAX,
 };
+use crate::metrics::monitored::{WEBHOOK_DURATION, WEBHOOK_FAILED_OPEN, WEBHOOK_REJECTIONS};
 use crate::request::admission_record::AdmissionRecord;
 use api::admission::attributes::Attributes;
 use api::admission::webhook::Webhook;
@@ -14,8 +15,10 @@ use api::status::Status;
 use api::typed::{FailurePolicy, SideEffectClass};
 use api::validation::names;
 use rt::fair::Slots;
+use rt::monitor::Monitor;
 use serde_json::Value;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// A webhook, and the calls to it that are open.
@@ -37,6 +40,7 @@ pub(super) struct CallContext<'a> {
     pub all_calls: &'a Semaphore,
     pub holder: &'a Holder,
     pub record: &'a AdmissionRecord,
+    pub monitor: &'a Monitor,
 }
 
 /// The result of a call that does not end the request.
@@ -78,7 +82,10 @@ impl WebhookCaller {
         }
 
         context.record.set_webhook_called();
-        let answer = match self.ask(context, attributes).await {
+        let began = rt::now();
+        let answer = self.ask(context, attributes).await;
+        self.count(context.monitor, answer.as_ref().ok(), rt::now().since(began));
+        let answer = match answer {
             Ok(answer) => answer,
             Err(reason) => return self.fail(shortened(&reason)),
         };
@@ -92,6 +99,24 @@ impl WebhookCaller {
             }
         }
         answer.denial.map_or(Ok(Verdict::Allowed { patch: answer.patch }), Err)
+    }
+
+    /// `answer` is `None` if the call has failed.
+    fn count(&self, monitor: &Monitor, answer: Option<&Answer>, took: Duration) {
+        let name = ("name", self.webhook.name.as_str());
+        let phase =
+            ("type", if matches!(self.phase, Phase::Mutating) { "admit" } else { "validate" });
+        monitor.series(&WEBHOOK_DURATION, &[name, phase]).observe(took);
+
+        let error = match answer {
+            Some(Answer { denial: None, .. }) => return,
+            Some(_) => "no_error",
+            None if self.webhook.failure_policy == FailurePolicy::Ignore => {
+                return monitor.series(&WEBHOOK_FAILED_OPEN, &[name, phase]).add(1);
+            }
+            None => "calling_webhook_error",
+        };
+        monitor.series(&WEBHOOK_REJECTIONS, &[("error_type", error), name, phase]).add(1);
     }
 
     fn fail(&self, error: &str) -> Result<Verdict, Status> {

@@ -3,6 +3,7 @@
 //!
 //! Rutter's join tokens have the same Secret names, but store only a hash and are not valid here.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
+use crate::encryption::Keys;
 use api::user::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,12 +20,13 @@ const GROUP: &str = "system:bootstrappers";
 
 pub struct BootstrapTokens {
     member: Member,
+    keys: Keys,
 }
 
 impl BootstrapTokens {
     #[must_use]
-    pub fn new(member: Member) -> Self {
-        Self { member }
+    pub fn new(member: Member, keys: Keys) -> Self {
+        Self { member, keys }
     }
 }
 
@@ -37,11 +39,12 @@ impl Authenticator for BootstrapTokens {
         let result = async move {
             let Some((id, secret)) = split_token(token) else { return Ok(None) };
             let now = self.member.now();
-            let mut user = check_secret(&self.member.view(), id, secret, now);
+            let mut user = check_secret(&self.member.view(), &self.keys, id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
                 // This follower may lag behind the member that created the token.
                 user = check_secret(
                     &*self.member.linearizable().await.map_err(|error| error.0)?,
+                    &self.keys,
                     id,
                     secret,
                     now,
@@ -61,9 +64,10 @@ fn split_token(token: &str) -> Option<(&str, &str)> {
     (id.len() == 6 && secret.len() == 16 && valid(id) && valid(secret)).then_some((id, secret))
 }
 
-fn check_secret(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
+fn check_secret(view: &View, keys: &Keys, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
     let object = view.get("secrets", NAMESPACE, &format!("bootstrap-token-{id}"))?;
-    let stored = object.value();
+    // Without its key the token cannot be checked, and is refused.
+    let stored = keys.open(object).ok()?.value();
     let data = |field: &str| {
         String::from_utf8(STANDARD.decode(stored["data"][field].as_str()?).ok()?).ok()
     };

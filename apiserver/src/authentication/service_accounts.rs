@@ -6,6 +6,7 @@ use super::cluster_keys::{ClusterKeys, SharedKeys};
 use super::jwt::Jwt;
 use super::signer::ISSUER;
 use super::token_cache::TokenCache;
+use crate::encryption::Keys;
 use crate::limits::{SIGNATURE_CACHE_TTL, TOKEN_LEEWAY};
 use api::user::UserInfo;
 use base64::Engine as _;
@@ -24,12 +25,14 @@ pub struct ServiceAccounts {
     keys: SharedKeys,
     /// Claims whose signature was checked, and the keys of that check.
     verified: TokenCache<(Arc<Claims>, Arc<ClusterKeys>)>,
+    /// The keys that open the Secret of a legacy token.
+    secrets: Keys,
 }
 
 impl ServiceAccounts {
     #[must_use]
-    pub fn new(member: Member, keys: SharedKeys) -> Self {
-        Self { member, keys, verified: TokenCache::default() }
+    pub fn new(member: Member, keys: SharedKeys, secrets: Keys) -> Self {
+        Self { member, keys, secrets, verified: TokenCache::default() }
     }
 
     /// Returns `Ok(None)` for a token of another issuer.
@@ -56,14 +59,15 @@ impl ServiceAccounts {
         let now = self.member.now();
         claims.check_validity_period(now)?;
         let valid_audiences = valid_audiences(&claims, requested)?;
-        let seen = match check_objects_exist(&self.member.view(), &claims, token, now) {
-            // This follower may lag behind the member that created the object.
-            Err(_) if self.member.leading().is_none() => {
-                let newest = self.member.linearizable().await.map_err(|error| error.0)?;
-                check_objects_exist(&newest, &claims, token, now)
-            }
-            seen => seen,
-        };
+        let seen =
+            match check_objects_exist(&self.member.view(), &self.secrets, &claims, token, now) {
+                // This follower may lag behind the member that created the object.
+                Err(_) if self.member.leading().is_none() => {
+                    let newest = self.member.linearizable().await.map_err(|error| error.0)?;
+                    check_objects_exist(&newest, &self.secrets, &claims, token, now)
+                }
+                seen => seen,
+            };
         seen.map(|()| Some(TokenInfo { user: user(&claims), audiences: valid_audiences }))
     }
 }
@@ -99,6 +103,7 @@ fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>,
 /// their deletion time plus leeway.
 fn check_objects_exist(
     view: &View,
+    keys: &Keys,
     claims: &Claims,
     token: &str,
     now: Millis,
@@ -132,7 +137,9 @@ fn check_objects_exist(
     };
     if let Some(secret) = &claims.secret {
         let found = bound("secrets", "secret", namespace, secret)?;
-        if claims.expires.is_none() && stored_token(&found.value()).as_deref() != Some(token) {
+        let stored =
+            || keys.open(found).map(|open| open.value()).map_err(|error| error.to_string());
+        if claims.expires.is_none() && stored_token(&stored()?).as_deref() != Some(token) {
             return Err("token does not match server's copy".into());
         }
     }

@@ -4,6 +4,7 @@ use super::bootstrap::BootstrapTokens;
 use super::cluster_keys::SharedKeys;
 use super::service_accounts::ServiceAccounts;
 use super::signer::{ISSUER, Signer};
+use crate::encryption::Keys;
 use consensus::Member;
 use std::sync::Arc;
 
@@ -33,9 +34,16 @@ pub(crate) struct TokenAuthenticators {
 
 impl TokenAuthenticators {
     #[must_use]
-    pub fn new(member: &Member, keys: SharedKeys, authentication: &AuthenticationConfig) -> Self {
-        let accounts: Arc<dyn Authenticator> = Arc::new(ServiceAccounts::new(member.clone(), keys));
-        let bootstrap: Arc<dyn Authenticator> = Arc::new(BootstrapTokens::new(member.clone()));
+    pub fn new(
+        member: &Member,
+        keys: SharedKeys,
+        authentication: &AuthenticationConfig,
+        secrets: &Keys,
+    ) -> Self {
+        let accounts: Arc<dyn Authenticator> =
+            Arc::new(ServiceAccounts::new(member.clone(), keys, secrets.clone()));
+        let bootstrap: Arc<dyn Authenticator> =
+            Arc::new(BootstrapTokens::new(member.clone(), secrets.clone()));
         Self {
             all: [accounts, bootstrap]
                 .into_iter()

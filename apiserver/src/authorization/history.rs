@@ -4,6 +4,7 @@
 //! only for revisions older than an hour. The values of old Secrets are hidden, and so are objects
 //! of an earlier namespace of the same name.
 use crate::authorization;
+use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
 use crate::request::info::{self, RequestInfo, Route};
@@ -17,7 +18,7 @@ use api::rbac::rule::Rule;
 use api::status::Status;
 use api::user::UserInfo;
 use hyper::Method;
-use model::object::{Object, Uid};
+use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -272,33 +273,63 @@ pub async fn watch_bounds(
     Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
 }
 
-/// Removes the values of old Secrets from responses.
-pub struct SecretRedactor {
-    /// The current view, if redaction applies. Secrets that are unchanged in it keep their values.
+/// Opens the Secrets of a response, and removes the values of old ones.
+pub struct SecretRedactor<'a> {
+    request: &'a ResourceRequest,
+    /// The current view, if the response has Secrets of an earlier one.
     present: Option<Arc<View>>,
+    /// The view is too old for values. Secrets that are unchanged since then keep theirs.
+    is_old: bool,
 }
 
-impl SecretRedactor {
+impl<'a> SecretRedactor<'a> {
     #[must_use]
-    pub fn of(request: &ResourceRequest, view: &View) -> Self {
+    pub fn of(request: &'a ResourceRequest, view: &View) -> Self {
         let present = request.state.member().view();
-        let old = &*request.kind.resource == SECRETS
-            && view.revision() < present.revision()
-            && view.revision() < revision_before(&request.state, SECRET_HISTORY);
-        Self { present: old.then_some(present) }
+        let is_past = &*request.kind.resource == SECRETS && view.revision() < present.revision();
+        let is_old = is_past && view.revision() < revision_before(&request.state, SECRET_HISTORY);
+        Self { request, present: is_past.then_some(present), is_old }
     }
 
     /// # Errors
-    /// 500 if the redacted Secret cannot be encoded, which would be a bug.
+    /// 503 if this member lacks the key of a current Secret. 410 if the key of a replaced one is
+    /// forgotten, so that a client lists again instead of using empty values.
     pub fn object(&self, object: &Arc<Object>) -> Result<Arc<Object>, Status> {
-        let Some(present) = &self.present else { return Ok(object.clone()) };
-        if present.get_key(&object.key).is_some_and(|now| now.revision == object.revision) {
-            return Ok(object.clone());
+        let opened = self.request.state.config.keys.open(object);
+        let is_current = |present: &Arc<View>| {
+            present.get_key(&object.key).is_some_and(|now| now.revision == object.revision)
+        };
+        if self.present.as_ref().is_none_or(is_current) {
+            return Ok(opened?);
         }
-        let body = api::kinds::body(&object.key.resource, &redact(object.value()));
-        let body = body.map_err(|reason| Status::internal(reason.to_string()))?;
-        Ok(Arc::new(body.join(object.key.clone(), object.uid, object.created, object.revision)))
+        match opened {
+            Ok(opened) if self.is_old => Ok(withheld(&opened)),
+            Ok(opened) => Ok(opened),
+            Err(_) if self.is_old || self.request.past.is_some() => Ok(withheld(object)),
+            Err(error) => Err(Status::new(410, "Expired", error.to_string())),
+        }
     }
+}
+
+/// An open or a sealed Secret without its values.
+pub(crate) fn withheld(secret: &Object) -> Arc<Object> {
+    let mut value = secret.value();
+    if encryption::sealed_with(&secret.bytes).is_some() {
+        encryption::key::erase(&secret.key, &mut value);
+    }
+    let encode = |value: &Value| Body::new(value, (*secret.facet).clone());
+    let mut value = redact(value);
+    // A Secret of the largest size has no room for the mark beside its other fields.
+    let body = encode(&value).or_else(|_| {
+        let (name, namespace) = (&*secret.key.name, &*secret.key.namespace);
+        value["metadata"] =
+            json!({"name": name, "namespace": namespace, "annotations": {WITHHELD: "true"}});
+        value["data"] = json!({});
+        value["type"] = Value::Null;
+        encode(&value)
+    });
+    let body = body.expect("a name and one annotation fit");
+    Arc::new(body.join(secret.key.clone(), secret.uid, secret.created, secret.revision))
 }
 
 /// A Secret with its keys and without its values.

@@ -37,6 +37,7 @@ use model::watch_event::{EventType, WatchEvent};
 use rt::fair::Slot;
 use rt::turns::Pace;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::watch::{Batch, RevisionTooOld};
 use tokio_tungstenite::tungstenite::Message;
@@ -78,6 +79,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         ]),
         waiting: Vec::new().into_iter(),
         unconverted: false,
+        is_encrypted: crate::encryption::applies_to(&request.kind.resource),
         last: None,
         finished: false,
         state,
@@ -86,7 +88,9 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
     // `unfold` moves its state several times per chunk, and a box is cheap to move.
     let chunks: Chunks =
         Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
+            stream.guard.is_sending.store(false, Ordering::Relaxed);
             let chunk = stream.next().await?;
+            stream.guard.is_sending.store(true, Ordering::Relaxed);
             Some((chunk, stream))
         }));
     if let Some(handshake) = handshake {
@@ -228,6 +232,8 @@ struct WatchStream {
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
     /// The objects of `waiting` have yet to pass the conversion webhook.
     unconverted: bool,
+    /// The objects of events must be opened.
+    is_encrypted: bool,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
     finished: bool,
@@ -359,23 +365,32 @@ impl WatchStream {
             }
             let now = self.selection.matches(&event.object);
             let before = || event.before.as_deref().filter(|before| self.selection.matches(before));
-            match event.event_type {
-                EventType::Added if now => chunk.add(self.encoder.event("ADDED", &event.object)),
-                EventType::Deleted if now => {
-                    chunk.add(self.encoder.event("DELETED", &event.object))
-                }
+            let left;
+            let (event_type, object) = match event.event_type {
+                EventType::Added if now => ("ADDED", &event.object),
+                EventType::Deleted if now => ("DELETED", &event.object),
                 EventType::Modified if now && (self.selection.is_all() || before().is_some()) => {
-                    chunk.add(self.encoder.event("MODIFIED", &event.object));
+                    ("MODIFIED", &event.object)
                 }
-                EventType::Modified if now => chunk.add(self.encoder.event("ADDED", &event.object)),
+                EventType::Modified if now => ("ADDED", &event.object),
                 // The object no longer matches: send its previous state as DELETED at this
                 // revision.
                 EventType::Modified => {
-                    if let Some(before) = before() {
-                        chunk.add(self.encoder.event("DELETED", &before.at(event.revision)));
-                    }
+                    let Some(before) = before() else { continue };
+                    left = Arc::new(before.at(event.revision));
+                    ("DELETED", &left)
                 }
-                EventType::Added | EventType::Deleted => {}
+                EventType::Added | EventType::Deleted => continue,
+            };
+            if !self.is_encrypted {
+                chunk.add(self.encoder.event(event_type, object));
+            } else if let Ok(opened) = self.state.config.keys.open(object) {
+                chunk.add(self.encoder.event(event_type, &opened));
+            } else {
+                // The key is forgotten, or has not arrived yet. A new list helps in both cases.
+                self.finished = true;
+                let too_old = RevisionTooOld { oldest: event.revision };
+                return self.encoder.error(chunk.buffer(), &expired(too_old));
             }
             if chunk.len() >= CHUNK_BYTES {
                 return;

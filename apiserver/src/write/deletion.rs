@@ -9,7 +9,7 @@ use crate::request::options::{
     DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision,
 };
 use crate::request::resource::ResourceRequest;
-use crate::write::commit;
+use crate::write::{commit, secrets};
 use api::admission::request::Operation;
 use api::kind::DeleteReturns;
 use api::kinds;
@@ -106,10 +106,17 @@ pub async fn plan(
     request: &ResourceRequest,
     view: &View,
     options: &DeleteOptions,
-    current: &Object,
+    current: &Arc<Object>,
 ) -> Result<DeleteOutcome, Status> {
     let strategy = &kinds::strategy(&request.kind).delete;
     request.check_definition(view)?;
+    let is_reviewed =
+        || AdmissionChain::of(request, view, Operation::Delete, false, None).is_dynamic();
+    let current = &match request.state.config.keys.open(current) {
+        // A Secret whose key is lost can still be deleted, unless a webhook or policy must see it.
+        Err(_) if !options.dry_run && !is_reviewed() => current.clone(),
+        opened => opened?,
+    };
     // Only metadata changes, so an object with a conversion webhook keeps its stored version.
     // Admission converts it for the webhooks and policies that need another.
     let old = match Converter::of(request) {
@@ -209,7 +216,7 @@ pub(super) async fn respond(
     removed: bool,
 ) -> Result<Response, Status> {
     if !removed {
-        let object = conversion::written(request, object.clone()).await?;
+        let object = conversion::written(request, secrets::shown(&request.state, object)).await?;
         return object::respond(request, pending_code(options), &object);
     }
     if request.kind.delete_returns == DeleteReturns::Object {

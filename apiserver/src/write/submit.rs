@@ -1,6 +1,7 @@
 //! Submits commands to the log and turns failures into a `Status`. The member retries while an
 //! outcome is unknown.
-use crate::limits::REVISION_WAIT_MAX;
+use super::secrets;
+use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
@@ -24,6 +25,34 @@ pub struct RefusedWrite {
 /// # Errors
 /// 503, 504 or 413 if there is no outcome.
 pub async fn submit(
+    request: &ResourceRequest,
+    read: Revision,
+    writes: Vec<Write>,
+) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
+    if crate::encryption::applies_to(&request.kind.resource) {
+        return Box::pin(submit_secrets(request, read, writes)).await;
+    }
+    submit_unchanged(request, read, writes).await
+}
+
+/// Seals the Secrets, again if the key changes meanwhile, and opens the results.
+async fn submit_secrets(
+    request: &ResourceRequest,
+    read: Revision,
+    writes: Vec<Write>,
+) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
+    let state = &request.state;
+    for _ in 0..WRITE_ATTEMPTS {
+        match submit_unchanged(request, read, secrets::seal_all(state, &writes).await?).await? {
+            Err(refused) if refused.write == writes.len() => {}
+            Err(refused) => return Ok(Err(refused)),
+            Ok(all) => return Ok(Ok(all.iter().map(|one| secrets::shown(state, one)).collect())),
+        }
+    }
+    Err(secrets::no_key("the encryption key keeps changing"))
+}
+
+async fn submit_unchanged(
     request: &ResourceRequest,
     read: Revision,
     writes: Vec<Write>,

@@ -106,7 +106,7 @@ async fn cluster(server: &WebhookServer, client_config: Value) -> Cluster {
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
     let fields = json!({"clientConfig": client_config, "rules": rules("configmaps")});
     configure(&api, VALIDATING, "hook", fields).await;
-    Cluster { api, member, outside: Arc::default() }
+    Cluster { api, member, keys: Default::default(), outside: Arc::default() }
 }
 
 /// The error of a create that asks the webhook; empty if it succeeds.

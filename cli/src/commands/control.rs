@@ -73,6 +73,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         audit: Some(flags.audit.file(&flags.dir)),
         issuers: flags.authentication.authentication_config.clone(),
         webhook: flags.authentication.authentication_token_webhook_config_file.clone(),
+        encryption_provider_config: flags.authentication.encryption_provider_config.clone(),
         cloud: flags.cloud.endpoint()?,
         disable: flags.parts.disable.clone(),
         load_generator: flags.load_generator,

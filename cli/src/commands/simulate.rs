@@ -120,7 +120,9 @@ impl Simulate {
             let unusable = |error| {
                 Failure::new(format!("{shown}: {error}"), "give the directory of another member")
             };
-            let backup = Backup::read(&log).map_err(unusable)?;
+            // Without the keys, the Secrets of the backup cannot be read.
+            let keys = std::fs::read_to_string(dir.join(control::encryption::key_store::KEY_FILE));
+            let backup = Backup::read(&log, keys.ok()).map_err(unusable)?;
             eprintln!("from {shown}: {backup}");
             settings = settings.from(backup);
         }

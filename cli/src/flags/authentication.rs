@@ -1,4 +1,4 @@
-//! The flags for external authenticators, with kube-apiserver's names and file formats.
+//! The flags for authenticators and encryption, with kube-apiserver's names and file formats.
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -9,6 +9,9 @@ pub(crate) struct AuthenticationFlags {
     /// Kubeconfig of a webhook that checks bearer tokens which no other authenticator accepts.
     #[arg(long, value_name = "FILE")]
     pub(crate) authentication_token_webhook_config_file: Option<PathBuf>,
+    /// EncryptionConfiguration with the keys for Secrets, instead of keys that the members make.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_provider_config: Option<PathBuf>,
 }
 
 impl AuthenticationFlags {
@@ -16,6 +19,7 @@ impl AuthenticationFlags {
     pub(crate) fn arguments(&self) -> Vec<String> {
         let flags = [
             ("--authentication-config", &self.authentication_config),
+            ("--encryption-provider-config", &self.encryption_provider_config),
             (
                 "--authentication-token-webhook-config-file",
                 &self.authentication_token_webhook_config_file,

@@ -27,7 +27,11 @@ impl Priority {
         }
 
         // Events share a command with the writes that they describe.
-        let writes = command.writes.iter().map(|write| (write, view.get_key(&write.key)));
+        let writes = command
+            .writes
+            .iter()
+            .filter(|write| write.change != Change::Check)
+            .map(|write| (write, view.get_key(&write.key)));
         let writes: Vec<_> = writes
             .filter(|(write, _)| &*write.key.resource != EVENTS || write.change == Change::Delete)
             .map(|(write, before)| (write, before.map(AsRef::as_ref)))

@@ -190,6 +190,11 @@ impl Instances {
         }
     }
 
+    /// The number of Nodes whose machine the last list lacks.
+    pub(super) fn absent(&self) -> u64 {
+        self.absent_since.len() as u64
+    }
+
     pub(super) fn created(&mut self, machine: Instance) {
         self.machines.insert(machine.node_name.clone(), machine);
     }

@@ -100,6 +100,10 @@ impl Observer {
         reads.chain(self.instances.evictions(view)).collect()
     }
 
+    pub(super) fn machines_missing(&self) -> u64 {
+        self.instances.absent()
+    }
+
     /// Takes note of a call's result. A failure adds an Event to `events`.
     pub(super) fn record(&mut self, context: Context<'_>, call: Finished, events: &mut Decision) {
         let Finished { call, began, ended, result } = call;

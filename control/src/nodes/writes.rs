@@ -142,6 +142,12 @@ impl ReportWriter {
 
     async fn record_event(&self, event: &RawValue) {
         let (node, event) = (self.node.as_str(), parsed(event));
+        if let Ok(event) = &event {
+            crate::metrics::count_event(
+                self.member.monitor(),
+                api::typed::core_v1::Event::new(event),
+            );
+        }
         let record = |view: &View| report::event(view, node, event.as_ref().map_err(Clone::clone)?);
         if let Err(error) = self.write(record).await {
             tracing::debug!(node, error, "cannot record an Event from a node; dropping it");

@@ -1,11 +1,6 @@
 //! Decides from the members' answers who leads, and whether the cluster is degraded.
-use crate::limits::NAMES_SHOWN_MAX;
 use crate::member_protocol::{MemberHealth, MemberStatus, ProblemLine};
-use api::typed::core_v1::Node;
-use consensus::{Member, MembershipEntry};
-use rt::monitor::{Metric, Registration};
-
-const NODES: Metric = Metric::gauge("rutter_nodes", "Nodes, by whether they are Ready.");
+use consensus::MembershipEntry;
 
 /// A member's status, or the reason why it sent none.
 pub(super) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, String>);
@@ -68,47 +63,6 @@ pub(super) fn notices(answers: &[Answer<'_>]) -> Vec<String> {
         }
     }
     notices
-}
-
-/// Makes the leader report the nodes. A cordoned node may be switched off on purpose, so it is no
-/// problem.
-pub(crate) fn register_nodes(member: &Member) -> Registration {
-    let leader = member.clone();
-    member.monitor().register(move |report| {
-        report.declare(&NODES);
-        if leader.leading().is_none() {
-            return;
-        }
-
-        let (view, mut ready, mut failed) = (leader.view(), 0, Vec::new());
-        for object in view.list(Node::RESOURCE, None) {
-            let value = object.value();
-            let node = Node::new(&value);
-            let mut conditions = node.status().conditions().iter();
-            if conditions.any(|one| one.r#type() == "Ready" && one.status().is_true()) {
-                ready += 1;
-            } else if !node.spec().unschedulable() {
-                failed.push(&*object.key.name);
-            }
-        }
-        report.count(&NODES, &[("ready", "true")], ready);
-        report.count(
-            &NODES,
-            &[("ready", "false")],
-            view.count(Node::RESOURCE, None) as u64 - ready,
-        );
-        if let Some(first) = failed.first() {
-            let more = if failed.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
-            let names = failed[..failed.len().min(NAMES_SHOWN_MAX)].join(", ");
-            report.problem(
-                "node-not-ready",
-                format!("nodes are not Ready: {names}{more}"),
-                format!(
-                    "see `kubectl describe node {first}`; cordon a node that is off on purpose"
-                ),
-            );
-        }
-    })
 }
 
 fn healthy<'a>((_, status): &Answer<'a>) -> Option<&'a MemberStatus> {

@@ -101,6 +101,8 @@ pub(crate) fn count(
         ("applies refused", calls(|call| applies(call) && call.code == 409)),
         ("dry runs", calls(|call| call.path.contains("dryRun=") && call.code < 300)),
         ("tokens used", calls(|call| call.by.contains("token") && call.code < 300)),
+        ("keys rotated", done("POST", "/secrets/rotate", 200)),
+        ("keys forgotten", calls(|call| !call.answer["forgotten"][0].is_null())),
         ("requests forbidden", calls(|call| call.code == 403)),
     ]);
     counts.extend(super::scheduling::count(&evidence.commands));

@@ -6,6 +6,7 @@ use crate::adapters::disk::Files;
 use crate::scenario::size::{NODE_CORES, NODE_MEMORY_BYTES, NODES_MAX};
 use crate::world::clock::WALL_START_MILLIS;
 use api::quantity::thousandths;
+use control::encryption::key_store::KEY_FILE;
 use model::object::uid::Uid;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -39,11 +40,11 @@ pub(crate) struct BackupNode {
 }
 
 impl Backup {
-    /// Reads the committed part of a stopped member's log.
+    /// Reads the committed part of a stopped member's log. `keys` is the text of its key file.
     ///
     /// # Errors
     /// If the log cannot be read, or the cluster has no nodes or too many.
-    pub fn read(log: &Log) -> Result<Self, String> {
+    pub fn read(log: &Log, keys: Option<String>) -> Result<Self, String> {
         let disk = MemoryDisk::default();
         consensus::import_log(log, &info(FOUNDER), Arc::new(disk.clone()))
             .map_err(|error| error.to_string())?;
@@ -66,8 +67,9 @@ impl Backup {
             ));
         }
         let unconverged = unconverged(&view);
+        let keys = keys.map(|text| (KEY_FILE.to_owned(), text.into_bytes()));
         Ok(Self(Arc::new(BackupContents {
-            files: disk.contents().into_iter().collect(),
+            files: disk.contents().into_iter().chain(keys).collect(),
             begun,
             view,
             nodes,

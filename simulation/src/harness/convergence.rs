@@ -82,7 +82,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         &view,
         members.iter().map(|membership_entry| membership_entry.info.api.as_str()),
     )?;
-    ingress::check_ingress(&view, &harness.ingress.running())?;
+    ingress::check_ingress(&view, &harness.check_keys(&view)?, &harness.ingress.running())?;
     routes::check_routes(&view, &harness.routes())?;
     dns::check_dns(&view, &harness.names())?;
     policies::check_policies(&view, &harness.policies())

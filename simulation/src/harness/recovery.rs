@@ -115,7 +115,8 @@ impl Harness {
         let needs_past =
             [&ROLLING_UPGRADE, &WRONG_CLOCKS].iter().any(|one| scenario.has_fault(one));
         let needs_past = needs_past || scenario.has_cloud() || scenario.uses_log_endpoints();
-        if !is_first || !is_intact || needs_past {
+        // The Secrets of an earlier moment are lost by design if their key is forgotten.
+        if !is_first || !is_intact || needs_past || scenario.has_workload("secrets") {
             return;
         }
         let (survivor, paused) = match disaster {
@@ -211,7 +212,10 @@ impl Harness {
         } else {
             recovery.write(&log, &plan.founder, plan.entry.clone())?;
         }
-        Ok(Some((plan, state, target.contents().into_iter().collect())))
+        let mut files = target.contents();
+        let own = self.devices[&survivor].files().into_iter();
+        files.extend(own.filter(|(name, _)| name == control::encryption::key_store::KEY_FILE));
+        Ok(Some((plan, state, files.into_iter().collect())))
     }
 
     /// Empties the machines of removed members, lets one of them join, and notes the generations

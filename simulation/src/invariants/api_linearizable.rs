@@ -329,7 +329,11 @@ fn deleted(event: &WatchEvent) -> bool {
 
 /// Checks that a returned object equals the event's object.
 fn check_object(answer: &Value, event: &WatchEvent) -> Result<(), String> {
-    let truth = event.object.value();
+    let mut truth = event.object.value();
+    // The invariant `secrets_encrypted` compares the values of sealed Secrets.
+    if !truth["sealedWith"].is_null() {
+        truth["data"] = answer["data"].clone();
+    }
     let differs = ["spec", "data", "status"].into_iter().find(|part| answer[part] != truth[part]);
     let uid = answer["metadata"]["uid"] == event.object.uid.to_string().as_str();
     match differs {

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 39] = [
+pub const COUNTERS: [&str; 41] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -49,6 +49,8 @@ pub const COUNTERS: [&str; 39] = [
     "applies refused",
     "dry runs",
     "tokens used",
+    "keys rotated",
+    "keys forgotten",
     "requests forbidden",
     "log calls",
     "log watches resumed",

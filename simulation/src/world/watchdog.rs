@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The stack size of a run's thread, which executes the whole cluster.
-const STACK_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const STACK_BYTES: usize = 64 * 1024 * 1024;
 /// The check interval, and how many consecutive checks may find the same poll. The limit is
 /// generous because blocking work, such as replaying a large log, runs inside one poll.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

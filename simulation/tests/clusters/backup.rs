@@ -22,7 +22,9 @@ fn without_faults(mut settings: ScenarioFile) -> ScenarioFile {
 fn backup(files: &Files) -> Result<Backup, String> {
     let disk =
         MemoryDisk::from(files.iter().cloned().collect::<std::collections::BTreeMap<_, _>>());
-    Backup::read(&store::replay::open(Arc::new(disk)).map_err(|error| error.to_string())?)
+    let keys = files.iter().find(|(name, _)| name == "encryption.yaml");
+    let keys = keys.map(|(_, bytes)| String::from_utf8_lossy(bytes).into_owned());
+    Backup::read(&store::replay::open(Arc::new(disk)).map_err(|error| error.to_string())?, keys)
 }
 
 #[test]

@@ -23,6 +23,7 @@ file_cases! { two_seeds_pass:
     idle,
     ingress,
     jobs,
+    key_rotation,
     load_balancers,
     log_power_loss,
     log_with_nodes,

@@ -3,6 +3,7 @@ use super::{DynamicAdmission, Mutations};
 use crate::admission::patch;
 use crate::admission::webhook::internal_error;
 use crate::authorization;
+use crate::encryption::OpeningReader;
 use crate::request::admission_record::POLICY_PREFIX;
 use api::admission::attributes::Attributes;
 use api::admission::expression::EvaluationContext;
@@ -125,12 +126,15 @@ impl DynamicAdmission<'_> {
             let authorize = &|user: &UserInfo, action: &AuthorizationAttributes<'_>| {
                 authorization::authorize_at(&state, view, user, action).map(|why| why.to_string())
             };
-            work(attributes, EvaluationContext { cluster: view, kinds: &kinds, authorize, effort })
+            let reader = OpeningReader::new(view, &state.config.keys);
+            let context = EvaluationContext { cluster: &reader, kinds: &kinds, authorize, effort };
+            let result = work(attributes, context);
+            reader.finish().map(|()| result).map_err(Status::from)
         };
         if !inline.is_exhausted() {
             let result = run(self.view, attributes, inline);
             if !inline.is_exhausted() {
-                return Ok(result);
+                return result;
             }
         }
 
@@ -138,6 +142,6 @@ impl DynamicAdmission<'_> {
         let threads = &self.request.state.expressions;
         threads
             .run(&self.request.holder, inline, move |effort| run(&view, &attributes, effort))
-            .await
+            .await?
     }
 }

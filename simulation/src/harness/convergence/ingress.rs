@@ -6,13 +6,18 @@ use crate::adapters::ingress::SimulatedIngress;
 use crate::harness::ingress::{BROKEN_KEY, NAMESPACE, OTHER_NAMESPACE};
 use api::kinds::networking::ingress::route_table::{HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE};
 use api::unstructured::{list, text};
+use apiserver::encryption::Keys;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
-pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result<(), String> {
+pub(super) fn check_ingress(
+    view: &View,
+    keys: &Keys,
+    proxies: &[SimulatedIngress],
+) -> Result<(), String> {
     if view.count(INGRESSES, None) == 0 && !proxies.is_empty() {
         return Err("an ingress proxy runs without an Ingress".into());
     }
@@ -39,7 +44,7 @@ pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result
             check_rule(view, proxy, host, rule)?;
         }
         if hosts.insert(host.to_owned()) {
-            check_certificate(view, proxy, host, &value)?;
+            check_certificate(view, keys, proxy, host, &value)?;
         }
         let service = view
             .get("services", PROXY_NAMESPACE, PROXY_NAME)
@@ -86,6 +91,7 @@ fn check_rule(
 /// A valid certificate is served. An invalid one has an Event that says what is served instead.
 fn check_certificate(
     view: &View,
+    keys: &Keys,
     proxy: &SimulatedIngress,
     host: &str,
     ingress: &Value,
@@ -93,6 +99,7 @@ fn check_certificate(
     let Some(secret) = view.get("secrets", NAMESPACE, text(ingress, "/metadata/name")) else {
         return Ok(());
     };
+    let secret = keys.open(secret).map_err(|error| error.to_string())?;
     let (data, served) = (&secret.value()["data"], proxy.certificate(host));
     if data["tls.key"] != BROKEN_KEY {
         let current = served.is_some_and(|served| {
@@ -135,9 +142,11 @@ mod tests {
             let log = [INGRESSES, resource, "last"]
                 .iter()
                 .fold(LogBuilder::default(), |log, of| log.put("a", of, object.clone()));
-            check_ingress(&log.build().commands[2].read, &proxies).err().unwrap_or_default()
+            check_ingress(&log.build().commands[2].read, &Keys::default(), &proxies)
+                .err()
+                .unwrap_or_default()
         };
-        assert!(check_ingress(&View::default(), &proxies).is_err());
+        assert!(check_ingress(&View::default(), &Keys::default(), &proxies).is_err());
         assert!(check("other", json!({})).contains("expected {Err(503)}"));
         let config = json!({
             "routes": {"h": [{"path": "", "exact": false, "backend": "b"}]},

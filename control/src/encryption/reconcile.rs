@@ -1,0 +1,219 @@
+//! The task that follows the state in the log. Each member fetches the keys that it lacks, and
+//! deletes the forgotten ones. The leader also makes the first key, and rewrites the Secrets that
+//! are not under the active one.
+use super::{Encryption, EncryptionError, parse};
+use crate::controller_manager::MEMBER_ACTOR;
+use crate::limits::{ENCRYPTION_RETRY_MAX, ENCRYPTION_RETRY_MIN, REWRITE_BYTES, REWRITE_SECRETS};
+use crate::member_protocol::KeyRequest;
+use crate::stop::Stop;
+use crate::submit::Actor;
+use api::typed::core_v1::Secret;
+use apiserver::encryption::key::{EncryptionKey, is_exempt};
+use apiserver::encryption::state::{EncryptionState, PlainText};
+use apiserver::encryption::{Keys, sealed_with};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use model::cluster::{self, Format};
+use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::object::Object;
+use std::sync::{Arc, PoisonError};
+use store::view::View;
+use store::watch::WatchFilter;
+
+const AUTHOR: Actor<'static> = Actor { actor: MEMBER_ACTOR, agent: "encryption" };
+
+/// The Secrets that are plain, or sealed with another key than `active`.
+pub(super) fn outdated<'a>(view: &'a View, active: &str) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.list(Secret::RESOURCE, None).filter(move |secret| is_outdated(secret, active))
+}
+
+fn is_outdated(secret: &Object, active: &str) -> bool {
+    sealed_with(&secret.bytes) != Some(active) && !is_exempt(&secret.key, &secret.bytes)
+}
+
+impl Encryption {
+    /// Runs until `stop`.
+    pub(crate) async fn run(self, stop: Stop) {
+        let _registration = self.register();
+        let mut pause = ENCRYPTION_RETRY_MIN;
+        let mut leadership = self.member.leadership();
+        let reconciling = async {
+            loop {
+                let view = self.member.view();
+                let result = self.reconcile(&view).await;
+                let changed = rt::race(self.change_after(&view), async {
+                    leadership.changed().await;
+                });
+                if let Err(error) = result {
+                    tracing::warn!(%error, "a step of encrypting Secrets failed; will retry");
+                    rt::timeout(pause, changed).await;
+                    pause = ENCRYPTION_RETRY_MAX.min(pause * 2);
+                } else {
+                    changed.await;
+                    pause = ENCRYPTION_RETRY_MIN;
+                }
+            }
+        };
+        stop.unless::<()>(reconciling).await;
+    }
+
+    async fn reconcile(&self, view: &Arc<View>) -> Result<(), EncryptionError> {
+        if view.cluster().format < Format::V2 {
+            return Ok(());
+        }
+        let state = EncryptionState::of(view);
+        // A key that only history needs, or a full disk, must not stop the other steps.
+        let fetched = self.fetch_keys(&state).await;
+        let forgotten = self.store.forget(&state.forgotten).await;
+
+        match (self.member.leading(), state.active()) {
+            (None, _) => {}
+            (Some(_), None) => {
+                self.activate_key(AUTHOR, view).await.map_err(EncryptionError::Operation)?;
+            }
+            (Some(term), Some(active)) => {
+                let missing = || EncryptionError::Missing(vec![active.id.clone()]);
+                let key = self.store.keys.get(&active.id).ok_or_else(missing)?;
+                self.rewrite(term, view, key).await?;
+            }
+        }
+        fetched.and(forgotten.map_err(Into::into))
+    }
+
+    async fn fetch_keys(&self, state: &EncryptionState) -> Result<(), EncryptionError> {
+        // An operator may remove an older key from the file without `rutter secrets forget`.
+        let missing = || -> Vec<String> {
+            let needed =
+                state.keys.iter().filter(|key| !key.provided || Some(*key) == state.active());
+            needed
+                .map(|key| key.id.clone())
+                .filter(|id| self.store.keys.get(id).is_none())
+                .collect()
+        };
+        let request = KeyRequest { add: Vec::new(), want: missing() };
+        if request.want.is_empty() {
+            return Ok(());
+        }
+
+        let members = self.member.members();
+        let mut answers: FuturesUnordered<_> =
+            members.iter().map(|entry| self.ask(&entry.info, &request)).collect();
+        while let Some(answer) = answers.next().await {
+            // Another member may have the keys.
+            let Ok(answer) = answer else { continue };
+            self.store.add(parse(&answer.wanted)).await?;
+            if missing().is_empty() {
+                return Ok(());
+            }
+        }
+        Err(EncryptionError::Missing(missing()))
+    }
+
+    /// Seals the outdated Secrets of `view` with `key`, and records when the last plain one was.
+    async fn rewrite(
+        &self,
+        term: u64,
+        view: &Arc<View>,
+        key: Arc<EncryptionKey>,
+    ) -> Result<(), EncryptionError> {
+        let stopping = |_| EncryptionError::Member("the member is stopping".into());
+        let (all, active) = (view.clone(), key.clone());
+        let finding = move || outdated(&all, active.id()).cloned().collect::<Vec<_>>();
+        let mut secrets = rt::blocking("find outdated Secrets", finding).await.map_err(stopping)?;
+        let had_plain = secrets.iter().any(|secret| sealed_with(&secret.bytes).is_none());
+
+        let (mut stuck, mut unfinished) = (Vec::new(), 0);
+        while !secrets.is_empty() && self.member.leading() == Some(term) {
+            let batch = take_batch(&mut secrets);
+            let (keys, key, read) = (self.store.keys.clone(), key.clone(), view.revision());
+            let sealing = move || batch.iter().map(|one| reseal(&keys, &key, one)).collect();
+            let writes: Vec<_> = rt::blocking("seal Secrets", sealing).await.map_err(stopping)?;
+            let mut commands = Vec::new();
+            for write in writes {
+                match write {
+                    Ok(write) => commands.push(Command {
+                        id: CommandId(rt::unique()),
+                        actor: AUTHOR.actor.into(),
+                        agent: AUTHOR.agent.into(),
+                        read,
+                        writes: vec![write],
+                        ..Command::default()
+                    }),
+                    Err(error) => stuck.push(error.to_string()),
+                }
+            }
+            let outcomes = self.member.submit_all_as_leader(term, commands).await;
+            unfinished +=
+                outcomes.iter().filter(|one| !matches!(one, Ok(Outcome::Done { .. }))).count();
+        }
+        unfinished += secrets.len() + stuck.len();
+        *self.stuck.lock().unwrap_or_else(PoisonError::into_inner) = stuck;
+        if unfinished > 0 {
+            return Err(EncryptionError::Unfinished(unfinished));
+        }
+
+        let view = self.member.view();
+        let mut state = EncryptionState::of(&view);
+        if had_plain || state.plain_text == Some(PlainText::Current) {
+            let (revision, time) = (view.revision().0, view.time().0);
+            state.plain_text = Some(PlainText::Before { revision, time });
+            let committing = self.commit(AUTHOR, &view, &state, "all Secrets are encrypted");
+            committing.await.map_err(EncryptionError::Operation)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the state differs from that of `view`. The leader also waits for an outdated
+    /// Secret: a request that began before the format was raised may write one.
+    async fn change_after(&self, view: &View) {
+        let state_changed = self.first_event(view, cluster::RESOURCE, |_| true);
+        match EncryptionState::of(view).keys.pop().filter(|_| self.member.leading().is_some()) {
+            Some(active) => {
+                let matters = |secret: &Object| is_outdated(secret, &active.id);
+                rt::race(state_changed, self.first_event(view, Secret::RESOURCE, matters)).await;
+            }
+            None => state_changed.await,
+        }
+    }
+
+    async fn first_event(&self, after: &View, resource: &str, matters: impl Fn(&Object) -> bool) {
+        let filter = WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
+        if let Ok(mut watch) = self.member.watch(filter, after.revision()) {
+            while let Ok(batch) = watch.next().await {
+                if batch.events.iter().any(|event| matters(&event.object)) {
+                    return;
+                }
+            }
+        }
+        // The watch has fallen behind, so anything may have changed.
+        rt::sleep(ENCRYPTION_RETRY_MIN).await;
+    }
+}
+
+/// Why a Secret cannot be rewritten.
+#[derive(Debug, thiserror::Error)]
+enum ResealError {
+    #[error("{} needs the lost key {}", .0.secret, .0.id)]
+    Key(#[from] apiserver::encryption::MissingKey),
+    #[error("{0} is too large to be encrypted")]
+    TooLarge(model::object::key::Key),
+}
+
+fn reseal(keys: &Keys, key: &EncryptionKey, secret: &Arc<Object>) -> Result<Write, ResealError> {
+    let body = key.seal(&secret.key, &keys.open(secret)?.body());
+    let body = body.map_err(|_| ResealError::TooLarge(secret.key.clone()))?;
+    let condition = Condition::Revision(secret.revision);
+    Ok(Write { key: secret.key.clone(), condition, change: Change::Put(body) })
+}
+
+fn take_batch(secrets: &mut Vec<Arc<Object>>) -> Vec<Arc<Object>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while batch.len() < REWRITE_SECRETS
+        && bytes < REWRITE_BYTES
+        && let Some(secret) = secrets.pop()
+    {
+        bytes += secret.bytes.len();
+        batch.push(secret);
+    }
+    batch
+}

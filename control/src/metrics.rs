@@ -1,0 +1,113 @@
+//! What the leader reports about nodes, pods and the cloud, so that alerts need only the members as
+//! targets.
+use crate::limits::NAMES_SHOWN_MAX;
+use api::typed::core_v1::{Event, Node, Pod};
+use consensus::Member;
+use model::revision::Millis;
+use rt::monitor::{Metric, Monitor, Registration, Report};
+use store::view::View;
+
+const NODES: Metric = Metric::gauge("rutter_nodes", "On the leader: nodes, by whether Ready.");
+const CONDITIONS: Metric =
+    Metric::gauge("rutter_node_conditions", "On the leader: nodes that have a bad condition.");
+const WARNINGS: Metric =
+    Metric::counter("rutter_node_warnings_total", "Warning Events that agents have sent.");
+const START_WAIT: Metric = Metric::gauge(
+    "rutter_pod_start_wait_seconds",
+    "On the leader: the age of the oldest pod that has a node and is still Pending.",
+);
+pub(crate) const CLOUD_ERRORS: Metric =
+    Metric::counter("rutter_cloud_call_errors_total", "Calls to the cloud provider that failed.");
+pub(crate) const MACHINES_MISSING: Metric = Metric::gauge(
+    "rutter_cloud_machines_missing",
+    "On the leader: Nodes whose machine the cloud's last list lacks.",
+);
+
+/// Nodes choose the names of conditions and reasons, so only these become labels.
+const BAD_CONDITIONS: [&str; 6] = [
+    "DNSUnavailable",
+    "DiskPressure",
+    "MemoryPressure",
+    "NetworkPolicyUnavailable",
+    "NetworkUnavailable",
+    "PIDPressure",
+];
+const REASONS: [&str; 8] = [
+    "Evicted",
+    "FailedCreatePodSandBox",
+    "FailedKillPod",
+    "FailedMount",
+    "FailedUnmount",
+    "PortUnavailable",
+    "StateFileNotSaved",
+    "StateFileUnreadable",
+];
+
+pub(crate) fn register(member: &Member) -> Registration {
+    // `increase` does not see the first step of a series that did not exist at 0.
+    for reason in REASONS {
+        member.monitor().series(&WARNINGS, &[("reason", reason)]);
+    }
+    let leader = member.clone();
+    member.monitor().register(move |report| {
+        for metric in [NODES, CONDITIONS, START_WAIT, CLOUD_ERRORS, MACHINES_MISSING] {
+            report.declare(&metric);
+        }
+        if leader.leading().is_some() {
+            let view = leader.view();
+            report_nodes(&view, report);
+            report_pods(&view, leader.now(), report);
+        }
+    })
+}
+
+/// Counts an Event that a node has sent.
+pub(crate) fn count_event(monitor: &Monitor, event: Event<'_>) {
+    if event.r#type() == "Warning" {
+        let reason = REASONS.into_iter().find(|reason| *reason == event.reason());
+        monitor.series(&WARNINGS, &[("reason", reason.unwrap_or("other"))]).add(1);
+    }
+}
+
+/// A cordoned node may be switched off on purpose, so it is no problem.
+fn report_nodes(view: &View, report: &mut Report) {
+    let (mut ready, mut failed, mut bad) = (0, Vec::new(), [0; BAD_CONDITIONS.len()]);
+    for object in view.list(Node::RESOURCE, None) {
+        let conditions = Node::FIELD.status().conditions().decode(object);
+        let node = serde_json::json!({"status": {"conditions": conditions}});
+        let is_true = |name: &str| api::kinds::conditions::is_true(&node, name);
+        for (count, name) in bad.iter_mut().zip(BAD_CONDITIONS) {
+            *count += u64::from(is_true(name));
+        }
+        if is_true("Ready") {
+            ready += 1;
+        } else if !Node::new(&object.value()).spec().unschedulable() {
+            failed.push(&*object.key.name);
+        }
+    }
+
+    report.count(&NODES, &[("ready", "true")], ready);
+    report.count(&NODES, &[("ready", "false")], view.count(Node::RESOURCE, None) as u64 - ready);
+    for (count, name) in bad.into_iter().zip(BAD_CONDITIONS) {
+        report.count(&CONDITIONS, &[("condition", name)], count);
+    }
+    if let Some(first) = failed.first() {
+        let more = if failed.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
+        let names = failed[..failed.len().min(NAMES_SHOWN_MAX)].join(", ");
+        report.problem(
+            "node-not-ready",
+            format!("nodes are not Ready: {names}{more}"),
+            format!("see `kubectl describe node {first}`; cordon a node that is off on purpose"),
+        );
+    }
+}
+
+fn report_pods(view: &View, now: Millis, report: &mut Report) {
+    let starting = view.list(Pod::RESOURCE, None).filter(|pod| {
+        pod.facet.field("status.phase") == Some("Pending")
+            && pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty())
+    });
+    let oldest = starting.map(|pod| pod.created.0).min();
+    let millis = oldest.map_or(0, |created| now.0.saturating_sub(created));
+    report.count(&START_WAIT, &[], millis / 1_000);
+}

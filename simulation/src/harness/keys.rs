@@ -1,0 +1,91 @@
+//! The members' encryption keys. Their file is on the simulated disk, so it has that disk's faults.
+use super::Harness;
+use crate::faults::FaultTarget as _;
+use crate::world::trace::Node;
+use apiserver::encryption::state::{EncryptionState, PlainText};
+use apiserver::encryption::{Keys, sealed_with};
+use control::encryption::key_store::{KEY_FILE, KeyFile, KeyStore};
+use control::error::ControlError;
+use model::cluster::Format;
+use std::sync::Arc;
+use store::disk::{Disk, DiskError};
+use store::view::View;
+
+const NEW_FILE: &str = "encryption.yaml.new";
+
+struct DiskKeyFile(Arc<dyn Disk>);
+
+impl KeyFile for DiskKeyFile {
+    fn read(&self) -> Result<Option<String>, ControlError> {
+        let read = |length| self.0.read_at(KEY_FILE, 0, usize::try_from(length).unwrap_or(0));
+        match self.0.len(KEY_FILE).and_then(read) {
+            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+            Err(DiskError::Missing(_)) => Ok(None),
+            Err(error) => Err(ControlError::Log(error.to_string())),
+        }
+    }
+
+    fn write(&self, text: Option<&str>) -> Result<(), ControlError> {
+        let remove = |name| match self.0.remove(name) {
+            Err(DiskError::Missing(_)) => Ok(()),
+            result => result,
+        };
+        let replace = |text: &str| {
+            remove(NEW_FILE)?;
+            self.0.create(NEW_FILE)?;
+            self.0.append(NEW_FILE, text.as_bytes())?;
+            self.0.sync(NEW_FILE)?;
+            self.0.rename(NEW_FILE, KEY_FILE)
+        };
+        let result = text.map_or_else(|| remove(KEY_FILE), replace);
+        result.map_err(|error| ControlError::Log(error.to_string()))
+    }
+}
+
+impl Harness {
+    /// Returns `None` if the member cannot start.
+    pub(super) fn open_keys(&self, node: Node, life: u32, disk: Arc<dyn Disk>) -> Option<KeyStore> {
+        match KeyStore::open(DiskKeyFile(disk), None) {
+            Ok(keys) => {
+                self.lock().keys.insert(node, keys.clone());
+                return Some(keys);
+            }
+            Err(error @ ControlError::KeyFile(_)) => {
+                self.handle_damage(node, life, "damage found at a start", error.to_string());
+            }
+            Err(error) => self.restart_later(node, life, error.to_string()),
+        }
+        None
+    }
+
+    /// Checks that all Secrets are under the active key, and that each member has all keys that are
+    /// in use and no forgotten one. Returns the keys of a member.
+    pub(crate) fn check_keys(&self, view: &View) -> Result<Keys, String> {
+        let state = EncryptionState::of(view);
+        let active = state.active().map(|key| key.id.as_str());
+        let has_begun = active.is_some() && state.plain_text != Some(PlainText::Current);
+        if view.cluster().format >= Format::V2 && !has_begun {
+            return Err(format!("the format is raised, but encryption is at {state:?}"));
+        }
+        for secret in view.list("secrets", None) {
+            let is_exempt = apiserver::encryption::key::is_exempt(&secret.key, &secret.bytes);
+            if sealed_with(&secret.bytes) != active && !is_exempt {
+                return Err(format!("{} is not under the active key {active:?}", secret.key));
+            }
+        }
+
+        let mut keys = Keys::default();
+        for node in self.members() {
+            let store = self.lock().keys.get(&node).cloned().ok_or("a member has not started")?;
+            if let Some(key) = state.keys.iter().find(|key| store.keys.get(&key.id).is_none()) {
+                return Err(format!("member {} lacks the key {}", node.0, key.id));
+            }
+            let file = store.file_text().unwrap_or_default();
+            if let Some(id) = state.forgotten.iter().find(|id| file.contains(*id)) {
+                return Err(format!("member {} still has the forgotten key {id}", node.0));
+            }
+            keys = store.keys;
+        }
+        Ok(keys)
+    }
+}

@@ -1,0 +1,77 @@
+//! Scrapes the members of a simulated cluster while its faults happen, as Prometheus would.
+use crate::evidence::ApiWatches;
+use crate::faults::FaultTarget as _;
+use crate::harness::Harness;
+use crate::run::{form, schedule_faults, start_clients};
+use crate::scenario::Scenario;
+use crate::workloads::Counts;
+use crate::world::World;
+use crate::world::trace::Node;
+use crate::world::watchdog::STACK_BYTES;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs the fault phase until `is_found` accepts the page of a member, and returns the time since
+/// the start of that phase. A member that does not answer has the page `up 0`. Nothing is checked,
+/// and the run ends at once, so this costs much less than a whole run.
+///
+/// # Panics
+/// If the cluster does not form.
+#[must_use]
+pub fn first_match(
+    scenario: &Scenario,
+    is_found: impl Fn(&str) -> bool + Send + 'static,
+) -> Option<Duration> {
+    let scenario = scenario.clone();
+    let run = move || {
+        let world = World::new(scenario.seed, scenario.order);
+        let (harness, result) = (Harness::new(&world, &scenario), Arc::new(Mutex::new(None)));
+        let shared = result.clone();
+        world.spawn_on(Node::default(), "scrape", async move {
+            let found = search(&harness, &scenario, is_found).await;
+            *shared.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
+        });
+        let found = || *result.lock().unwrap_or_else(PoisonError::into_inner);
+        world.run(crate::run::RUN_MAX, |_| found().is_some());
+        world.enter(|| world.clear());
+        found().expect("the cluster forms")
+    };
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run);
+    thread.expect("a thread starts").join().expect("the cluster forms")
+}
+
+async fn search(
+    harness: &Harness,
+    scenario: &Scenario,
+    is_found: impl Fn(&str) -> bool,
+) -> Option<Duration> {
+    form(harness, usize::from(scenario.size.nodes)).await.expect("the cluster forms");
+    start_clients(harness, scenario, &ApiWatches::default(), &Counts::default());
+    schedule_faults(harness, scenario);
+
+    let began = rt::now();
+    while rt::now().since(began) < Duration::from_millis(scenario.size.fault_phase_millis) {
+        let time = rt::now().since(began);
+        let pages: Vec<_> = harness.members().into_iter().map(|node| ask(harness, node)).collect();
+        rt::sleep(INTERVAL).await;
+        harness.restart_failed();
+        if pages.iter().any(|page| is_found(&page.lock().unwrap_or_else(PoisonError::into_inner))) {
+            return Some(time);
+        }
+    }
+    None
+}
+
+/// The page is made in the member's process, so it has that process's clocks and pauses.
+fn ask(harness: &Harness, node: Node) -> Arc<Mutex<String>> {
+    let page = Arc::new(Mutex::new("up 0\n".to_owned()));
+    if let Some(member) = harness.member(node) {
+        let page = page.clone();
+        harness.world.spawn_on(node, "metrics", async move {
+            *page.lock().unwrap_or_else(PoisonError::into_inner) = member.monitor().report().text();
+        });
+    }
+    page
+}
