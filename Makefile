@@ -84,9 +84,10 @@ package: release ## build a Debian package here; `apt install ./rutter_*.deb` st
 	@tools/scripts/install package
 	@tools/scripts/package deb
 
-package-test: release ## install, restart, upgrade and purge the package in a VM; needs root
+package-test: release ## test the package, the OOM killer and a shutdown in a VM; needs root
 	@tools/scripts/install package-test
 	@tools/scripts/package-test
+	@tools/scripts/package-test node
 
 clean:         ## remove the pods and data of `make up`, and the build output
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \

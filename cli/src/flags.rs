@@ -9,4 +9,5 @@ pub(crate) mod network;
 pub(crate) mod parts;
 pub(crate) mod passphrase;
 pub(crate) mod registration;
+pub(crate) mod resources;
 pub(crate) mod retention;

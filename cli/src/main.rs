@@ -45,7 +45,7 @@ enum Command {
     Node(node::Node),
     /// Runs the ingress proxy. The cluster starts it in a pod while an Ingress exists.
     Ingress(commands::ingress::Ingress),
-    /// Imports or lists the images of this machine's nodes.
+    /// Imports, lists or removes the images of this machine's nodes.
     #[command(subcommand)]
     Image(image::Image),
     /// Shows the leader, the health and state hash of each member, and the nodes.
@@ -200,7 +200,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Control(control) => control::run(control).await,
         Command::Node(node) => node::run(node, cli.output).await,
         Command::Ingress(ingress) => commands::ingress::run(ingress, cli.output).await,
-        Command::Image(image) => image::run(image, cli.output),
+        Command::Image(image) => image::run(image, cli.output).await,
         Command::Status(cluster) => status::run(cluster, cli.output).await,
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
         Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,

@@ -69,6 +69,8 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("status --dir none", 1, "rutter up"),
     ("status --dir d --kubeconfig k", 2, "cannot be used with"),
     ("kubeconfig --dir none --merge", 1, "rutter up"),
+    ("image remove --dir none web", 1, "--dir"),
+    ("up --eviction-hard disk<1Gi", 1, "nodefs.available"),
     ("image list --dir none", 1, "--dir"),
     ("completion dos", 2, "bash"),
     ("manual /proc/none", 1, "writable directory"),

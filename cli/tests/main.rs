@@ -32,6 +32,7 @@ mod members;
 mod monitoring;
 mod network;
 mod parts;
+mod pressure;
 mod random_kills;
 mod readme_tour;
 mod real_faults;

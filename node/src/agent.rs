@@ -3,9 +3,13 @@
 //! process ends. The agent needs no open port.
 mod actions;
 mod claims;
+mod clock;
+mod consumption;
 mod context;
 mod events;
+mod eviction_manager;
 mod health;
+mod image_collection;
 mod listing;
 mod loop_event;
 pub mod machine;
@@ -26,9 +30,11 @@ pub mod pressure;
 mod pull_records;
 mod registration;
 mod resolver;
+pub mod resource_settings;
 mod save_schedule;
 mod saved_state;
 mod session;
+mod shutdown;
 mod state_file_sync;
 mod status_manager;
 mod sync_loop;
@@ -80,6 +86,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use sync_loop::SyncLoop;
 use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::sync::oneshot;
 
 /// The settings and interfaces from which [`Agent::new`] builds an agent.
 pub struct AgentParts {
@@ -124,6 +131,8 @@ pub struct Agent {
     network: NetworkInterfaces,
     meter: Arc<dyn ResourceMeter>,
     machine: Machine,
+    /// `None`: pods are not stopped when the machine shuts down.
+    shutdown: Option<oneshot::Receiver<()>>,
 }
 
 impl Agent {
@@ -172,6 +181,7 @@ impl Agent {
             network,
             meter,
             machine,
+            shutdown: None,
         }
     }
 
@@ -193,13 +203,20 @@ impl Agent {
         Self { kubelet_port: Some(port), ..self }
     }
 
+    /// Makes the agent stop all pods when a message tells it that the machine shuts down.
+    /// [`Self::run`] returns after that.
+    #[must_use]
+    pub fn with_shutdown(self, shutdown: oneshot::Receiver<()>) -> Self {
+        Self { shutdown: Some(shutdown), ..self }
+    }
+
     #[must_use]
     pub fn name(&self) -> &str {
         &self.interfaces.node
     }
 
     /// Runs the agent until the future is dropped. Pods keep running after that.
-    pub fn run(self) -> BoxFuture<'static, ()> {
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let (outbox, mut outgoing) = mpsc::channel::<FromNode>(MESSAGE_QUEUE_MAX);
             let (inbox, incoming) = mpsc::channel::<ToNode>(MESSAGE_QUEUE_MAX);
@@ -216,6 +233,12 @@ impl Agent {
             }
             if let Some(drivers) = self.interfaces.plugins.csi_drivers() {
                 rt::spawn("CSI drivers", forward_csi_drivers(drivers, events.clone()));
+            }
+            if let Some(shutdown) = self.shutdown.take() {
+                let events = events.clone();
+                rt::spawn("shutdown", async move {
+                    shutdown.await.is_ok() && events.send(LoopEvent::ShutDown).is_ok()
+                });
             }
             let revision = Arc::new(AtomicU64::new(0));
             let sync_loop = SyncLoop::new(

@@ -54,6 +54,10 @@ pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(10);
 pub const TOKEN_ASK_AGAIN: Duration = Duration::from_secs(5);
 /// A service account token is renewed after this time, even if it is valid for longer.
 pub const TOKEN_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// A token whose expiry does not fit the node's clock, give or take the tolerance, is renewed after
+/// this time.
+pub const TOKEN_AGE_MIN: Duration = Duration::from_secs(30);
+pub const TOKEN_CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 /// The burst of Events for one object, and the interval between further Events (client-go:
 /// `EventSourceObjectSpamFilter`).
 pub const EVENTS_BURST: u32 = 25;
@@ -64,8 +68,7 @@ pub const RELIST_EVERY: Duration = Duration::from_secs(10);
 pub const RELIST_WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 /// The time after which a listing of containers or images is cancelled.
 pub const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between checks of the runtime and of resource pressure, and how long a check waits for
-/// the runtime.
+/// The pause between checks of the runtime, and how long a check waits for it.
 pub const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(10);
 pub const HEALTH_CHECK_WAIT: Duration = Duration::from_secs(5);
 /// Consecutive failed runtime checks that make the node NotReady. They take 45 s at most.
@@ -84,6 +87,40 @@ pub const PIDS_FREE_PERCENT_MIN: u64 = 5;
 /// How long a pressure condition stays true after its cause has ended (kubelet:
 /// `evictionPressureTransitionPeriod`).
 pub const PRESSURE_TRANSITION_PERIOD: Duration = Duration::from_secs(300);
+/// The interval between measurements of the free resources (kubelet: 10 s). A pod can write a
+/// gibibyte in a few seconds.
+pub const PRESSURE_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A pod is not evicted if its share of a resource is at most the largest share divided by this. No
+/// pod is if all shares together are at most the threshold divided by this.
+pub const EVICTION_SHARE_MIN: u64 = 10;
+/// How long the next eviction waits for the removal of the last pod (kubelet: `podCleanupTimeout`).
+pub const EVICTION_CLEANUP_WAIT: Duration = Duration::from_secs(30);
+/// The longest pause between searches that find no pod to evict.
+pub const EVICTION_SEARCH_WAIT_MAX: Duration = Duration::from_secs(16);
+/// The free space at which the collection of images starts and ends: a percentage (kubelet:
+/// `imageGCHighThresholdPercent` and `imageGCLowThresholdPercent`) or bytes, whichever is less.
+pub const IMAGE_COLLECTION_START: (u64, u64) = (15, 4 << 30);
+pub const IMAGE_COLLECTION_TARGET: (u64, u64) = (20, 6 << 30);
+/// The pause between collections while the disk stays low.
+pub const IMAGE_COLLECTION_EVERY: Duration = Duration::from_secs(60);
+/// An image stays this long after its last use (kubelet: `imageMinimumGCAge`).
+pub const IMAGE_AGE_MIN: Duration = Duration::from_secs(120);
+/// The memory that is reserved for the system, the agent and a member, with its bounds.
+pub const MEMORY_RESERVED_PERCENT: u64 = 10;
+pub const MEMORY_RESERVED_BYTES: (u64, u64) = (128 << 20, 1 << 30);
+/// The time for pods to stop when the machine shuts down, and the critical pods' part of it. An
+/// ordinary pod gets the default grace period after `SHUTDOWN_UNREADY_WAIT`.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(45);
+pub const SHUTDOWN_GRACE_CRITICAL: Duration = Duration::from_secs(10);
+/// How long a pod's stop waits until the leader has stored that it is not ready, and after that.
+pub const SHUTDOWN_UNREADY_WAIT: Duration = Duration::from_secs(5);
+pub const SHUTDOWN_PROXIES_WAIT: Duration = Duration::from_secs(1);
+/// The time after each grace period in which pods are killed and their end is reported.
+pub const SHUTDOWN_GROUP_SLACK: Duration = Duration::from_secs(5);
+pub const SHUTDOWN_CHECK_EVERY: Duration = Duration::from_millis(500);
+/// A new timestamp may precede the previous listing by this much: listings take time, and a status
+/// has only whole seconds.
+pub const TIMESTAMP_AGE_SLACK: Duration = Duration::from_secs(2);
 /// The interval between disk usage measurements of pods that have a storage limit.
 pub const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// The interval between updates of the Node's status.

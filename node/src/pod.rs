@@ -5,6 +5,7 @@ pub mod admission;
 pub mod api_servers;
 pub mod backoff;
 pub mod env;
+pub mod eviction;
 #[cfg(test)]
 mod field_coverage;
 pub mod observed;
@@ -16,5 +17,6 @@ pub mod spec;
 pub mod status;
 pub mod storage;
 pub mod sysctl;
+pub mod timestamps;
 pub mod unsupported;
 pub mod volume_files;

@@ -5,6 +5,7 @@ pub mod exec_output;
 use crate::image::ImageError;
 use crate::network::error::NetworkError;
 use crate::pod::resources::Limits;
+use crate::pod::storage::DiskUsage;
 use crate::system_error::SystemError;
 use exec_output::ExecOutput;
 use model::revision::Millis;
@@ -81,6 +82,8 @@ pub struct RuntimeInfo {
     pub handlers: Vec<String>,
     /// The machine enforces SELinux labels.
     pub se_linux: bool,
+    /// Where images and writable layers are stored, if not in the agent's directory.
+    pub image_dir: Option<PathBuf>,
     /// The runtime's limitations on this host, as sentences for the operator.
     pub limitations: Vec<String>,
 }
@@ -93,6 +96,8 @@ pub struct ImageInfo {
     pub bytes: u64,
     /// Numeric user of the image, if it names one.
     pub user: Option<u32>,
+    /// The image is never collected, because a pull might not bring it back.
+    pub pinned: bool,
 }
 
 /// Name and password for a registry.
@@ -400,6 +405,12 @@ pub trait Runtime: Send + Sync {
         name: &'a str,
         credentials: Option<Credentials>,
     ) -> RuntimeFuture<'a, ImageInfo>;
+    /// Removes an image, and frees the space that no container needs.
+    fn remove_image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
+    /// Frees the layers of failed pulls, and of removed images whose containers are gone.
+    fn remove_unused_layers(&self) -> RuntimeFuture<'_, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Creates and starts a sandbox, and returns its ID.
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String>;
     /// Stops all containers and releases the addresses. Their exit status stays readable.
@@ -425,13 +436,9 @@ pub trait Runtime: Send + Sync {
     /// Sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are sorted by name
     /// and attempt.
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>>;
-    /// Bytes in the writable layer of each container of the pod, by container name. Unknown sizes
-    /// are omitted.
-    fn writable_layer_bytes<'a>(
-        &'a self,
-        _uid: &'a str,
-    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
-        Box::pin(std::future::ready(Ok(BTreeMap::new())))
+    /// The pod's writable layers, and the other files that the runtime lets it write.
+    fn disk_usage<'a>(&'a self, _uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
+        Box::pin(std::future::ready(Ok(DiskUsage::default())))
     }
     /// The counters of all running containers, including their child processes. Containers that
     /// cannot be measured are omitted.

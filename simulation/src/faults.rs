@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 56] = [
+pub const ALL: [&Fault; 57] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -85,6 +85,7 @@ pub const ALL: [&Fault; 56] = [
     &recovery::RESTORE,
     &certificates::LONG_POWER_OFF,
     &certificates::ROTATE_AUTHORITY,
+    &node::SHUTDOWN,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

@@ -13,6 +13,7 @@ mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod recovery;
+mod shutdown;
 mod storage;
 mod versions;
 pub(crate) mod watch_client;
@@ -26,7 +27,7 @@ use super::harness::authority::{CERTIFICATE, KEY};
 use super::harness::backup::Backup;
 use super::harness::log_client::LogClient;
 use super::harness::log_endpoint::LogEndpoints;
-use super::scenario::size::{NODE_CORES, NODE_MEMORY_BYTES};
+use super::scenario::size::{NODE_CORES, NODE_DISK_BYTES, NODE_MEMORY_BYTES};
 use super::scenario::{Scenario, SessionKind};
 use crate::adapters::cloud::{SPARE_MACHINES, SimulatedCloud};
 use crate::adapters::disk::{Device, Files};
@@ -120,6 +121,7 @@ struct HarnessState {
     entered: BTreeSet<Node>,
     /// For each process, the number of active faults that keep it down.
     down: BTreeMap<Node, u32>,
+    shutdowns: BTreeMap<Node, tokio::sync::oneshot::Sender<()>>,
     failed: BTreeMap<Node, String>,
     diverged: Vec<String>,
     process_events: Vec<ProcessEvent>,
@@ -493,7 +495,8 @@ impl Harness {
         let machine = node::agent::machine::Machine {
             cores,
             memory_bytes,
-            disk_bytes: 64 << 30,
+            disk_bytes: NODE_DISK_BYTES,
+            resources: crate::adapters::machine::resources::settings(),
             kernel: "simulated".into(),
             system: "simulated".into(),
             machine_id: format!("machine-{number}.{}", host.machine.installs()),
@@ -531,11 +534,8 @@ impl Harness {
         };
         let (file, cluster) = (Arc::new(host.generation_file.clone()), CLUSTER.into());
         let generation = node::agent::GenerationFile { file, cluster };
-        node::agent::Agent::new(parts)
-            .with_renewal(renewal)
-            .with_generation_file(generation)
-            .run()
-            .await;
+        let agent = node::agent::Agent::new(parts).with_renewal(renewal);
+        self.run_until_shutdown(node, agent.with_generation_file(generation)).await;
     }
 
     /// Restarts a failed process after a delay, as a service manager does.

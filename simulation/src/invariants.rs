@@ -36,6 +36,7 @@ mod log_watch;
 mod no_lost_update;
 mod no_panic_no_livelock;
 mod node_capacity;
+pub(crate) mod node_termination;
 mod pod_bound_once;
 mod pod_group;
 mod pod_stays_ended;
@@ -258,6 +259,10 @@ pub const ALL: &[Invariant] = &[
     ),
     invariant!(isolated_at_start, "no container starts before its NetworkPolicies isolate its pod"),
     invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
+    invariant!(
+        node_termination,
+        "a node evicts only hogs, and a pod that it ends is a DisruptionTarget that is not ready"
+    ),
 ];
 
 /// Returns all violations.

@@ -8,6 +8,7 @@ mod custom_resources;
 mod disruption_budgets;
 mod drain;
 mod history;
+mod hogs;
 mod host_ports;
 pub(crate) mod ingress;
 mod jobs;
@@ -38,7 +39,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 26] = [
+pub const ALL: [&Workload; 27] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -65,6 +66,7 @@ pub const ALL: [&Workload; 26] = [
     &cloud::WORKLOAD,
     &webhooks::WORKLOAD,
     &secrets::WORKLOAD,
+    &hogs::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

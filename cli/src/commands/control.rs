@@ -59,6 +59,7 @@ pub(crate) struct Control {
 
 pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
     crate::follow_parent(flags.with_parent);
+    node_linux::oom::protect();
     check_addresses(flags)?;
     let begin = begin(flags)?;
     let config = Config {

@@ -1,11 +1,13 @@
-//! `rutter image`: imports OCI archives into the image stores of local nodes, and lists their
-//! images.
+//! `rutter image`: imports OCI archives into the image stores of local nodes, and lists and
+//! removes their images.
 use crate::failure::{Failure, Output};
 use crate::flags::cluster;
 use crate::output;
 use crate::output::field;
+use node::runtime::RuntimeError;
 use node_linux::image::archive;
 use node_linux::image::progress::Progress;
+use node_linux::image::removal::NodeImages;
 use node_linux::image::store::ImageStore;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -18,6 +20,17 @@ pub(crate) enum Image {
     Load(ImageLoad),
     /// Lists the images of each node on this machine.
     List(NodeDirFlag),
+    /// Removes images that no pod uses from each node on this machine.
+    Remove(ImageRemove),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImageRemove {
+    /// The names of the images.
+    #[arg(required = true)]
+    names: Vec<String>,
+    #[command(flatten)]
+    nodes: NodeDirFlag,
 }
 
 #[derive(Debug, clap::Args)]
@@ -39,8 +52,8 @@ pub(crate) struct ImageLoad {
     nodes: NodeDirFlag,
 }
 
-/// The names and image stores of the nodes in the directory.
-fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, ImageStore)>, Failure> {
+/// The names, directories and image stores of the nodes in the directory.
+fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, PathBuf, ImageStore)>, Failure> {
     let dir = &nodes.dir.clone().map_or_else(cluster::local_nodes, Ok)?;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(
@@ -70,16 +83,16 @@ fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, ImageStore)>, Failure> {
             dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let images = ImageStore::open(&dir.join("images"), &binary)
             .map_err(|error| Failure::new(error, "check that the node's directory is writable"))?;
-        Ok((name, images))
+        Ok((name, dir, images))
     };
     found.into_iter().map(open).collect()
 }
 
-pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
+pub(crate) async fn run(image: &Image, output: Output) -> Result<(), Failure> {
     let mut rows = Vec::new();
     match image {
         Image::Load(load) => {
-            for (node, images) in stores(&load.nodes)? {
+            for (node, _, images) in stores(&load.nodes)? {
                 let images = images.with_progress(progress(node.clone(), output));
                 let loaded = archive::load(&images, &load.archive, load.name.as_deref()).map_err(
                     |error| {
@@ -94,16 +107,60 @@ pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
             }
         }
         Image::List(nodes) => {
-            for (node, images) in stores(nodes)? {
+            for (node, _, images) in stores(nodes)? {
                 let all = images.all().map_err(|error| {
                     Failure::new(error, "check that the node's directory is readable")
                 })?;
                 rows.extend(all.iter().map(|image| row(&node, image)));
             }
         }
+        Image::Remove(flags) => {
+            let removed = remove(flags).await?;
+            let line = |row| format!("{}: removed {}\n", field(row, "node"), field(row, "name"));
+            let text = removed.iter().map(line).collect::<String>();
+            output::print(output, &json!({ "removed": removed }), |_| text.clone());
+            return Ok(());
+        }
     }
     output::print(output, &json!({ "images": rows }), |_| table(&rows));
     Ok(())
+}
+
+/// Removes nothing unless each image is on some node, and in use on none.
+async fn remove(flags: &ImageRemove) -> Result<Vec<Value>, Failure> {
+    let failure = |node: &str, error: RuntimeError| {
+        let next = match error {
+            RuntimeError::State(_) => "name only images that no pod uses, or delete the pod first",
+            RuntimeError::InvalidImage(_) => "`rutter image list` shows the names",
+            _ => "check that the node's directory is writable, and that its runtime runs",
+        };
+        Failure::new(format!("{node}: {error}"), next)
+    };
+
+    let mut nodes = Vec::new();
+    for (node, dir, store) in stores(&flags.nodes)? {
+        let images = NodeImages::open(store, &dir).await.map_err(|error| failure(&node, error))?;
+        let mut present = Vec::new();
+        for name in &flags.names {
+            let found = images.find_unused(name).await.map_err(|error| failure(&node, error))?;
+            present.extend(found.map(|image| (name, image.id)));
+        }
+        nodes.push((node, images, present));
+    }
+    let is_found = |name: &String| nodes.iter().flat_map(|node| &node.2).any(|one| one.0 == name);
+    if let Some(name) = flags.names.iter().find(|name| !is_found(name)) {
+        let error = format!("no node has the image {name}");
+        return Err(Failure::new(error, "`rutter image list` shows the names"));
+    }
+
+    let mut removed = Vec::new();
+    for (node, images, present) in nodes {
+        for (name, id) in present {
+            images.remove(name).await.map_err(|error| failure(&node, error))?;
+            removed.push(json!({"node": node, "name": name, "id": id}));
+        }
+    }
+    Ok(removed)
 }
 
 fn table(images: &[Value]) -> String {

@@ -1,9 +1,11 @@
-//! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
+//! `rutter node`: runs one node agent until it is stopped. Its pods keep running, unless the
+//! machine shuts down.
 use crate::failure::{Failure, Output};
 use crate::flags::images::ImageFlags;
 use crate::flags::join_token::TokenFlag;
 use crate::flags::network::NetworkFlags;
 use crate::flags::registration::RegistrationFlags;
+use crate::flags::resources::ResourceFlags;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice, VolumeSettings};
 use node_linux::network::kernel::RoutingMode;
@@ -43,6 +45,8 @@ pub(crate) struct Node {
     pod_routes: RoutingMode,
     #[command(flatten)]
     images: ImageFlags,
+    #[command(flatten)]
+    resources: ResourceFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -66,6 +70,7 @@ pub(crate) struct Node {
 
 pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
     crate::follow_parent(flags.with_parent);
+    node_linux::oom::protect();
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(
             format!("cannot find the rutter executable: {error}"),
@@ -88,6 +93,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
             kubelet_dir: flags.kubelet_dir.clone(),
             plugin_dir: flags.volume_plugin_dir.clone(),
         },
+        resources: flags.resources.settings()?,
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         kubelet_port: flags.kubelet_port,
         binary,
@@ -105,8 +111,6 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
             json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})
         ),
     }
-    let stopped = std::pin::pin!(crate::stopped());
-    let running = std::pin::pin!(opened.run());
-    futures::future::select(stopped, running).await;
+    opened.run(crate::stopped()).await;
     Ok(())
 }

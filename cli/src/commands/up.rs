@@ -22,6 +22,7 @@ use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
 use crate::flags::images::ImageFlags;
 use crate::flags::network::NetworkFlags;
 use crate::flags::parts::PartFlags;
+use crate::flags::resources::ResourceFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
 use layout::{Layout, POLL};
@@ -66,6 +67,8 @@ pub(crate) struct Up {
     network: NetworkFlags,
     #[command(flatten)]
     pub(crate) images: ImageFlags,
+    #[command(flatten)]
+    resources: ResourceFlags,
     /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
     /// kernel.msg* or net.*.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -113,6 +116,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     check_default_dir(&up.dir)?;
     let dir = absolute(&up.dir)?;
     let _lock = lock(&dir)?;
+    node_linux::oom::protect();
     let _registration = Registration::new(&dir);
     let report = |what: &str, text: String| match output {
         Output::Text => println!("{text}"),
@@ -164,6 +168,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
 fn check_flags(up: &Up) -> Result<(), Failure> {
     // A node would refuse these flags only after the members have started.
     up.network.cni()?;
+    up.resources.settings()?;
     let is_cri = up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri="));
     if is_cri && (up.nodes > 1 || up.cloud.is_some()) {
         let error = "nodes cannot share a CRI runtime: each would remove the pods of the others";
@@ -256,6 +261,7 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: String) -> Process
 fn node_flags(up: &Up) -> Vec<String> {
     let mut arguments = up.images.arguments();
     arguments.extend(up.network.arguments());
+    arguments.extend(up.resources.arguments());
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
     }

@@ -50,7 +50,11 @@ pub(crate) fn is_root() -> bool {
 impl Cluster {
     /// Starts `rutter up` and waits until it says that the cluster is up.
     pub(crate) fn start(port: u16, arguments: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        Self::start_in(tempfile::tempdir().expect("a directory"), port, arguments)
+    }
+
+    /// As `start`, in a directory that the caller has prepared.
+    pub(crate) fn start_in(dir: tempfile::TempDir, port: u16, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|text| (*text).to_owned()).collect();
         let mut cluster = Self { dir, port, up: None, arguments, unprivileged_binary: None };
         cluster.up();

@@ -8,10 +8,11 @@ pub use volumes::VolumeSettings;
 
 use crate::context::Context as _;
 use crate::dns::supervisor::{self, DnsSupervisor};
-use crate::host::{self, HostMeter};
+use crate::host;
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
 use crate::kubelet_port;
+use crate::meter::HostMeter;
 use crate::metrics::{Metrics, Source};
 use crate::network::bridge::Bridge;
 use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
@@ -33,6 +34,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
 use node::agent::machine::Machine;
+use node::agent::resource_settings::ResourceSettings;
 use node::agent::{Agent, AgentParts, IdentityFiles, NodeIdentity, PodInterfaces, Renewal};
 use node::agent::{ImageSharing, NodeSettings, PullRecords};
 use node::dns::{ClusterDns, NoDns};
@@ -107,6 +109,7 @@ pub struct Config {
     pub services: Option<ProxyChoice>,
     pub images: ImageSettings,
     pub volumes: VolumeSettings,
+    pub resources: ResourceSettings,
     /// The sysctls beyond the safe ones that pods may set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// `None` chooses 10250, and 0 opens no port.
@@ -160,10 +163,18 @@ impl LinuxAgent {
         })
     }
 
-    /// Runs the agent until the future is dropped. Pods keep running after that.
-    pub async fn run(self) {
+    /// Runs the agent until `stopped` ends. Pods keep running after that, unless the machine shuts
+    /// down.
+    pub async fn run(self, stopped: impl Future<Output = ()>) {
         let Self { agent, serving, lock: _lock, presence: _presence } = self;
-        rt::race(agent.run(), serving).await;
+        let (shut_down, shutdown) = tokio::sync::oneshot::channel();
+        let stopping = async {
+            stopped.await;
+            if host::is_shutting_down().await && shut_down.send(()).is_ok() {
+                std::future::pending().await
+            }
+        };
+        rt::race(stopping, rt::race(agent.with_shutdown(shutdown).run(), serving)).await;
     }
 }
 
@@ -182,6 +193,7 @@ async fn open_agent(
     };
     let mut machine = host::detect(towards, dir);
     machine.node.clone_from(&config.node);
+    machine.resources.clone_from(&config.resources);
     machine.allowed_unsafe_sysctls.clone_from(&config.allowed_unsafe_sysctls);
 
     let pods = pod_network(&identity.node, dir)
@@ -208,14 +220,17 @@ async fn open_agent(
     let (plugins, _) = volumes::open_plugins(&identity.node, dir, &machine.boot_id).await?;
     create_private_dir(&dir.join("pulls"))?;
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
-    let (port, serving) = open_kubelet_port(config, dir, &identity, &mut machine, &runtime).await;
+    let image_dir = runtime.info().image_dir.unwrap_or_else(|| dir.to_owned());
+    let meter = Arc::new(HostMeter::new(&layout.pods(), &image_dir));
+    let (port, serving) =
+        open_kubelet_port(config, dir, &identity, &mut machine, &runtime, &meter).await;
     let agent = Agent::new(AgentParts {
         node: identity.node.clone(),
         members: identity.members.clone(),
         sessions: Arc::new(endpoint.clone()),
         state_file: Arc::new(DiskStateFile::new(dir)),
         machine,
-        meter: Arc::new(HostMeter { dir: dir.to_owned() }),
+        meter,
         runtime,
         policies: network.is_some().then(|| open_policies(&identity.node, dir)),
         network,
@@ -246,11 +261,13 @@ async fn open_kubelet_port(
     identity: &NodeIdentity,
     machine: &mut Machine,
     runtime: &Arc<dyn Runtime>,
+    meter: &Arc<HostMeter>,
 ) -> (Arc<kubelet_port::Server>, BoxFuture<'static, ()>) {
     let server = Arc::new(kubelet_port::Server::new(Metrics::new(Source {
         node: identity.node.clone(),
         machine: machine.clone(),
         runtime: runtime.clone(),
+        meter: meter.clone(),
         dir: dir.to_owned(),
     })));
     let Some(listener) = kubelet_port::listen(&machine.ip, config.kubelet_port).await else {

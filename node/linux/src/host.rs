@@ -1,10 +1,9 @@
-//! Reads facts about the host, and measures its free resources.
-use crate::runtime::stats;
+//! Reads facts about the host.
+use crate::limits::SYSTEMD_WAIT;
 use node::agent::machine::Machine;
-use node::agent::pressure::{Availability, FreeResources, ResourceMeter};
-use node::runtime::{Counters, Dns};
+use node::runtime::Dns;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Reads the static facts. The host's address is the source address for `towards`, a member. The
 /// disk is the one that holds `dir`.
@@ -31,38 +30,13 @@ pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
     }
 }
 
-/// Measures the host through `/proc`, and the file system that holds `dir`.
-pub struct HostMeter {
-    pub dir: PathBuf,
-}
-
-impl ResourceMeter for HostMeter {
-    fn measure(&self) -> FreeResources {
-        let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        let disk = nix::sys::statvfs::statvfs(&self.dir).ok();
-        let limits = [read("/proc/sys/kernel/pid_max"), read("/proc/sys/kernel/threads-max")];
-        FreeResources {
-            memory_bytes: meminfo_bytes(&read("/proc/meminfo"), "MemAvailable:"),
-            disk_bytes: disk.map(|disk| Availability {
-                free: disk.blocks_available().saturating_mul(disk.fragment_size()),
-                total: disk.blocks().saturating_mul(disk.fragment_size()),
-            }),
-            inodes: disk
-                .map(|disk| Availability { free: disk.files_available(), total: disk.files() }),
-            pids: parse_pids(&read("/proc/loadavg"), &limits),
-        }
-    }
-
-    fn counters(&self) -> Option<Counters> {
-        stats::of_machine()
-    }
-}
-
-/// The fourth field of `loadavg` is `runnable/existing` threads. Each thread uses a PID.
-fn parse_pids(loadavg: &str, limits: &[String]) -> Option<Availability> {
-    let used: u64 = loadavg.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
-    let total: u64 = limits.iter().filter_map(|limit| limit.trim().parse().ok()).min()?;
-    Some(Availability { free: total.saturating_sub(used), total })
+/// Whether systemd is shutting the machine down. It stops a service in the same way at a restart.
+pub async fn is_shutting_down() -> bool {
+    let mut command = tokio::process::Command::new("systemctl");
+    let state = command.arg("is-system-running").kill_on_drop(true).output();
+    // The program is missing on a machine without systemd.
+    let state = rt::timeout(SYSTEMD_WAIT, state).await;
+    matches!(state, Some(Ok(state)) if state.stdout == b"stopping\n")
 }
 
 /// The value of the line of `/proc/meminfo` that starts with `label`.
@@ -131,16 +105,5 @@ mod tests {
             parse_resolv_conf("# x\nnameserver 10.0.0.1\nsearch a.b c\noptions ndots:5 edns0\n");
         assert_eq!((dns.servers.len(), dns.searches.len(), dns.options.len()), (1, 2, 2));
         assert_eq!(meminfo_bytes("nothing", "MemTotal:"), None);
-    }
-
-    #[test]
-    fn the_host_is_measured() {
-        let free = HostMeter { dir: std::env::temp_dir() }.measure();
-        assert!(free.memory_bytes.is_some_and(|bytes| bytes > 0), "{free:?}");
-        for measured in [free.disk_bytes, free.pids] {
-            assert!(measured.is_some_and(|one| 0 < one.free && one.free <= one.total), "{free:?}");
-        }
-        let pids = parse_pids("0.1 0.2 0.3 2/300 77\n", &["4000\n".into(), "1000\n".into()]);
-        assert_eq!(pids, Some(Availability { free: 700, total: 1_000 }));
     }
 }

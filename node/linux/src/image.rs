@@ -9,6 +9,7 @@ pub mod garbage_collection;
 pub(crate) mod layers;
 pub mod progress;
 pub mod registry;
+pub mod removal;
 pub mod store;
 mod tar_reader;
 mod unpack;
@@ -32,6 +33,9 @@ pub struct Image {
     /// Unpacked layers, top first.
     pub lowers: Vec<PathBuf>,
     pub builtin: bool,
+    /// A registry has the image. False if it was imported, or stored by an earlier version.
+    #[serde(default)]
+    pub pulled: bool,
 }
 
 /// The execution parameters of the OCI image configuration.
@@ -64,7 +68,8 @@ impl Image {
     pub fn info(&self) -> ImageInfo {
         let user = self.config.user.split(':').next().unwrap_or_default();
         let user = if user.is_empty() { Some(0) } else { user.parse().ok() };
-        ImageInfo { id: self.id.clone(), names: self.names.clone(), bytes: self.bytes, user }
+        let (id, names) = (self.id.clone(), self.names.clone());
+        ImageInfo { id, names, bytes: self.bytes, user, pinned: !self.pulled }
     }
 
     /// The command line: the container's command or the image's entrypoint, then the container's or

@@ -12,8 +12,8 @@ pub const TERMINATION_LOG_RECORD_MAX: usize = 64;
 /// Processes and threads of one container (OpenShift's default). It keeps a fork bomb from using
 /// all PIDs of the host.
 pub const CONTAINER_PROCESSES_MAX: i64 = 4_096;
-/// The levels of a PersistentVolume that the node gives to an `fsGroup`, and the levels of any tree
-/// that it removes in one pass. Each level needs two open files.
+/// The levels of a tree that the node measures or gives to an `fsGroup`, and the levels that it
+/// removes in one pass. Each level needs two open files.
 pub const VOLUME_DEPTH_MAX: usize = 256;
 pub const REMOVAL_DEPTH_MAX: usize = 32;
 /// A volume counts as full if its file system has less than this many bytes, and less than 1 %,
@@ -78,6 +78,10 @@ pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
 /// plug-in that an earlier agent has started.
 pub const CNI_PLUGIN_WAIT: Duration = Duration::from_secs(60);
 pub const CNI_LOCK_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// A purge reports a plug-in that takes longer than this.
+pub const CNI_PURGE_SILENT: Duration = Duration::from_secs(2);
+/// How long systemd may take to say whether the machine shuts down.
+pub const SYSTEMD_WAIT: Duration = Duration::from_secs(10);
 /// Bytes of each output of a CNI plug-in, and the characters of it that an Event shows.
 pub const CNI_OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 pub const CNI_MESSAGE_CHARACTERS_MAX: usize = 500;

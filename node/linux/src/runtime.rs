@@ -4,6 +4,7 @@ mod container_view;
 pub mod cri;
 mod devices;
 pub mod embedded;
+pub(crate) mod embedded_storage;
 pub(crate) mod gvisor;
 mod gvisor_root;
 pub mod handler;

@@ -106,15 +106,15 @@ fn remove_upper_levels(root: &Path) -> io::Result<usize> {
 }
 
 /// An open file, directory or symlink.
-struct Handle {
+pub(crate) struct Handle {
     file: File,
-    meta: Metadata,
+    pub(crate) meta: Metadata,
     /// Valid while the handle of the parent is open.
     opened_as: PathBuf,
 }
 
 impl Handle {
-    fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW;
         let file = File::options().read(true).custom_flags(flags.bits()).open(path)?;
         Ok(Self { meta: file.metadata()?, file, opened_as: path.to_owned() })
@@ -150,13 +150,13 @@ impl Handle {
 }
 
 /// A directory, and its entries that have not been visited.
-struct Level {
+pub(crate) struct Level {
     directory: Handle,
-    entries: ReadDir,
+    pub(crate) entries: ReadDir,
 }
 
 impl Level {
-    fn list(directory: Handle) -> io::Result<Self> {
+    pub(crate) fn list(directory: Handle) -> io::Result<Self> {
         Ok(Self { entries: fs::read_dir(directory.path())?, directory })
     }
 }

@@ -203,16 +203,26 @@ impl Volumes for Directory {
     }
 
     fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage {
+        let mut usage = DiskUsage::default();
         let home = PodHome::of(&self.layout, &pod.metadata.uid).ok();
-        let volumes = pod.spec.volumes.iter().filter_map(|volume| {
-            volume.empty_dir.as_ref().filter(|empty| empty.medium.is_empty())?;
-            Some((volume.name.clone(), disk_usage::bytes(&home.as_ref()?.volume(volume).ok()?)))
-        });
-        let dirs: Vec<PathBuf> = self.earlier_logs(logs).into_iter().chain([logs.into()]).collect();
-        let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers).map(|one| {
-            (one.name.clone(), dirs.iter().map(|dir| disk_usage::bytes(&dir.join(&one.name))).sum())
-        });
-        DiskUsage { volumes: volumes.collect(), containers: containers.collect() }
+        for volume in &pod.spec.volumes {
+            if volume.empty_dir.as_ref().is_some_and(|empty| empty.medium.is_empty())
+                && let Some(Ok(dir)) = home.as_ref().map(|home| home.volume(volume))
+            {
+                usage.add_volume(&volume.name, disk_usage::of(&dir));
+            }
+        }
+
+        // With a CRI runtime, the files that containers can write are beside their logs.
+        let dirs = self.earlier_logs(logs).into_iter().chain([logs.into()]);
+        for entry in dirs.flat_map(std::fs::read_dir).flatten().flatten() {
+            let (name, files) = (entry.file_name(), disk_usage::of(&entry.path()));
+            match name.to_str().and_then(|name| pod.container(name)) {
+                Some(container) => usage.add_container(&container.name, files),
+                None => usage.add_shared(files),
+            }
+        }
+        usage
     }
 
     fn link_log(

@@ -16,7 +16,7 @@ use node::dns::NoDns;
 use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
 use node::volume::Volumes as _;
-use node_linux::host::HostMeter;
+use node_linux::meter::HostMeter;
 use node_linux::service_proxy::userspace::Userspace;
 use node_linux::state_file::DiskStateFile;
 use node_linux::volume::Directory;
@@ -53,7 +53,7 @@ fn agent(
         sessions: Arc::new(Members(dialled)),
         state_file: Arc::new(DiskStateFile::new(fixture.dir())),
         machine: Machine::default(),
-        meter: Arc::new(HostMeter { dir: fixture.dir().into() }),
+        meter: Arc::new(HostMeter::new(fixture.dir(), fixture.dir())),
         runtime,
         network: None,
         services: Arc::new(Userspace::new()),

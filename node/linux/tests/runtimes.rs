@@ -11,7 +11,9 @@ use node::pod::resources::Limits;
 use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
+use node::volume::Volumes as _;
 use node_linux::shim::protocol::frame;
+use node_linux::volume::Directory;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -384,6 +386,37 @@ async fn disk_work_is_offloaded(runtime: &dyn Runtime) {
     assert!(look.await.expect("asks").is_some());
 }
 
+/// Only an image that was pulled may be collected.
+async fn removal_of_images(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let address = crate::registry::registry(crate::registry::image("app"), false).await;
+    let pulled = format!("{address}/app:1");
+    runtime.pull(&pulled, None).await.expect("pulls");
+    for (name, pinned) in [(pulled.as_str(), false), (fixture.image(), true)] {
+        let image = runtime.image(name).await.expect("asks");
+        assert_eq!(image.map(|image| image.pinned), Some(pinned), "{name}");
+    }
+    for _ in 0..2 {
+        runtime.remove_image(&pulled).await.expect("removes");
+        assert_eq!(runtime.image(&pulled).await.expect("asks"), None);
+    }
+}
+
+/// Every file that the node mounts for writing counts as the pod's.
+async fn writable_files(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let spec = sandbox(fixture, &format!("files-{}", std::process::id()));
+    let id = runtime.run_sandbox(spec.clone()).await.expect("a sandbox");
+    let script = "for file in /etc/hosts /etc/hostname /etc/resolv.conf /dev/termination-log; do \
+        head -c 1048576 /dev/zero > $file; done";
+    let termination_path = "/dev/termination-log".into();
+    run(runtime, &id, ContainerSpec { termination_path, ..shell(fixture, "c", script) }).await;
+    until(runtime, &spec.uid, "ends", |view| view.containers[0].end.is_some()).await;
+
+    let mut usage = runtime.disk_usage(&spec.uid).await.expect("measures");
+    usage.merge(Directory::new(fixture.dir()).used(&Default::default(), &spec.log_dir));
+    assert_eq!(usage.bytes() >> 20, 4, "{usage:?}");
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
 async fn check_runtime(fixture: RuntimeFixture, port: u16) {
     runtime_contract::check(&fixture).await;
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
@@ -405,6 +438,7 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
         isolation::security_context(&fixture, &*runtime).await;
         isolation::names(&fixture, &*runtime).await;
         isolation::termination_messages(&fixture, &*runtime).await;
+        writable_files(&fixture, &*runtime).await;
         isolation::sub_paths(&fixture, &*runtime).await;
         crate::nested_volumes::check(&fixture, &*runtime).await;
         isolation::shared_processes(&fixture, &*runtime).await;
@@ -412,6 +446,7 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
         isolation::propagation(&fixture, &*runtime).await;
     }
     forwarding(&fixture, &*runtime, port).await;
+    removal_of_images(&fixture, &*runtime).await;
     fixture.clean().await;
 }
 

@@ -57,6 +57,9 @@ impl Runtime for FakeRuntime {
     fn pull<'a>(&'a self, _: &'a str, _: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
         not_here()
     }
+    fn remove_image<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
+        not_here()
+    }
     fn run_sandbox(&self, _: SandboxSpec) -> RuntimeFuture<'_, String> {
         not_here()
     }

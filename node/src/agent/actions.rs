@@ -146,6 +146,7 @@ pub(crate) enum ActionResult {
     PreStopped(String),
     Stopped(String, Result<(), RuntimeError>),
     SandboxStopped(Result<(), RuntimeError>),
+    DataRemoved(Result<(), RemoveError>),
     Removed(Result<(), RemoveError>),
 }
 
@@ -163,7 +164,9 @@ impl ActionResult {
             Self::Stopped(_, Err(error)) | Self::SandboxStopped(Err(error)) => {
                 ("FailedKillPod", killing(error))
             }
-            Self::Removed(Err(error)) => ("FailedKillPod", killing(error)),
+            Self::DataRemoved(Err(error)) | Self::Removed(Err(error)) => {
+                ("FailedKillPod", killing(error))
+            }
             _ => return None,
         };
         Some(Event::warning(reason, "", message))
@@ -236,6 +239,9 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
             ActionResult::Resized(id.clone(), runtime.resize(id, *limits).await)
         }
         Action::StopSandbox { id } => ActionResult::SandboxStopped(runtime.stop_sandbox(id).await),
+        Action::RemoveData => {
+            ActionResult::DataRemoved(remove_data(interfaces, &request.pod).await)
+        }
         Action::Remove => ActionResult::Removed(
             remove(interfaces, &request.pod.metadata.uid, Some(&request.pod)).await,
         ),
@@ -283,12 +289,8 @@ async fn run_sandbox(
 /// Measures the pod's disk usage.
 pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsage {
     let mut used = interfaces.volumes.used(pod, &log_dir(&interfaces.logs, pod));
-    match interfaces.runtime.writable_layer_bytes(&pod.metadata.uid).await {
-        Ok(written) => {
-            for (name, bytes) in written {
-                *used.containers.entry(name).or_insert(0) += bytes;
-            }
-        }
+    match interfaces.runtime.disk_usage(&pod.metadata.uid).await {
+        Ok(written) => used.merge(written),
         Err(error) => {
             tracing::warn!(
                 pod = pod.metadata.name, %error,
@@ -327,6 +329,21 @@ pub(crate) async fn remove(
         interfaces.volumes.remove_logs(&dir)?;
     }
     release_volumes(interfaces, uid).await
+}
+
+/// Removes a pod whose containers have exited. Its files go first, because the runtime may need
+/// free space to stop a sandbox.
+async fn remove_data(interfaces: &PodInterfaces, pod: &Pod) -> Result<(), RemoveError> {
+    let uid = &pod.metadata.uid;
+    // `remove` repeats these steps, and returns their errors.
+    let _ = interfaces.volumes.remove(uid);
+    let _ = interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod));
+    for sandbox in interfaces.runtime.list(Some(uid)).await? {
+        for container in sandbox.containers {
+            let _ = interfaces.runtime.remove(&container.id).await;
+        }
+    }
+    remove(interfaces, uid, Some(pod)).await
 }
 
 /// The pod's own volumes go first, because its subPaths are mounts of the published ones.

@@ -12,6 +12,7 @@ use crate::network::address::Cidr;
 use crate::pod::env::Sources;
 use crate::runtime::RuntimeInfo;
 use api::typed::core_v1::{Node, Service};
+use model::revision::Millis;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -24,6 +25,8 @@ pub(super) struct NodeContext {
     /// A leader has sent all objects at least once. Only then may the agent remove pods that are
     /// not in the cache.
     pub(super) cache_synced: bool,
+    /// When the shutdown of the machine began.
+    pub(super) shutting_down_since: Option<Millis>,
     pub(super) volumes_in_use: VolumesInUse,
     pub(super) tasks: Tasks,
     pub(super) outbox: Outbox,

@@ -3,6 +3,7 @@
 use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::status::container_statuses;
+use crate::pod::timestamps::WallOffset;
 use api::typed::core_v1::{ObjectReference, PodStatus, Service};
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -63,6 +64,8 @@ pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) ->
 /// Counts and rate-limits Events.
 #[derive(Debug, Default)]
 pub(crate) struct EventRecorder {
+    /// Converts the monotonic `now` of the calls into timestamps.
+    pub(crate) offset: WallOffset,
     /// By Event name: the first time and the count.
     counts: BTreeMap<String, (Millis, u64)>,
     /// By object uid: the time at which its token bucket is full again.
@@ -144,7 +147,8 @@ impl EventRecorder {
         if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(&name) {
             self.counts.clear();
         }
-        let (first, count) = self.counts.entry(name.clone()).or_insert((now, 0));
+        let wall = self.offset.wall(now);
+        let (first, count) = self.counts.entry(name.clone()).or_insert((wall, 0));
         *count += 1;
         let (first, count) = (*first, *count);
         if !self.take_token(object.uid(), now) {
@@ -156,7 +160,7 @@ impl EventRecorder {
             "metadata": {"namespace": namespace, "name": name},
             "involvedObject": involved, "type": kind, "reason": reason, "message": message,
             "count": count, "firstTimestamp": first.rfc3339(),
-            "lastTimestamp": now.rfc3339(), "eventTime": null,
+            "lastTimestamp": wall.rfc3339(), "eventTime": null,
             "source": {"component": "kubelet", "host": node},
             "reportingComponent": "kubelet", "reportingInstance": node,
         }))

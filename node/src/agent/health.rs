@@ -1,8 +1,10 @@
 //! Periodic checks for the Node's status: runtime health, resource pressure and the list of images.
 //! Each check has its own task, so a check that hangs delays neither the others nor the sync loop.
-use super::pressure::{Pressure, PressureTracker, ResourceMeter};
+use super::pressure::{Activity, Pressure, PressureTracker, Reading, ResourceMeter};
+use super::resource_settings::ResourceSettings;
 use crate::limits::{
     HEALTH_CHECK_EVERY, HEALTH_CHECK_WAIT, HEALTH_FAILURES_MAX, LIST_TIMEOUT, NODE_STATUS_EVERY,
+    PRESSURE_CHECK_EVERY,
 };
 use crate::runtime::{ImageInfo, Runtime, RuntimeError};
 use std::sync::Arc;
@@ -15,7 +17,7 @@ const UNUSED_UID: &str = "health-check";
 /// The result of one check.
 pub(crate) enum HealthUpdate {
     Runtime(Result<(), RuntimeError>),
-    Pressures(Vec<Pressure>),
+    Resources(Reading),
     Images(Vec<ImageInfo>),
 }
 
@@ -55,7 +57,7 @@ impl NodeHealth {
                 }
                 went_down
             }
-            HealthUpdate::Pressures(pressures) => {
+            HealthUpdate::Resources(Reading { pressures, .. }) => {
                 std::mem::replace(&mut self.pressures, pressures) != self.pressures
             }
             HealthUpdate::Images(images) => self.images.replace(images) != self.images,
@@ -68,11 +70,12 @@ impl NodeHealth {
 pub(crate) fn start_checks(
     runtime: &Arc<dyn Runtime>,
     meter: Arc<dyn ResourceMeter>,
+    settings: ResourceSettings,
     send: impl Fn(HealthUpdate) -> bool + Clone + Send + 'static,
 ) -> Sender<()> {
     let (relist, requests) = mpsc::channel(1);
     rt::spawn("runtime health", check_runtime(runtime.clone(), send.clone()));
-    rt::spawn_may_block("resource pressure", check_pressure(meter, send.clone()));
+    rt::spawn_may_block("resource pressure", check_pressure(meter, settings, send.clone()));
     rt::spawn_may_block("image listing", list_images(runtime.clone(), requests, send));
     relist
 }
@@ -114,10 +117,26 @@ async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) ->
     }
 }
 
-async fn check_pressure(meter: Arc<dyn ResourceMeter>, send: impl Fn(HealthUpdate) -> bool) {
+async fn check_pressure(
+    meter: Arc<dyn ResourceMeter>,
+    settings: ResourceSettings,
+    send: impl Fn(HealthUpdate) -> bool,
+) {
     let mut tracker = PressureTracker::default();
-    while send(HealthUpdate::Pressures(tracker.update(&meter.measure(), rt::now()))) {
-        rt::sleep(HEALTH_CHECK_EVERY).await;
+    let (mut last, mut sent_at) = (Reading::default(), rt::now());
+    loop {
+        let reading = tracker.update(&meter.measure(), &settings, rt::now());
+        // An unchanged reading only shows whether the loop has ended.
+        let is_overdue = rt::now().since(sent_at) >= HEALTH_CHECK_EVERY;
+        if reading != last || !reading.shortages.is_empty() || is_overdue {
+            meter.record(Activity::Pressures(reading.pressures.clone()));
+            if !send(HealthUpdate::Resources(reading.clone())) {
+                return;
+            }
+            last = reading;
+            sent_at = rt::now();
+        }
+        rt::sleep(PRESSURE_CHECK_EVERY).await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! The events of the sync loop, and the tasks whose results they carry.
 use super::actions::{ActionResult, RemoveError};
 use super::events::Event;
+use super::eviction_manager::EvictionEvent;
 use super::health::HealthUpdate;
 use super::network_sync::{Applied, NetworkPart};
 use super::offline::OfflineEvent;
@@ -41,6 +42,9 @@ pub(crate) enum LoopEvent {
     PodEvent(String, Event),
     NetworkUpdated(NetworkPart, Result<Applied, String>),
     Health(HealthUpdate),
+    Eviction(EvictionEvent),
+    /// The machine shuts down.
+    ShutDown,
     /// The pods that have a sandbox or volumes here and were unknown when the search began.
     OrphansListed(Result<BTreeSet<String>, RuntimeError>),
     OrphanRemoved(String, Result<(), RemoveError>),

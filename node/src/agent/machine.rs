@@ -1,14 +1,12 @@
 //! Static facts about the host: cores, memory, kernel, address and resolver (kubelet:
 //! `MachineInfo`).
 use super::node_settings::NodeSettings;
+use super::resource_settings::ResourceSettings;
 use crate::image::architecture;
 use crate::limits::PODS_MAX;
 use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
 use std::collections::BTreeMap;
-
-/// Bytes of memory that are reserved for the system and not allocatable to pods.
-const MEMORY_RESERVED: u64 = 128 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
@@ -29,6 +27,7 @@ pub struct Machine {
     /// The sysctls beyond the safe ones that the operator lets pods set.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     pub node: NodeSettings,
+    pub resources: ResourceSettings,
 }
 
 impl Machine {
@@ -48,7 +47,12 @@ impl Machine {
     /// The Node's `status.allocatable`.
     #[must_use]
     pub fn allocatable(&self) -> BTreeMap<String, String> {
-        self.amounts(self.memory_bytes.saturating_sub(MEMORY_RESERVED))
+        let mut amounts = self.amounts(self.resources.allocatable_memory(self.memory_bytes));
+        if self.resources.reserved_millicores > 0 {
+            let free = (self.cores * 1_000).saturating_sub(self.resources.reserved_millicores);
+            amounts.insert("cpu".into(), format!("{free}m"));
+        }
+        amounts
     }
 
     /// The Node's `status.capacity`.

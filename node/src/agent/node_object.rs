@@ -167,7 +167,7 @@ mod tests {
             id: id.into(),
             names: vec!["r/i:1".into()],
             bytes,
-            user: None,
+            ..ImageInfo::default()
         };
         let images = vec![image("sha256:1", 5), image("r/i@sha256:2", 7)];
         let facts = NodeFacts {

@@ -1,4 +1,5 @@
 //! Converts a runtime listing into the observed state of a pod. Pure.
+use crate::pod::eviction::DataRemoval;
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::pod::status::container_statuses;
 use crate::runtime::{ContainerView, SandboxView, User};
@@ -50,7 +51,9 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
             containers.entry(name).or_insert(all);
         }
     }
-    observed.containers = containers;
+    if observed.data_removal < DataRemoval::Begun {
+        observed.containers = containers;
+    }
     let running: BTreeSet<String> =
         observed.running().map(|(_, attempt)| attempt.id.clone()).collect();
     observed.stopping.retain(|id, _| running.contains(id));

@@ -1,4 +1,5 @@
 //! The queue of messages to the leader. Sending never waits: a full queue drops the message.
+use super::clock;
 use super::events::{Event, EventRecorder};
 use super::network_sync::{NetworkPart, NetworkSync};
 use super::object_cache::ObjectCache;
@@ -36,16 +37,18 @@ impl Outbox {
 
     /// Records an Event about a pod. It is dropped without a session, or if the pod is unreadable.
     pub(super) fn record_pod_event(&mut self, state: &PodState, event: &Event) {
+        self.recorder.offset = clock::wall_offset();
         if self.connected
             && let Ok(pod) = &state.pod
-            && let Some(object) = self.recorder.pod_event(&self.node, pod, event, rt::wall())
+            && let Some(object) = self.recorder.pod_event(&self.node, pod, event, clock::now())
         {
             self.send_event(&object);
         }
     }
 
     pub(super) fn record_node_event(&mut self, event: &Event) {
-        if let Some(object) = self.recorder.node_event(&self.node, event, rt::wall()) {
+        self.recorder.offset = clock::wall_offset();
+        if let Some(object) = self.recorder.node_event(&self.node, event, clock::now()) {
             self.send_event(&object);
         }
     }
@@ -57,7 +60,8 @@ impl Outbox {
         part: NetworkPart,
         cache: &ObjectCache,
     ) {
-        for object in network.events(part, cache, &mut self.recorder, rt::wall()) {
+        self.recorder.offset = clock::wall_offset();
+        for object in network.events(part, cache, &mut self.recorder, clock::now()) {
             self.send_event(&object);
         }
     }

@@ -6,7 +6,7 @@ use super::object_cache::ObjectKey;
 use super::pod_state::PodState;
 use super::policy_sync::PolicySync;
 use super::volume_requests::{self, Unavailable, VolumeRequests};
-use super::{claims, pod_worker};
+use super::{claims, clock, pod_worker, shutdown};
 use crate::limits::ATTACH_WAIT_SILENT;
 use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{self, Rejection, Requests};
@@ -80,7 +80,12 @@ impl PodManager {
 
         let object = object?;
         let outdated = self.pods.get_mut(uid).is_some_and(|state| state.update(object));
-        Some((self.pods.entry(uid.to_owned()).or_insert_with(|| PodState::new(object)), outdated))
+        let state = self.pods.entry(uid.to_owned()).or_insert_with(|| PodState::new(object));
+        state.observed.timestamps.offset = clock::wall_offset();
+        if let Some(start_time) = object.status().start_time().millis() {
+            state.observed.timestamps.add(start_time, clock::now());
+        }
+        Some((state, outdated))
     }
 
     /// Admits or rejects new pods, the oldest first. The cache must have all pods of this node.
@@ -94,7 +99,10 @@ impl PodManager {
             let pod = context.cache.get(&self.pods[&uid].key()).map(core_v1::Pod::new);
             let (Some(node), Some(pod)) = (context.node(), pod) else { continue };
             let sysctls = &context.machine.allowed_unsafe_sysctls;
-            let admission = admission::check(pod, node, &self.allocated_to_others(&uid), sysctls);
+            let admission = match context.shutting_down_since {
+                Some(_) => Err(shutdown::rejection()),
+                None => admission::check(pod, node, &self.allocated_to_others(&uid), sysctls),
+            };
 
             let Some(state) = self.pods.get_mut(&uid) else { continue };
             if let Err(Rejection { reason, message }) = &admission {

@@ -8,12 +8,14 @@ use super::tokens::Tokens;
 use crate::limits::MAKE_WAIT_FIRST;
 use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{Rejection, Requests};
+use crate::pod::eviction::{DataRemoval, Eviction, EvictionCause};
 use crate::pod::observed::{Failure, ImageState, Observed};
 use crate::pod::plan::{Action, Stage, stage};
 use crate::pod::probe;
 use crate::pod::resources::{Qos, qos};
 use crate::pod::spec::Pod;
 use crate::pod::storage;
+use crate::pod::timestamps::WallOffset;
 use crate::runtime::RuntimeError;
 use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
@@ -85,7 +87,7 @@ impl PodState {
     #[must_use]
     pub(crate) fn new(object: core_v1::Pod<'_>) -> Self {
         let metadata = object.metadata();
-        Self {
+        let mut state = Self {
             pod: Pod::read(object.json()).map(Arc::new),
             uid: metadata.uid().to_owned(),
             namespace: metadata.namespace().to_owned(),
@@ -109,7 +111,11 @@ impl PodState {
             volumes_used: 0,
             waiting_since: None,
             measuring: false,
+        };
+        if let Some(eviction) = Eviction::reported(object.status()) {
+            state.evict(eviction);
         }
+        state
     }
 
     /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes
@@ -231,6 +237,37 @@ impl PodState {
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Run)
     }
 
+    /// Whether only the machine's shutdown keeps the pod from running.
+    pub(crate) fn is_shutting_down(&self, now: Millis) -> bool {
+        let cause = self.observed.evicted.as_ref().map(|eviction| eviction.cause);
+        cause == Some(EvictionCause::Shutdown)
+            && self.holds_resources()
+            && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Evicted)
+    }
+
+    /// Ends the pod. A second eviction can only hasten the first. Returns whether anything changed.
+    pub(crate) fn evict(&mut self, eviction: Eviction) -> bool {
+        if eviction.cause != EvictionCause::Shutdown {
+            self.observed.data_removal = self.observed.data_removal.max(DataRemoval::Wanted);
+        }
+        let Some(known) = &mut self.observed.evicted else {
+            self.observed.evicted = Some(eviction);
+            return true;
+        };
+        let is_earlier = eviction.stop_at < known.stop_at || eviction.kill_at < known.kill_at;
+        known.stop_at = known.stop_at.min(eviction.stop_at);
+        known.kill_at = known.kill_at.min(eviction.kill_at);
+        is_earlier
+    }
+
+    /// Converts the timestamps of a new listing into monotonic times.
+    pub(crate) fn record_timestamps(&mut self, offset: WallOffset, now: Millis) {
+        let start_time = self.pod.as_ref().ok().and_then(|pod| pod.status().start_time().millis());
+        let all = self.observed.runtime_timestamps().chain(start_time).collect();
+        self.observed.timestamps.offset = offset;
+        self.observed.timestamps.update(&all, now);
+    }
+
     /// Whether the next report lets the cluster reuse the pod's resources or its name.
     #[must_use]
     pub(crate) fn has_new_end(&self) -> bool {
@@ -331,7 +368,7 @@ impl PodState {
 
     /// Returns the pod if it has a storage limit and no measurement is running.
     pub(crate) fn begin_measurement(&mut self) -> Option<Arc<Pod>> {
-        let due = !self.measuring && self.observed.evicted.is_none();
+        let due = !self.measuring && self.observed.data_removal == DataRemoval::NotWanted;
         let pod = self.live_pod().filter(|pod| due && storage::has_limit(pod))?;
         self.measuring = true;
         Some(pod)
@@ -342,6 +379,10 @@ impl PodState {
         self.observed.busy.extend(action.busy_key());
         match action {
             Action::Volumes => self.begin_volumes(),
+            Action::RemoveData => {
+                self.observed.data_removal = DataRemoval::Begun;
+                self.observed.volumes_ready = false;
+            }
             Action::PreStop { id, grace, .. } => {
                 self.observed.pre_stops.insert(id.clone(), now + *grace);
             }
@@ -412,6 +453,12 @@ impl PodState {
             ActionResult::SandboxStopped(result) => {
                 self.observed.busy.remove(&ActionKey::Sandbox);
                 self.end_action(ActionKey::StopSandbox, result, FAILED_KILL, now);
+            }
+            ActionResult::DataRemoved(result) => {
+                if result.is_ok() {
+                    self.observed.data_removal = DataRemoval::Done;
+                }
+                self.end_action(ActionKey::Remove, result, FAILED_KILL, now);
             }
             ActionResult::Removed(result) => {
                 self.removed = result.is_ok();

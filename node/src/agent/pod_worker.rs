@@ -1,6 +1,7 @@
 //! The steps of one pod's sync that leave the loop: listings, actions and token requests (kubelet:
 //! `podWorkers`).
 use super::actions::{self, ActionRequest};
+use super::clock;
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
@@ -56,6 +57,7 @@ pub(super) fn finish_listing(
     let host_ip = (!context.runtime.pod_network).then_some(context.machine.ip.as_str());
     observe::apply_listing(&mut state.observed, &views, host_ip);
     state.record_address();
+    state.record_timestamps(clock::wall_offset(), now);
     if let (None, Ok(pod)) = (&state.status, &state.pod) {
         observe::restore_probes(&mut state.observed, pod.status());
     }
@@ -63,7 +65,7 @@ pub(super) fn finish_listing(
 }
 
 fn next_relist(context: &NodeContext) -> Millis {
-    rt::wall() + if context.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
+    clock::now() + if context.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
 }
 
 /// Runs an action in its own task. The caller has marked it as running.
@@ -108,7 +110,7 @@ pub(super) fn request_tokens(state: &mut PodState, context: &mut NodeContext) {
     let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none()) else {
         return;
     };
-    let now = rt::wall();
+    let now = clock::now();
     if let Some(at) = state.tokens.next_due(&pod).filter(|at| *at > now) {
         state.sync_at = state.sync_at.min(at);
     }
@@ -116,6 +118,7 @@ pub(super) fn request_tokens(state: &mut PodState, context: &mut NodeContext) {
         return;
     }
 
+    state.tokens.renew_if_clocks_differ(rt::wall(), now);
     for key in state.tokens.due(&pod, now) {
         let id = context.outbox.next_request_id();
         let message = FromNode::Token {
@@ -141,7 +144,7 @@ pub(super) fn finish_token_request(
     response: Result<IssuedToken, String>,
     context: &mut NodeContext,
 ) {
-    let now = rt::wall();
+    let now = clock::now();
     match response {
         Ok(issued) => state.tokens.record_token(id, issued, now),
         Err(error) => {

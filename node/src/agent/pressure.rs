@@ -1,29 +1,129 @@
-//! Measures free memory, disk space, inodes and PIDs for the Node's pressure conditions (kubelet:
-//! the signals of `pkg/kubelet/eviction`). The node lifecycle controller turns the conditions into
-//! taints that keep new pods away. Running pods are not evicted.
-use crate::limits::{
-    DISK_FREE_BYTES_ENOUGH, DISK_FREE_PERCENT_MIN, INODES_FREE_ENOUGH, INODES_FREE_PERCENT_MIN,
-    MEMORY_FREE_BYTES_MIN, PIDS_FREE_PERCENT_MIN, PRESSURE_TRANSITION_PERIOD,
-};
+//! Compares free memory, disk space, inodes and PIDs with the eviction thresholds (kubelet: the
+//! signals of `pkg/kubelet/eviction`). The node lifecycle controller turns the Node's pressure
+//! conditions into taints that keep new pods away.
+use super::resource_settings::{ResourceSettings, Threshold};
 use crate::runtime::Counters;
 use std::collections::BTreeMap;
 
-/// Measures the node's free and used resources.
+/// Measures the node's free and used resources. All calls may block. An amount of a pod that cannot
+/// be measured is 0.
 pub trait ResourceMeter: Send + Sync {
-    /// May block.
     fn measure(&self) -> FreeResources;
-    /// The counters of the whole machine; `None` if they cannot be read. May block.
+    /// The counters of the whole machine; `None` if they cannot be read.
     fn counters(&self) -> Option<Counters>;
+    /// The working set of a whole pod, including the files that exited containers left in memory.
+    fn pod_memory_bytes(&self, _uid: &str) -> u64 {
+        0
+    }
+    fn pod_threads(&self, _uid: &str) -> u64 {
+        0
+    }
+    /// The size of the files on the node's disks that the pod has deleted, but keeps open.
+    fn pod_deleted_file_bytes(&self, _uid: &str) -> u64 {
+        0
+    }
+    /// Updates the node's metrics. It must not block.
+    fn record(&self, _activity: Activity) {}
+}
+
+/// A change of the node's metrics.
+pub enum Activity {
+    /// These pressures are active now.
+    Pressures(Vec<Pressure>),
+    Eviction(Signal),
+    ImageRemoval,
 }
 
 /// One measurement. `None` means that the resource could not be measured, which never counts as
 /// pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FreeResources {
-    pub memory_bytes: Option<u64>,
+    pub memory_bytes: Option<Availability>,
+    /// The file system of the pods' volumes.
     pub disk_bytes: Option<Availability>,
     pub inodes: Option<Availability>,
+    /// The file system of images and writable layers, if it is another one.
+    pub image_bytes: Option<Availability>,
+    pub image_inodes: Option<Availability>,
     pub pids: Option<Availability>,
+}
+
+impl FreeResources {
+    pub(super) fn of_images(&self) -> Option<Availability> {
+        self.of(Signal::ImageBytes)
+    }
+
+    fn of(&self, signal: Signal) -> Option<Availability> {
+        let measured = match signal {
+            Signal::Memory => self.memory_bytes,
+            Signal::NodeBytes => self.disk_bytes,
+            Signal::NodeInodes => self.inodes,
+            Signal::ImageBytes => self.image_bytes.or(self.disk_bytes),
+            Signal::ImageInodes => self.image_inodes.or(self.inodes),
+            Signal::Pids => self.pids,
+        };
+        // btrfs has no fixed number of inodes.
+        measured.filter(|measured| measured.total > 0)
+    }
+}
+
+/// A measured amount that a threshold can apply to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Signal {
+    Memory,
+    NodeBytes,
+    NodeInodes,
+    ImageBytes,
+    ImageInodes,
+    Pids,
+}
+
+impl Signal {
+    pub const ALL: [Self; 6] = [
+        Self::Memory,
+        Self::NodeBytes,
+        Self::NodeInodes,
+        Self::ImageBytes,
+        Self::ImageInodes,
+        Self::Pids,
+    ];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory.available",
+            Self::NodeBytes => "nodefs.available",
+            Self::NodeInodes => "nodefs.inodesFree",
+            Self::ImageBytes => "imagefs.available",
+            Self::ImageInodes => "imagefs.inodesFree",
+            Self::Pids => "pid.available",
+        }
+    }
+
+    pub(super) fn resource(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::NodeBytes | Self::ImageBytes => "ephemeral-storage",
+            Self::NodeInodes | Self::ImageInodes => "inodes",
+            Self::Pids => "pids",
+        }
+    }
+
+    pub(super) fn pressure(self) -> Pressure {
+        match self {
+            Self::Memory => Pressure::Memory,
+            Self::Pids => Pressure::Pid,
+            _ => Pressure::Disk,
+        }
+    }
+
+    pub(super) fn counts_inodes(self) -> bool {
+        matches!(self, Self::NodeInodes | Self::ImageInodes)
+    }
+
+    pub(super) fn is_of_images(self) -> bool {
+        matches!(self, Self::ImageBytes | Self::ImageInodes)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,16 +133,17 @@ pub struct Availability {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Pressure {
+pub enum Pressure {
     Memory,
     Disk,
     Pid,
 }
 
 impl Pressure {
-    pub(crate) const ALL: [Self; 3] = [Self::Memory, Self::Disk, Self::Pid];
+    pub const ALL: [Self; 3] = [Self::Memory, Self::Disk, Self::Pid];
 
-    pub(crate) fn condition(self) -> &'static str {
+    #[must_use]
+    pub fn condition(self) -> &'static str {
         match self {
             Self::Memory => "MemoryPressure",
             Self::Disk => "DiskPressure",
@@ -72,83 +173,125 @@ impl Pressure {
             }
         }
     }
+}
 
-    fn is_met(self, free: &FreeResources) -> bool {
-        let below = |measured: Option<Availability>, percent: u64, enough: u64| {
-            measured
-                .is_some_and(|one| one.free < (one.total.saturating_mul(percent) / 100).min(enough))
-        };
-        match self {
-            Self::Memory => free.memory_bytes.is_some_and(|bytes| bytes < MEMORY_FREE_BYTES_MIN),
-            Self::Disk => {
-                below(free.disk_bytes, DISK_FREE_PERCENT_MIN, DISK_FREE_BYTES_ENOUGH)
-                    || below(free.inodes, INODES_FREE_PERCENT_MIN, INODES_FREE_ENOUGH)
-            }
-            Self::Pid => below(free.pids, PIDS_FREE_PERCENT_MIN, u64::MAX),
-        }
+/// A threshold that is met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortage {
+    pub(super) signal: Signal,
+    pub(super) threshold: u64,
+    pub(super) available: u64,
+    pub(super) is_soft: bool,
+}
+
+impl Shortage {
+    /// Returns the shortage as of a later measurement, unless it has ended.
+    pub(super) fn confirm(self, free: &FreeResources) -> Option<Self> {
+        let available = free.of(self.signal)?.free;
+        (available < self.threshold).then_some(Self { available, ..self })
+    }
+
+    fn hard(signal: Signal, threshold: Threshold, free: &FreeResources) -> Option<Self> {
+        let threshold = threshold.of(free.of(signal)?.total);
+        Self { signal, threshold, available: 0, is_soft: false }.confirm(free)
     }
 }
 
-/// Keeps each pressure active for `PRESSURE_TRANSITION_PERIOD` after it was last measured, so that
-/// conditions do not flap.
+/// What one measurement calls for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reading {
+    /// The conditions that are true.
+    pub(super) pressures: Vec<Pressure>,
+    /// The thresholds that allow an eviction.
+    pub(super) shortages: Vec<Shortage>,
+    pub(super) images_are_due: bool,
+}
+
+/// Applies the grace periods of soft thresholds, and keeps each pressure active for the transition
+/// period, so that conditions do not flap.
 #[derive(Debug, Default)]
 pub(crate) struct PressureTracker {
     last_met: BTreeMap<Pressure, rt::Instant>,
+    soft_since: BTreeMap<Signal, rt::Instant>,
 }
 
 impl PressureTracker {
-    /// Returns the active pressures.
-    pub(crate) fn update(&mut self, free: &FreeResources, now: rt::Instant) -> Vec<Pressure> {
-        for pressure in Pressure::ALL {
-            let condition = pressure.condition();
-            if pressure.is_met(free) {
-                if self.last_met.insert(pressure, now).is_none() {
-                    tracing::warn!(
-                        condition,
-                        free_memory_bytes = free.memory_bytes,
-                        free_disk_bytes = free.disk_bytes.map(|disk| disk.free),
-                        free_inodes = free.inodes.map(|inodes| inodes.free),
-                        free_pids = free.pids.map(|pids| pids.free),
-                        "the node is low on a resource; a taint will keep new pods away"
-                    );
-                }
-            } else if self
-                .last_met
-                .get(&pressure)
-                .is_some_and(|at| now.since(*at) >= PRESSURE_TRANSITION_PERIOD)
-            {
-                self.last_met.remove(&pressure);
-                tracing::info!(
-                    condition,
-                    "the resource pressure has ended; its taint will be removed"
+    pub(crate) fn update(
+        &mut self,
+        free: &FreeResources,
+        settings: &ResourceSettings,
+        now: rt::Instant,
+    ) -> Reading {
+        let hard = settings.hard.iter();
+        let mut shortages: Vec<Shortage> =
+            hard.filter_map(|(signal, limit)| Shortage::hard(*signal, *limit, free)).collect();
+        let mut met = shortages.clone();
+        for (&signal, &(threshold, grace)) in &settings.soft {
+            let Some(shortage) = Shortage::hard(signal, threshold, free) else {
+                self.soft_since.remove(&signal);
+                continue;
+            };
+            met.push(shortage);
+            if now.since(*self.soft_since.entry(signal).or_insert(now)) >= grace {
+                shortages.push(Shortage { is_soft: true, ..shortage });
+            }
+        }
+
+        self.last_met.retain(|pressure, at| {
+            let stays = now.since(*at) < settings.transition_period
+                || met.iter().any(|shortage| shortage.signal.pressure() == *pressure);
+            if !stays {
+                let condition = pressure.condition();
+                tracing::info!(condition, "the pressure has ended; its taint will be removed");
+            }
+            stays
+        });
+        for Shortage { signal, threshold, available, .. } in met {
+            if self.last_met.insert(signal.pressure(), now).is_none() {
+                tracing::warn!(
+                    signal = signal.name(),
+                    threshold,
+                    available,
+                    "the node is low on a resource; a taint will keep new pods away"
                 );
             }
         }
-        self.last_met.keys().copied().collect()
+
+        let images_are_due =
+            Shortage::hard(Signal::ImageBytes, settings.images_start, free).is_some();
+        Reading { pressures: self.last_met.keys().copied().collect(), shortages, images_are_due }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
+
+    fn of(free: u64, total: u64) -> Option<Availability> {
+        Some(Availability { free, total })
+    }
 
     #[test]
     fn each_threshold_has_its_condition() {
         let unknown = FreeResources::default();
-        let memory = |mib: u64| FreeResources { memory_bytes: Some(mib << 20), ..unknown };
-        let of = |free, total| Some(Availability { free, total });
+        let memory = |mib: u64| FreeResources { memory_bytes: of(mib << 20, 1 << 30), ..unknown };
         let disk = |mib: u64, total: u64| FreeResources {
             disk_bytes: of(mib << 20, total << 20),
             ..unknown
         };
+        let images = |free| FreeResources { image_bytes: of(free, 1_000), ..unknown };
         let inodes = |free, total| FreeResources { inodes: of(free, total), ..unknown };
         let pids = |free| FreeResources { pids: of(free, 1_000), ..unknown };
-        let met =
-            |free| Pressure::ALL.into_iter().filter(|one| one.is_met(&free)).collect::<Vec<_>>();
+        let met = |free| {
+            let settings = ResourceSettings::default();
+            PressureTracker::default().update(&free, &settings, rt::Instant(0)).pressures
+        };
         for (enough, low, pressure) in [
             (memory(100), memory(99), Pressure::Memory),
             (disk(100, 1_000), disk(99, 1_000), Pressure::Disk),
             (disk(1_024, 1 << 20), disk(1_023, 1 << 20), Pressure::Disk),
+            (images(100), images(99), Pressure::Disk),
             (inodes(50, 1_000), inodes(49, 1_000), Pressure::Disk),
             (inodes(100_000, 1 << 30), inodes(99_999, 1 << 30), Pressure::Disk),
             (pids(50), pids(49), Pressure::Pid),
@@ -156,5 +299,25 @@ mod tests {
             assert_eq!((met(enough), met(low)), (vec![], vec![pressure]), "{low:?}");
         }
         assert!(met(inodes(0, 0)).is_empty(), "btrfs has no fixed number of inodes");
+    }
+
+    #[test]
+    fn a_soft_threshold_evicts_after_its_grace_period_and_the_condition_outlasts_it() {
+        let soft = [(Signal::Pids, (Threshold::percent(50), Duration::from_secs(10)))].into();
+        let settings = ResourceSettings { soft, ..ResourceSettings::default() };
+        let mut tracker = PressureTracker::default();
+        for (second, free, pressures, shortages) in [
+            (0, 40, 1, 0),
+            (5, 60, 1, 0),
+            (10, 40, 1, 0),
+            (20, 40, 1, 1),
+            (319, 60, 1, 0),
+            (320, 60, 0, 0),
+        ] {
+            let free = FreeResources { pids: of(free, 100), ..FreeResources::default() };
+            let reading = tracker.update(&free, &settings, rt::Instant(second * 1_000_000_000));
+            let found = (reading.pressures.len(), reading.shortages.len());
+            assert_eq!(found, (pressures, shortages), "{second}");
+        }
     }
 }

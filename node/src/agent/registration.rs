@@ -1,10 +1,12 @@
 //! Decides when the agent creates or updates its Node object, and sends it (kubelet:
 //! `syncNodeStatus`).
+use super::clock;
 use super::context::NodeContext;
 use super::health::{HealthUpdate, NodeHealth};
 use super::network_sync::{NetworkPart, NetworkSync};
 use super::node_object::{self, NodeFacts};
 use super::node_settings::SettingsWriter;
+use super::shutdown;
 use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
 use api::kinds::storage::csi_node::NODE_IDS;
 use link::message::{CsiNodeDriver, FromNode};
@@ -60,7 +62,7 @@ impl Registration {
 
     pub(super) fn handle_health(&mut self, update: HealthUpdate) {
         if self.health.apply(update) {
-            self.at = self.at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
+            self.at = self.at.map(|at| at.min(clock::now() + REGISTER_AGAIN));
         }
     }
 
@@ -102,7 +104,7 @@ impl Registration {
             pressures: &self.health.pressures,
             network: &NetworkPart::ALL.map(|part| (part, network.problem(part))),
         };
-        let mut node = node_object::build(&facts, context.node(), now);
+        let mut node = node_object::build(&facts, context.node(), rt::wall());
         context.volumes_in_use.add_to(&mut node);
         self.settings.add_to(&mut node, &context.machine.node, &context.machine.ip, context.node());
 
@@ -119,6 +121,9 @@ impl Registration {
 
     /// Why the node cannot run pods.
     fn not_ready(&self, context: &NodeContext) -> Option<&str> {
+        if context.shutting_down_since.is_some() {
+            return Some(shutdown::NOT_READY);
+        }
         let lacks_cidr = context.runtime.pod_network && context.pod_cidr().is_none();
         self.health.runtime_down.as_deref().or(lacks_cidr.then_some("the node has no podCIDR yet"))
     }

@@ -9,6 +9,7 @@ use super::loop_event::LoopEvent;
 use super::object_cache::ObjectKey;
 use super::offline::{OfflineEvent, pods_with_sandboxes, read, save};
 use super::pod_manager::PodManager;
+use super::pod_state::PodState;
 use super::save_schedule::{SaveResult, SaveSchedule};
 use super::saved_state::{SavedPod, SavedState};
 use crate::limits::{ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW};
@@ -171,7 +172,11 @@ fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
 fn state_to_save(pods: &PodManager, context: &NodeContext, now: Millis) -> SavedState {
     let mut saved = SavedState { domain: context.defaults.domain.clone(), ..SavedState::default() };
     let mut needed = BTreeSet::new();
-    for state in pods.iter().filter(|state| state.should_run(now)) {
+    // Without a leader, nothing replaces a pod that the shutdown stops, so it must run again.
+    let is_kept = |state: &&PodState| {
+        state.should_run(now) || (!context.outbox.connected && state.is_shutting_down(now))
+    };
+    for state in pods.iter().filter(is_kept) {
         let key = state.key();
         let secrets = context.cache.get(&key).into_iter().flat_map(references::secrets);
         needed.extend(secrets.map(|name| ObjectKey::new(Secret::RESOURCE, &state.namespace, name)));

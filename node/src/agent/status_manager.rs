@@ -1,5 +1,6 @@
 //! Generates the statuses of pods, and reports them until the leader acknowledges them (kubelet:
 //! `pkg/kubelet/status`).
+use super::clock;
 use super::context::NodeContext;
 use super::events::back_offs;
 use super::pod_manager::PodManager;
@@ -45,7 +46,7 @@ impl StatusManager {
             return;
         }
 
-        let now = rt::wall();
+        let now = clock::now();
         let status = self.generate(state, now);
         if let Some(status) = &status {
             let previous = state.status.as_ref().map(PodStatus::new);
@@ -77,12 +78,13 @@ impl StatusManager {
             return None;
         }
         let previous = state.status.as_ref().map(PodStatus::new);
+        let wall = state.observed.timestamps.offset.wall(now);
         Some(match (&state.pod, &state.admission) {
-            (Ok(pod), Some(Err(rejection))) => status::rejected(pod, rejection, previous, now),
+            (Ok(pod), Some(Err(rejection))) => status::rejected(pod, rejection, previous, wall),
             (Ok(pod), _) if status::is_frozen(pod, &state.observed) => status::frozen(pod),
             (Ok(pod), _) => status::generate(pod, &state.observed, previous, &self.host, now),
             (Err(error), _) => {
-                state.status.clone().unwrap_or_else(|| status::unreadable(error, &self.host, now))
+                state.status.clone().unwrap_or_else(|| status::unreadable(error, &self.host, wall))
             }
         })
     }
@@ -98,7 +100,7 @@ impl StatusManager {
         let Some((uid, reports)) = all.find(|(_, reports)| reports.awaits(id)) else { return };
         let Err(error) = result else { return reports.acknowledge() };
 
-        let now = rt::wall();
+        let now = clock::now();
         let retry_at = reports.refuse(now);
         if let Some(state) = pods.get_mut(uid) {
             tracing::info!(

@@ -6,8 +6,11 @@
 //! such call runs in its own task and returns as a [`LoopEvent`], so a call that hangs delays only
 //! the pod that needs it.
 use super::actions::{self, ActionResult, PodInterfaces};
+use super::clock;
 use super::context::NodeContext;
 use super::events::Event;
+use super::eviction_manager::{EvictionEvent, EvictionManager};
+use super::health::HealthUpdate;
 use super::loop_event::{LoopEvent, Tasks};
 use super::machine::Machine;
 use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync, dns_config_key};
@@ -25,8 +28,8 @@ use super::status_manager::StatusManager;
 use super::usage::UsageReporter;
 use super::volume_manager::{self, VolumeManager};
 use super::volumes_in_use::VolumesInUse;
-use super::{health, network_worker, pod_worker};
-use crate::limits::RELIST_EVERY;
+use super::{health, network_worker, pod_worker, shutdown};
+use crate::limits::{RELIST_EVERY, SHUTDOWN_CHECK_EVERY};
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::state_file::StateFile;
 use api::parts::{Choice, Part};
@@ -57,6 +60,7 @@ pub(crate) struct SyncLoop {
     registration: Registration,
     orphans: Orphans,
     usage: UsageReporter,
+    evictions: EvictionManager,
     pod_events: UnboundedReceiver<(String, Event)>,
     /// Requests a new list of images.
     relist_images: Sender<()>,
@@ -81,7 +85,9 @@ impl SyncLoop {
         let usage = UsageReporter::start(interfaces.runtime.clone(), meter.clone(), outbox.clone());
         let sender = events.clone();
         let send = move |update| sender.send(LoopEvent::Health(update)).is_ok();
-        let relist_images = health::start_checks(&interfaces.runtime, meter, send);
+        let evictions = EvictionManager::new(meter.clone(), clock::now());
+        let relist_images =
+            health::start_checks(&interfaces.runtime, meter, machine.resources.clone(), send);
 
         let (pod_event_sender, pod_events) = mpsc::unbounded_channel();
         let context = NodeContext {
@@ -93,6 +99,7 @@ impl SyncLoop {
             },
             cache: ObjectCache::default(),
             cache_synced: false,
+            shutting_down_since: None,
             volumes_in_use: VolumesInUse::new(interfaces.plugins.in_use()),
             tasks: Tasks(events),
             outbox: Outbox::new(&interfaces.node, outbox),
@@ -110,6 +117,7 @@ impl SyncLoop {
             orphans: Orphans::default(),
             context,
             usage,
+            evictions,
             pod_events,
             relist_images,
             restored: false,
@@ -117,8 +125,8 @@ impl SyncLoop {
         }
     }
 
-    /// Runs until the future is dropped, which affects no pod. Stores the cache's revision in
-    /// `revision`.
+    /// Runs until the future is dropped, which affects no pod, or until the pods have stopped for
+    /// the machine's shutdown. Stores the cache's revision in `revision`.
     pub(crate) async fn run(
         mut self,
         mut events: UnboundedReceiver<LoopEvent>,
@@ -146,8 +154,11 @@ impl SyncLoop {
             }
             revision.store(self.context.cache.revision, Ordering::SeqCst);
 
-            let now = rt::wall();
+            let now = clock::now();
             self.run_timers(now);
+            if self.advance_shutdown(now) {
+                return tracing::info!("the shutdown of the pods has ended; exiting");
+            }
             timer.reset(rt::now().after(self.next_timer(now).since(now)));
         }
     }
@@ -157,6 +168,16 @@ impl SyncLoop {
         self.context.cache_synced || self.restored
     }
 
+    /// Returns true once the agent may exit.
+    fn advance_shutdown(&mut self, now: Millis) -> bool {
+        let Some(began) = self.context.shutting_down_since else { return false };
+        let grace = self.context.machine.resources.shutdown_grace;
+        if grace.is_zero() || !self.has_objects() {
+            return now >= began + grace;
+        }
+        shutdown::advance(began, &mut self.pods, &self.context, now)
+    }
+
     /// The time of the next timer. Work that cannot start yet is left out, because the loop would
     /// spin on it.
     fn next_timer(&self, now: Millis) -> Millis {
@@ -164,7 +185,9 @@ impl SyncLoop {
         let register = self.registration.next_update(&self.context);
         let network = if self.has_objects() { self.network.next_update() } else { None };
         let cleanup = if self.context.cache_synced { self.orphans.next_search() } else { None };
-        pods.chain(register).chain(network).chain(cleanup).fold(now + RELIST_EVERY, Millis::min)
+        let longest =
+            self.context.shutting_down_since.map_or(RELIST_EVERY, |_| SHUTDOWN_CHECK_EVERY);
+        pods.chain(register).chain(network).chain(cleanup).fold(now + longest, Millis::min)
     }
 
     fn run_timers(&mut self, now: Millis) {
@@ -225,10 +248,16 @@ impl SyncLoop {
                 });
             }
             LoopEvent::NetworkUpdated(part, result) => self.handle_network_result(part, result),
-            LoopEvent::Health(update) => self.registration.handle_health(update),
+            LoopEvent::Health(update) => self.handle_health(update),
+            LoopEvent::Eviction(event) => self.handle_eviction(event),
+            LoopEvent::ShutDown => {
+                tracing::info!("the machine shuts down; stopping the pods");
+                self.context.shutting_down_since = Some(clock::now());
+                self.registration.update_now();
+            }
             LoopEvent::OrphansListed(listing) => self.remove_orphans(listing),
             LoopEvent::OrphanRemoved(uid, result) => {
-                self.orphans.finish_removal(&uid, result, rt::wall());
+                self.orphans.finish_removal(&uid, result, clock::now());
             }
         }
     }
@@ -237,6 +266,22 @@ impl SyncLoop {
     fn with_pod(&mut self, uid: &str, handler: impl FnOnce(&mut PodState, &mut NodeContext)) {
         if let Some(state) = self.pods.get_mut(uid) {
             handler(state, &mut self.context);
+        }
+    }
+
+    fn handle_health(&mut self, update: HealthUpdate) {
+        if let HealthUpdate::Resources(reading) = &update
+            && self.has_objects()
+        {
+            self.evictions.handle_reading(reading, &mut self.pods, &mut self.context, clock::now());
+        }
+        self.registration.handle_health(update);
+    }
+
+    fn handle_eviction(&mut self, event: EvictionEvent) {
+        if self.evictions.handle(event, &mut self.pods, &mut self.context, clock::now()) {
+            // A full channel means that a listing is already requested.
+            let _ = self.relist_images.try_send(());
         }
     }
 
@@ -289,7 +334,7 @@ impl SyncLoop {
         self.registration.start();
         if !self.context.cache_synced {
             self.context.cache_synced = true;
-            self.network.schedule(&NetworkPart::ALL, rt::wall());
+            self.network.schedule(&NetworkPart::ALL, clock::now());
             self.orphans.schedule_search(Millis::EPOCH);
         }
 
@@ -317,7 +362,7 @@ impl SyncLoop {
         const SERVICES_AND_DNS: &[NetworkPart] = &[NetworkPart::Services, NetworkPart::Dns];
 
         self.state_file.saves.record_change();
-        let (context, now) = (&self.context, rt::wall());
+        let (context, now) = (&self.context, clock::now());
         match key.resource.as_str() {
             Pod::RESOURCE => {
                 self.network.schedule_for_pod(&context.cache, now);
@@ -376,7 +421,7 @@ impl SyncLoop {
 
     fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, RuntimeError>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
-        let now = rt::wall();
+        let now = clock::now();
         if network_worker::finish_listing(&mut self.network, state, listing, &self.context, now) {
             self.sync_pod(uid, now);
         }
@@ -438,9 +483,12 @@ impl SyncLoop {
     fn handle_action_result(&mut self, uid: &str, result: ActionResult) {
         match &result {
             ActionResult::Started(_, Ok(())) => self.usage.report_soon(),
-            ActionResult::Image(_, Ok(image)) if image.pulled => {
-                // A full channel means that a listing is already requested.
-                let _ = self.relist_images.try_send(());
+            ActionResult::Image(_, Ok(image)) => {
+                self.evictions.record_image_use(&image.id, clock::now());
+                if image.pulled {
+                    // A full channel means that a listing is already requested.
+                    let _ = self.relist_images.try_send(());
+                }
             }
             _ => {}
         }
@@ -449,7 +497,7 @@ impl SyncLoop {
     }
 
     fn handle_network_result(&mut self, part: NetworkPart, result: Result<Applied, String>) {
-        if self.network.finish(part, result, rt::wall()) {
+        if self.network.finish(part, result, clock::now()) {
             network_worker::report(&self.network, part, &mut self.registration, &mut self.context);
         }
         if part == NetworkPart::Policies {
@@ -466,7 +514,7 @@ impl SyncLoop {
 
     fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, RuntimeError>) {
         let is_bound = |uid: &str| self.pods.get(uid).is_some();
-        for uid in self.orphans.finish_search(listing, is_bound, rt::wall()) {
+        for uid in self.orphans.finish_search(listing, is_bound, clock::now()) {
             let interfaces = self.context.interfaces.clone();
             self.context.tasks.spawn("orphan removal", async move {
                 let result = actions::remove(&interfaces, &uid, None).await;
@@ -506,7 +554,7 @@ impl SyncLoop {
         for (uid, pod) in saved.pods {
             self.with_pod(&uid, |state, _| state.restore(pod));
         }
-        self.network.schedule(&NetworkPart::ALL, rt::wall());
+        self.network.schedule(&NetworkPart::ALL, clock::now());
         tracing::warn!(
             pods = self.pods.iter().count(),
             "no leader answers; using the objects of the state file until one does"

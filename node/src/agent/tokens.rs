@@ -1,7 +1,9 @@
 //! Tracks the service account tokens of one pod's volumes, and decides when to request them
 //! (kubelet: token manager). Pure. Tokens are stored in memory, in the pod's volumes and in the
 //! state file.
-use crate::limits::{REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_ASK_AGAIN};
+use crate::limits::{
+    REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_AGE_MIN, TOKEN_ASK_AGAIN, TOKEN_CLOCK_TOLERANCE,
+};
 use crate::pod::env::TokenKey;
 use crate::pod::spec::Pod;
 use crate::pod::volume_files::tokens;
@@ -27,8 +29,11 @@ pub(crate) struct SavedTokens(Vec<(TokenKey, StoredToken)>);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct StoredToken {
     token: String,
-    /// The time from which a new token is requested.
+    /// The time from which a new token is requested. It has no meaning for another process.
     renew_at: Millis,
+    #[serde(skip)]
+    received: Millis,
+    /// By the wall clock of the member that has issued the token.
     #[serde(default)]
     expires: Millis,
 }
@@ -88,11 +93,23 @@ impl Tokens {
     pub(crate) fn record_token(&mut self, id: u64, issued: IssuedToken, now: Millis) {
         let Some(key) = self.key_of(id).cloned() else { return };
         // Like the kubelet, renew after 80 % of the lifetime, and after a day at the latest.
-        let life = Duration::from_millis(issued.expires.0.saturating_sub(now.0) / 5 * 4);
-        let renew_at = now + life.min(TOKEN_AGE_MAX);
+        let life = Duration::from_secs(key.seconds) / 5 * 4;
+        let renew_at = now + life.clamp(TOKEN_AGE_MIN, TOKEN_AGE_MAX);
+        let IssuedToken { token, expires } = issued;
         self.requested.remove(&key);
-        self.issued
-            .insert(key, StoredToken { token: issued.token, renew_at, expires: issued.expires });
+        self.issued.insert(key, StoredToken { token, renew_at, received: now, expires });
+    }
+
+    /// Renews the tokens early whose expiry does not fit the wall clock: a clock was wrong when
+    /// they were issued or is wrong now, or the machine was suspended.
+    pub(crate) fn renew_if_clocks_differ(&mut self, wall: Millis, now: Millis) {
+        for (key, issued) in &mut self.issued {
+            let (life, remaining) = (Duration::from_secs(key.seconds), issued.expires.since(wall));
+            let fits = life / 6 <= remaining && remaining <= life + TOKEN_CLOCK_TOLERANCE;
+            if !fits && now >= issued.received + TOKEN_AGE_MIN {
+                issued.renew_at = Millis::EPOCH;
+            }
+        }
     }
 
     /// Schedules a retry of the request `id`.
@@ -119,7 +136,9 @@ impl Tokens {
 
     #[must_use]
     pub(crate) fn saved(&self) -> SavedTokens {
-        SavedTokens(self.issued.clone().into_iter().collect())
+        let issued = self.issued.clone().into_iter();
+        let due = issued.map(|(key, one)| (key, StoredToken { renew_at: Millis::EPOCH, ..one }));
+        SavedTokens(due.collect())
     }
 
     /// Adds saved tokens, even expired ones: the pod's volumes need them, and the next session
@@ -183,5 +202,20 @@ mod tests {
             tokens.complete(&pod) && tokens.texts()[&due[0]] == "t",
             "the old token stays until the new one arrives"
         );
+
+        // The expiry by the member's clock, the wall clock and the monotonic time.
+        const YEAR: u64 = 365 * 24 * 3_600_000;
+        for (expires, wall, now, is_due) in [
+            (YEAR + 600_000, YEAR + 60_000, 60_000, false),
+            (YEAR + 600_000, 2 * YEAR, 10_000, false),
+            (600_000, YEAR, 60_000, true),
+            (2 * YEAR, YEAR, 60_000, true),
+        ] {
+            tokens.record_request(due[0].clone(), 4, Millis(0));
+            let issued = IssuedToken { token: "t".into(), expires: Millis(expires) };
+            tokens.record_token(4, issued, Millis(0));
+            tokens.renew_if_clocks_differ(Millis(wall), Millis(now));
+            assert_eq!(tokens.due(&pod, Millis(now)).len(), usize::from(is_due), "{expires}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! storage limits, reports volumes that are full or hang, and reclaims released PersistentVolumes
 //! (kubelet: `volumemanager`). The pod's plan sets volumes up and removes them.
 use super::claims::{self, Reclaims};
+use super::clock;
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
@@ -12,6 +13,7 @@ use super::volume_upkeep::{self, Upkeep};
 use super::{actions, pod_worker, volume_requests};
 use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS, VOLUME_UPKEEP_WAIT_MAX};
 use crate::pod::action_key::ActionKey;
+use crate::pod::eviction::{DataRemoval, EVICTED, Eviction, EvictionCause};
 use crate::pod::spec::{Pod, Volume};
 use crate::pod::storage::{self, DiskUsage};
 use crate::volume::driver;
@@ -63,7 +65,7 @@ impl VolumeManager {
             pods.iter().any(|state| state.deleted && state.uses_claim(&claims::of_volume(volume)))
         };
         let node = &context.interfaces.node;
-        for volume in self.reclaims.begin_due(&context.cache, node, blocked, rt::wall()) {
+        for volume in self.reclaims.begin_due(&context.cache, node, blocked, clock::now()) {
             let interfaces = context.interfaces.clone();
             context.tasks.spawn("volume reclaim", async move {
                 let reclaim =
@@ -82,7 +84,7 @@ impl VolumeManager {
         context: &NodeContext,
     ) {
         let name = volume.metadata().name();
-        self.reclaims.finish(name, rt::wall());
+        self.reclaims.finish(name, clock::now());
         match &result {
             Ok(()) => tracing::info!(volume = name, "removed the data of a released volume"),
             Err(error) => tracing::warn!(
@@ -208,8 +210,12 @@ pub(super) fn finish_measurement(
     let Ok(pod) = &state.pod else { return };
     let Some(message) = storage::exceeded_limit(pod, usage) else { return };
 
-    state.observed.evicted = Some(message.clone());
-    context.outbox.record_pod_event(state, &Event::warning("Evicted", "", message));
+    if state.holds_resources() {
+        context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));
+        state.evict(Eviction::immediate(EvictionCause::StorageLimit, message, clock::now()));
+    } else {
+        state.observed.data_removal = state.observed.data_removal.max(DataRemoval::Wanted);
+    }
     pod_worker::request_sync(state, context);
 }
 
@@ -237,7 +243,7 @@ fn check_published_volumes(pods: &mut PodManager, context: &NodeContext, now: Mi
 
 /// Reports expansions, and records an Event for each failure and for a new problem.
 pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut NodeContext) {
-    let (Upkeep { problem, failures, reports }, now) = (upkeep, rt::wall());
+    let (Upkeep { problem, failures, reports }, now) = (upkeep, clock::now());
     for report in reports {
         // If the outbox is full, the next check repeats the expansion.
         context.outbox.send(report);

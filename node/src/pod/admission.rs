@@ -8,7 +8,7 @@ use api::typed::core_v1::{Node, Pod};
 use model::object::facet;
 
 /// The lowest priority of a pod that the system needs (`system-cluster-critical`).
-const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+pub(super) const CRITICAL_PRIORITY: i64 = 2_000_000_000;
 
 /// The reason and message in the status of a rejected pod.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Restart policies, and the exponential back-off of containers, pulls and other actions. Pure.
 use super::observed::{ContainerRun, Exit, Failure, ObservedSandbox};
 use super::spec::{Container, Pod, RestartPolicy};
+use super::timestamps::Timestamps;
 use crate::limits::{
     MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET,
     RESTART_WAIT_FIRST, RESTART_WAIT_MAX,
@@ -33,21 +34,22 @@ pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
 /// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to
 /// 300 s.
 #[must_use]
-pub fn restart_due(attempt: &ContainerRun, exit: &Exit) -> Millis {
-    if resets_backoff(exit) || attempt.level == 0 {
-        return exit.finished;
+pub fn restart_due(attempt: &ContainerRun, exit: &Exit, times: &Timestamps) -> Millis {
+    let finished = times.monotonic(exit.finished);
+    if resets_backoff(exit, times) || attempt.level == 0 {
+        return finished;
     }
-    exit.finished + doubling(RESTART_WAIT_FIRST, attempt.level - 1, RESTART_WAIT_MAX)
+    finished + doubling(RESTART_WAIT_FIRST, attempt.level - 1, RESTART_WAIT_MAX)
 }
 
 /// The back-off level of the next run.
 #[must_use]
-pub fn level_after(attempt: &ContainerRun, exit: &Exit) -> u32 {
-    if resets_backoff(exit) { 1 } else { attempt.level.saturating_add(1) }
+pub fn level_after(attempt: &ContainerRun, exit: &Exit, times: &Timestamps) -> u32 {
+    if resets_backoff(exit, times) { 1 } else { attempt.level.saturating_add(1) }
 }
 
-fn resets_backoff(exit: &Exit) -> bool {
-    exit.finished.since(exit.started) >= RESTART_BACKOFF_RESET
+fn resets_backoff(exit: &Exit, times: &Timestamps) -> bool {
+    times.monotonic(exit.finished).since(times.monotonic(exit.started)) >= RESTART_BACKOFF_RESET
 }
 
 /// The time at which a failed pull is retried.
@@ -65,12 +67,8 @@ pub fn retry_due(failure: &Failure) -> Millis {
 /// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles
 /// with each sandbox.
 #[must_use]
-pub fn sandbox_due(lost: &ObservedSandbox, now: Millis) -> Millis {
-    // The clock may have been set back since.
-    if lost.created > now {
-        return now;
-    }
-    lost.created + doubling(MAKE_WAIT_FIRST, lost.attempt, MAKE_WAIT_MAX)
+pub fn sandbox_due(lost: &ObservedSandbox, times: &Timestamps) -> Millis {
+    times.monotonic(lost.created) + doubling(MAKE_WAIT_FIRST, lost.attempt, MAKE_WAIT_MAX)
 }
 
 #[cfg(test)]
@@ -102,12 +100,16 @@ mod tests {
             user: serde_json::Value::Null,
             state: ContainerState::Exited(exit(1)),
         };
+        let times = Timestamps::default();
         let waits: Vec<_> =
-            (0..9).map(|level| restart_due(&attempt(level), &exit(1)).0 - 1).collect();
+            (0..9).map(|level| restart_due(&attempt(level), &exit(1), &times).0 - 1).collect();
         assert_eq!(waits, [0, 10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000, 300_000]);
-        assert_eq!(restart_due(&attempt(8), &exit(600_000)), Millis(600_000));
+        assert_eq!(restart_due(&attempt(8), &exit(600_000), &times), Millis(600_000));
         assert_eq!(
-            (level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))),
+            (
+                level_after(&attempt(8), &exit(600_000), &times),
+                level_after(&attempt(8), &exit(5), &times)
+            ),
             (1, 9)
         );
     }

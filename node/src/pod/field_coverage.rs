@@ -10,13 +10,12 @@ use serde::forward_to_deserialize_any;
 use std::collections::BTreeSet;
 
 /// Fields that the node does not read, and the component that does.
-const ELSEWHERE: [(&str, &str); 16] = [
+const ELSEWHERE: [(&str, &str); 15] = [
     ("spec.affinity", "the scheduler"),
     ("spec.automountServiceAccountToken", "admission, which adds the volume"),
     ("spec.nodeSelector", "the scheduler"),
     ("spec.os", "validation; nodes are Linux"),
     ("spec.preemptionPolicy", "the scheduler"),
-    ("spec.priority", "the scheduler"),
     ("spec.priorityClassName", "admission, which sets the priority"),
     ("spec.schedulerName", "the scheduler"),
     ("spec.schedulingGates", "the scheduler"),

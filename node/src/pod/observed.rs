@@ -1,7 +1,9 @@
 //! The observed state of one pod on this node, which is the input of plan and status. Plain data.
 use super::action_key::ActionKey;
+use super::eviction::{DataRemoval, Eviction};
 use super::probe::Probes;
 use super::resources::Limits;
+use super::timestamps::Timestamps;
 use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,8 +35,12 @@ pub struct Observed {
     pub pre_stops: BTreeMap<String, Millis>,
     /// Containers that were asked to stop, and when they will be killed.
     pub stopping: BTreeMap<String, Millis>,
-    /// Why the pod is evicted from this node.
-    pub evicted: Option<String>,
+    /// Why the node ends the pod.
+    pub evicted: Option<Eviction>,
+    pub data_removal: DataRemoval,
+    /// The times of sandboxes and containers are timestamps of the wall clock. All others are
+    /// monotonic.
+    pub timestamps: Timestamps,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,6 +126,16 @@ impl Observed {
                 attempts.iter().map(move |attempt| (name.as_str(), attempt))
             })
             .filter(|(_, attempt)| matches!(attempt.state, ContainerState::Running { .. }))
+    }
+
+    /// The timestamps of the newest sandbox and of all containers.
+    pub fn runtime_timestamps(&self) -> impl Iterator<Item = Millis> {
+        let runs = self.containers.values().flatten().flat_map(|run| match &run.state {
+            ContainerState::Created => [None, None],
+            ContainerState::Running { since } => [Some(*since), None],
+            ContainerState::Exited(exit) => [Some(exit.started), Some(exit.finished)],
+        });
+        runs.flatten().chain(self.sandbox.as_ref().map(|sandbox| sandbox.created))
     }
 
     /// A container runs or is being started: the pod still uses its resources.

@@ -2,6 +2,7 @@
 //! `computePodActions`). Pure.
 use super::action_key::ActionKey;
 use super::backoff;
+use super::eviction::DataRemoval;
 use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
 use super::resources::{Limits, container_limits};
@@ -71,6 +72,8 @@ pub enum Action {
     RemoveSandbox {
         id: String,
     },
+    /// Remove the same as `Remove`, but keep reporting the pod's status.
+    RemoveData,
     /// Remove the sandboxes, volumes and logs of a stopped pod.
     Remove,
 }
@@ -95,7 +98,7 @@ impl Action {
             Self::Start { container, .. } => ActionKey::Start(container.clone()),
             Self::Discard { id } | Self::RemoveSandbox { id } => ActionKey::Discard(id.clone()),
             Self::Probe { container, kind, .. } => ActionKey::Probe(container.clone(), *kind),
-            Self::Remove => ActionKey::Remove,
+            Self::RemoveData | Self::Remove => ActionKey::Remove,
             Self::Resize { id, .. } => ActionKey::Resize(id.clone()),
             Self::PreStop { id, .. } => ActionKey::PreStop(id.clone()),
             Self::Stop { .. } => return None,
@@ -118,6 +121,7 @@ impl Action {
             Self::Resize { .. } => "resize container",
             Self::StopSandbox { .. } => "stop sandbox",
             Self::RemoveSandbox { .. } => "remove sandbox",
+            Self::RemoveData => "remove data",
             Self::Remove => "remove pod",
         }
     }
@@ -141,6 +145,7 @@ impl Action {
             | Self::RunSandbox { .. }
             | Self::StopSandbox { .. }
             | Self::RemoveSandbox { .. }
+            | Self::RemoveData
             | Self::Remove => None,
         }
     }
@@ -168,7 +173,7 @@ pub enum Stage {
     Done { failed: bool },
     /// The pod has exceeded `activeDeadlineSeconds`.
     DeadlineExceeded,
-    /// The pod has exceeded a storage limit.
+    /// The node ends the pod: it uses too much, or the machine shuts down.
     Evicted,
     /// Deletion has begun.
     Terminating,
@@ -183,11 +188,14 @@ pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
     if let Some(failed) = terminal_phase(pod) {
         return Stage::Done { failed };
     }
-    if observed.evicted.is_some() {
+    let done = Round::of(pod, observed).completion;
+    let done = done.map(|(failed, finished)| (failed, observed.timestamps.monotonic(finished)));
+    if let Some(eviction) = &observed.evicted
+        && done.is_none_or(|(_, finished)| finished >= eviction.at)
+    {
         return Stage::Evicted;
     }
-    let done = Round::of(pod, observed).completion;
-    match (done, deadline(pod).filter(|deadline| now >= *deadline)) {
+    match (done, deadline(pod, observed).filter(|deadline| now >= *deadline)) {
         // Sidecars may still be stopping at the deadline. A pod whose other containers exited in
         // time is done.
         (Some((failed, finished)), Some(deadline)) if finished < deadline => Stage::Done { failed },
@@ -205,9 +213,10 @@ pub fn terminal_phase(pod: &Pod) -> Option<bool> {
     phase.is_terminal().then_some(phase == PodPhase::Failed)
 }
 
-fn deadline(pod: &Pod) -> Option<Millis> {
+fn deadline(pod: &Pod, observed: &Observed) -> Option<Millis> {
     let seconds = pod.spec.active_deadline_seconds?;
-    Some(pod.status().start_time().millis()? + Duration::from_secs(seconds))
+    let start = observed.timestamps.monotonic(pod.status().start_time().millis()?);
+    Some(start + Duration::from_secs(seconds))
 }
 
 /// Returns the actions to start now, and the time at which to plan again.
@@ -218,6 +227,11 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         return plan;
     }
     match stage(pod, observed, now) {
+        stage if stage != Stage::Run && can_remove_data(observed) => {
+            if due_now(&ActionKey::Remove, observed, now, &mut plan) {
+                plan.actions.push(Action::RemoveData);
+            }
+        }
         Stage::Terminating => {
             if terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan)
                 && due_now(&ActionKey::Remove, observed, now, &mut plan)
@@ -234,7 +248,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
                 &mut plan,
             )
         }
-        Stage::Evicted => _ = terminate_pod(pod, observed, now, "the pod is evicted", &mut plan),
+        Stage::Evicted => _ = terminate_pod(pod, observed, now, "the node ends the pod", &mut plan),
         Stage::Done { .. } => {
             let reason = "the pod's other containers have ended";
             // Until the final phase is stored, a restarted agent could run the pod again.
@@ -247,7 +261,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
             }
         }
         Stage::Run => {
-            if let Some(deadline) = deadline(pod) {
+            if let Some(deadline) = deadline(pod, observed) {
                 plan.wake(deadline);
             }
             run_pod(pod, observed, now, &mut plan);
@@ -264,6 +278,13 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
     plan
 }
 
+fn can_remove_data(observed: &Observed) -> bool {
+    matches!(observed.data_removal, DataRemoval::Wanted | DataRemoval::Begun)
+        && !observed.active()
+        && !observed.is_busy(&ActionKey::Sandbox)
+        && !observed.is_busy(&ActionKey::Volumes)
+}
+
 /// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period
 /// covers the whole pod: sidecars stop in reverse order after the other containers, or when the
 /// grace period is over.
@@ -274,8 +295,15 @@ fn terminate_pod(
     reason: &str,
     plan: &mut Plan,
 ) -> bool {
-    let grace = if observed.evicted.is_some() { Duration::ZERO } else { pod.grace_period() };
-    let kill_at = observed.terminating_since.unwrap_or(now) + grace;
+    let since = observed.terminating_since.unwrap_or(now);
+    let kill_at = match &observed.evicted {
+        Some(eviction) if now < eviction.stop_at => {
+            plan.wake(eviction.stop_at);
+            return false;
+        }
+        Some(eviction) => eviction.kill_at.min(since.max(eviction.stop_at) + pod.grace_period()),
+        None => since + pod.grace_period(),
+    };
     let rank = |name: &str| {
         let sidecar = |init: &Container| init.name == name && init.is_sidecar();
         pod.spec.init_containers.iter().position(sidecar).unwrap_or(usize::MAX)
@@ -373,6 +401,7 @@ fn plan_probes(
 ) {
     let ContainerState::Running { since } = attempt.state else { return };
     let probes = observed.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
+    let since = observed.timestamps.monotonic(since);
     let (due, wake) = probe::schedule(container, probes, since, now);
     if let Some(when) = wake {
         plan.wake(when);
@@ -400,8 +429,8 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
         return;
     }
     let Some(sandbox) = observed.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
-        let due =
-            observed.sandbox.as_ref().map_or(Millis::EPOCH, |lost| backoff::sandbox_due(lost, now));
+        let lost = observed.sandbox.as_ref();
+        let due = lost.map_or(Millis::EPOCH, |one| backoff::sandbox_due(one, &observed.timestamps));
         if now < due {
             plan.wake(due);
         } else if due_now(&ActionKey::Sandbox, observed, now, plan) {
@@ -461,7 +490,7 @@ fn end_previous_round(
         }
     }
 
-    let due = backoff::restart_due(trigger, exit);
+    let due = backoff::restart_due(trigger, exit, &observed.timestamps);
     if now < due {
         plan.wake(due);
     }
@@ -513,7 +542,7 @@ fn sync_container(
     now: Millis,
     plan: &mut Plan,
 ) {
-    let round = current.round.number;
+    let (round, times) = (current.round.number, &observed.timestamps);
     let Some(newest) = observed.newest(&container.name) else {
         let counts = RunCounts { attempt: 0, level: 0, round };
         return start_container(observed, container, counts, now, plan);
@@ -545,7 +574,7 @@ fn sync_container(
         }
         ContainerState::Exited(exit) if current.round.replaces(pod, container, newest) => {
             let level = match round::restarts_all(container, exit) {
-                true => backoff::level_after(newest, exit),
+                true => backoff::level_after(newest, exit, times),
                 false => newest.level,
             };
             let counts = RunCounts { attempt: newest.attempt + 1, level, round };
@@ -555,10 +584,11 @@ fn sync_container(
             let moved = newest.sandbox != current.sandbox;
             let again = backoff::should_restart(pod, container, exit);
             let at_once = again && (moved || has_new_image);
-            let due = if at_once { exit.finished } else { backoff::restart_due(newest, exit) };
+            let due = if at_once { now } else { backoff::restart_due(newest, exit, times) };
             let again = again || (moved && is_init_container(pod, container));
             if again && due <= now {
-                let level = if has_new_image { 0 } else { backoff::level_after(newest, exit) };
+                let level =
+                    if has_new_image { 0 } else { backoff::level_after(newest, exit, times) };
                 let counts = RunCounts { attempt: newest.attempt + 1, level, round };
                 start_container(observed, container, counts, now, plan);
             } else if again {

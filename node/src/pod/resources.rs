@@ -53,6 +53,24 @@ pub fn memory_bytes(amounts: &std::collections::BTreeMap<String, Quantity>) -> O
     u64::try_from(thousandths(amounts.get("memory")?)?.checked_add(999)? / 1_000).ok()
 }
 
+impl Resources {
+    /// The request for a resource, in whole units.
+    #[must_use]
+    pub fn requested(&self, resource: &str) -> Option<u64> {
+        u64::try_from(thousandths(self.requests.get(resource)?)? / 1_000).ok()
+    }
+}
+
+/// The pod's request for a resource in whole units, without its overhead.
+#[must_use]
+pub fn requested(pod: &Pod, resource: &str) -> u64 {
+    let of = |container: &Container| container.resources.requested(resource).unwrap_or(0);
+    let inits = pod.spec.init_containers.iter();
+    let running = inits.clone().filter(|init| init.is_sidecar()).chain(&pod.spec.containers);
+    let most = inits.map(of).fold(running.map(of).fold(0, u64::saturating_add), u64::max);
+    pod.spec.resources.requested(resource).unwrap_or(most)
+}
+
 /// CFS weight on cgroup v1: 1024 a core, at least 2 (kubelet's `MilliCPUToShares`).
 #[must_use]
 pub fn shares(resources: &Resources) -> u64 {

@@ -34,6 +34,7 @@ pub struct Metadata {
 #[serde(rename_all = "camelCase", default)]
 pub struct PodSpec {
     pub node_name: String,
+    pub priority: i64,
     pub containers: Vec<Container>,
     pub init_containers: Vec<Container>,
     /// Added to a pod that runs (`kubectl debug`): they run once, and the pod's phase and readiness
@@ -636,6 +637,12 @@ impl Pod {
     #[must_use]
     pub fn status(&self) -> PodStatus<'_> {
         PodStatus::new(&self.status)
+    }
+
+    /// Whether the system needs the pod, so that it is never evicted and stops last.
+    #[must_use]
+    pub fn is_critical(&self) -> bool {
+        self.spec.priority >= super::admission::CRITICAL_PRIORITY
     }
 
     /// The termination grace period.

@@ -3,6 +3,7 @@
 use super::action_key::ActionKey;
 use super::admission::Rejection;
 use super::backoff;
+use super::eviction::{EVICTED, EvictionCause, TERMINATED};
 use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
 use super::plan::{Stage, stage, terminal_phase};
 use super::probe;
@@ -11,7 +12,7 @@ use super::round::{self, Round};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
 use api::kinds::core::pod::conditions::{
-    ALL_CONTAINERS_RESTARTING, CONTAINERS_READY, INITIALIZED, POD_READY,
+    ALL_CONTAINERS_RESTARTING, CONTAINERS_READY, DISRUPTION_TARGET, INITIALIZED, POD_READY,
     POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
 };
 use api::typed::core_v1::{
@@ -60,7 +61,10 @@ pub fn generate(
     let has_sandbox = observed.sandbox.as_ref().is_some_and(|sandbox| sandbox.ready);
     let not_initialized = why_not_initialized(pod, observed, &inits);
     let unready = why_unready(pod, phase, &inits, &mains);
-    let pod_unready = unready.clone().or_else(|| why_gated(pod));
+    let eviction = observed.evicted.as_ref();
+    let ending = eviction.map(|eviction| (eviction.reason(), eviction.message.clone()));
+    let pod_unready = unready.clone().or_else(|| why_gated(pod)).or(ending);
+    let now = observed.timestamps.offset.wall(now);
     let mut conditions = vec![
         condition(POD_READY_TO_START_CONTAINERS, has_sandbox, None, before, now),
         condition(INITIALIZED, not_initialized.is_none(), not_initialized, before, now),
@@ -75,6 +79,10 @@ pub fn generate(
             ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())
         });
         conditions.push(condition(ALL_CONTAINERS_RESTARTING, restarting, cause, before, now));
+    }
+    if let Some(eviction) = eviction.filter(|one| one.cause != EvictionCause::StorageLimit) {
+        let cause = Some(("TerminationByKubelet", eviction.message.clone()));
+        conditions.push(condition(DISRUPTION_TARGET, true, cause, before, now));
     }
 
     let mut status = json!({
@@ -187,17 +195,15 @@ fn termination_reason(
     stage: Stage,
     phase: PodPhase,
 ) -> Option<Cause> {
-    let evicted = observed
-        .evicted
-        .clone()
-        .or_else(|| (before.reason() == "Evicted").then(|| before.message().to_owned()));
+    let eviction = observed.evicted.as_ref().filter(|_| !matches!(stage, Stage::Done { .. }));
+    let evicted = eviction.map(|eviction| (eviction.reason(), eviction.message.clone()));
+    let reported = [EVICTED, TERMINATED].into_iter().find(|reason| before.reason() == *reason);
+    let evicted = evicted.or_else(|| Some((reported?, before.message().to_owned())));
     let late = phase == PodPhase::Failed
         && (stage == Stage::DeadlineExceeded || before.reason() == "DeadlineExceeded");
     let late =
         late.then(|| "Pod was active on the node longer than the specified deadline".to_owned());
-    evicted
-        .map(|cause| ("Evicted", cause))
-        .or_else(|| late.map(|cause| ("DeadlineExceeded", cause)))
+    evicted.or_else(|| late.map(|cause| ("DeadlineExceeded", cause)))
 }
 
 /// The `Failed` status of a pod that cannot be parsed.
@@ -485,9 +491,10 @@ fn waiting(
             return waiting_with(creating, &failure.message);
         }
     }
+    let times = &observed.timestamps;
     let back_off = observed
         .newest(&container.name)
-        .and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?)));
+        .and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?, times)));
     if let Some(failure) = observed
         .failure(&ActionKey::Start(container.name.clone()))
         .filter(|_| back_off.is_none_or(|due| due <= now))
@@ -511,7 +518,9 @@ fn waiting(
     if round.replaces(pod, container, newest) && !is_trigger {
         return waiting_with("RestartingAllContainers", "");
     }
-    let due = newest.exit().map(|exit| backoff::restart_due(newest, exit).since(exit.finished));
+    let due = newest.exit().map(|exit| {
+        backoff::restart_due(newest, exit, times).since(times.monotonic(exit.finished))
+    });
     match due.filter(|wait| !wait.is_zero()) {
         Some(wait) => waiting_with(
             "CrashLoopBackOff",

@@ -6,12 +6,54 @@ use std::collections::BTreeMap;
 
 const RESOURCE: &str = "ephemeral-storage";
 
-/// A pod's disk usage in bytes.
+/// The space that some files take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileUsage {
+    pub bytes: u64,
+    pub inodes: u64,
+}
+
+/// A pod's disk usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
+    /// The bytes of each emptyDir.
     pub volumes: BTreeMap<String, u64>,
-    /// The writable layer and the logs of each container.
+    /// The bytes of each container's writable layer, logs and termination message.
     pub containers: BTreeMap<String, u64>,
+    /// The bytes of the other files that the pod can write, such as `/etc/hosts`.
+    pub shared: u64,
+    pub inodes: u64,
+}
+
+impl DiskUsage {
+    pub fn add_volume(&mut self, name: &str, files: FileUsage) {
+        *self.volumes.entry(name.to_owned()).or_default() += files.bytes;
+        self.inodes += files.inodes;
+    }
+
+    pub fn add_container(&mut self, name: &str, files: FileUsage) {
+        *self.containers.entry(name.to_owned()).or_default() += files.bytes;
+        self.inodes += files.inodes;
+    }
+
+    pub fn add_shared(&mut self, files: FileUsage) {
+        self.shared += files.bytes;
+        self.inodes += files.inodes;
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        self.volumes.extend(other.volumes);
+        for (name, bytes) in other.containers {
+            *self.containers.entry(name).or_default() += bytes;
+        }
+        self.add_shared(FileUsage { bytes: other.shared, inodes: other.inodes });
+    }
+
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        let parts = self.volumes.values().chain(self.containers.values());
+        parts.fold(self.shared, |sum, bytes| sum.saturating_add(*bytes))
+    }
 }
 
 /// Whether the pod has a storage limit.
@@ -32,11 +74,8 @@ pub fn exceeded_limit(pod: &Pod, used: &DiskUsage) -> Option<String> {
         }
     }
     let limits: Vec<u64> = containers(pod).filter_map(limit).collect();
-    let (whole, most) = (
-        used.volumes.values().chain(used.containers.values()).sum::<u64>(),
-        limits.iter().sum::<u64>(),
-    );
-    if !limits.is_empty() && whole > most {
+    let most = limits.iter().copied().fold(0, u64::saturating_add);
+    if !limits.is_empty() && used.bytes() > most {
         let most = format_bytes(most);
         return Some(format!(
             "Pod ephemeral local storage usage exceeds the total limit of containers {most}. "
@@ -88,7 +127,7 @@ fn text(amount: &Quantity) -> String {
 }
 
 /// Formats bytes in the largest unit that gives a whole number, as Kubernetes does.
-fn format_bytes(bytes: u64) -> String {
+pub(crate) fn format_bytes(bytes: u64) -> String {
     let units = [("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
     let fits = units.iter().find(|(_, power)| bytes > 0 && bytes.is_multiple_of(1 << power));
     fits.map_or_else(|| bytes.to_string(), |(unit, power)| format!("{}{unit}", bytes >> power))
@@ -130,6 +169,7 @@ mod tests {
                 .into_iter()
                 .zip(containers.map(|mib| mib << 20))
                 .collect(),
+            ..DiskUsage::default()
         };
         let two = pod(json!([container("a", "4Mi"), container("b", "4Mi")]));
         let free = pod(json!([{"name": "a"}]));

@@ -2,6 +2,7 @@
 //! node service of the Container Storage Interface.
 use super::DriverError;
 use crate::pod::spec::Pod;
+use crate::pod::storage::FileUsage;
 use api::kinds::core::persistent_volume::source_name;
 use api::typed::core_v1::PersistentVolume;
 use futures::future::BoxFuture;
@@ -38,6 +39,10 @@ pub trait VolumeDriver: Send + Sync {
     fn pods(&self) -> Vec<String>;
     /// Fails if a published volume is full or gone (CSI: the condition of `NodeGetVolumeStats`).
     fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()>;
+    /// The space that the volume takes on the agent's own disk.
+    fn usage(&self, _volume: &Value) -> FileUsage {
+        FileUsage::default()
+    }
     /// Deletes or empties a released volume, as its reclaim policy says. It must fail while the
     /// volume is published. The agent never calls it for a volume that an external provisioner
     /// deletes.

@@ -1,5 +1,5 @@
 //! Calls that hang and resources that run low on a simulated node.
-use node::agent::pressure::FreeResources;
+use node::agent::pressure::Availability;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,7 +17,9 @@ pub(crate) struct ActiveHostFaults {
     pub(crate) no_registry: bool,
     /// The time between a listing's snapshot of the containers and its return.
     pub(crate) listing_delay: Option<Duration>,
-    pub(crate) free: FreeResources,
+    /// The disk space that other programs use.
+    pub(crate) other_file_bytes: u64,
+    pub(crate) pids: Option<Availability>,
 }
 
 /// A call that can hang.

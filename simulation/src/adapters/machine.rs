@@ -2,6 +2,8 @@
 //! operations fail and containers crash.
 //!
 //! Containers survive a restart of the agent, as they do under real shims, but not a reboot.
+pub(crate) mod resources;
+
 use super::host_faults::HostFaults;
 use super::load::Load;
 use crate::world::World;
@@ -15,6 +17,7 @@ use node::runtime::{
     ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError,
     SandboxSpec, SandboxView,
 };
+use resources::{Hog, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -53,6 +56,8 @@ pub struct ContainerRun {
     pub to: Option<Nanos>,
     /// Its pod is in [`ISOLATED_NAMESPACE`], and was not isolated when the container started.
     pub lacked_isolation: bool,
+    /// It uses the disk or the memory up.
+    pub is_hog: bool,
 }
 
 /// A shared handle to a machine.
@@ -98,6 +103,7 @@ struct Container {
     end: Option<ContainerExit>,
     /// The index of the container's run in `lives`.
     life: usize,
+    hog: Option<Hog>,
 }
 
 impl Machine {
@@ -140,11 +146,11 @@ impl Machine {
             .flat_map(|sandbox| sandbox.containers.iter().map(move |one| (sandbox, one)));
         let running = all
             .filter(|(_, (_, container))| container.started.is_some() && container.end.is_none());
-        let stats = running.map(|(sandbox, (id, container))| ContainerStats {
-            id: id.clone(),
-            pod_uid: sandbox.spec.uid.clone(),
-            name: container.spec.name.clone(),
-            counters: state.load.of_container(state.world.time(), state.host, id),
+        let stats = running.map(|(sandbox, (id, container))| {
+            let mut counters = state.load.of_container(state.world.time(), state.host, id);
+            counters.memory_bytes += state.taken(container, Resource::Memory);
+            let (pod_uid, name) = (sandbox.spec.uid.clone(), container.spec.name.clone());
+            ContainerStats { id: id.clone(), pod_uid, name, counters }
         });
         stats.collect()
     }
@@ -292,7 +298,7 @@ impl Machine {
     pub(crate) fn create(&self, sandbox: &str, spec: ContainerSpec) -> Option<String> {
         let id = format!("{sandbox}.{}", self.number());
         let mut state = self.lock();
-        let container = Container { spec, started: None, end: None, life: usize::MAX };
+        let container = Container { spec, started: None, end: None, life: usize::MAX, hog: None };
         state.sandboxes.get_mut(sandbox)?.containers.insert(id.clone(), container);
         Some(id)
     }
@@ -314,6 +320,7 @@ impl Machine {
         }
         container.started = Some(rt::wall());
         container.life = state.lives.len();
+        container.hog = Hog::read(&container.spec.command, now);
         let (machine, name) = (state.host, container.spec.name.clone());
         state.load.start(now, machine, id, &sandbox.spec.namespace, &container.spec.command);
         let program = Program::read(&container.spec, &mut state.random, state.rates.crashing);
@@ -323,6 +330,7 @@ impl Machine {
             container: name,
             from: now,
             to: None,
+            is_hog: container.hog.is_some(),
             lacked_isolation: sandbox.spec.namespace == ISOLATED_NAMESPACE
                 && !sandbox.ips.iter().all(|address| state.isolated.contains(address)),
         });
@@ -429,7 +437,7 @@ impl Machine {
 
 impl ResourceMeter for Machine {
     fn measure(&self) -> FreeResources {
-        self.faults().lock().free
+        self.free_resources()
     }
 
     fn counters(&self) -> Option<Counters> {

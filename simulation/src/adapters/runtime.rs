@@ -2,9 +2,11 @@
 //! agent dies, its running operations may remain half done, as with a real runtime.
 use super::host_faults::HostCall;
 use crate::adapters::machine::Machine;
+use crate::adapters::machine::resources::LAYER_BYTES;
 use node::image::reference::Reference;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
+use node::pod::storage::DiskUsage;
 use node::runtime::{
     BoxDuplex, ContainerSpec, ContainerStats, Credentials, ExecSpec, ImageInfo, Runtime,
     RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
@@ -111,7 +113,8 @@ impl SimulatedRuntime {
 
 fn info(name: &str) -> ImageInfo {
     let id = format!("sha256:{:016x}", crate::world::trace::hash(name.as_bytes()));
-    ImageInfo { id, names: vec![name.to_owned()], bytes: 1 << 20, user: None }
+    let pinned = name == "imported";
+    ImageInfo { id, names: vec![name.to_owned()], bytes: LAYER_BYTES, user: None, pinned }
 }
 
 fn refused<T: Send + 'static>(what: &'static str) -> RuntimeFuture<'static, T> {
@@ -144,6 +147,18 @@ impl Runtime for SimulatedRuntime {
 
     fn pull<'a>(&'a self, name: &'a str, _: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(self.pull_image(name))
+    }
+
+    fn remove_image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            self.work("removing an image").await?;
+            self.machine.lock().images.remove(name);
+            Ok(())
+        })
+    }
+
+    fn disk_usage<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
+        Box::pin(async move { Ok(self.machine.disk_usage(uid)) })
     }
 
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {

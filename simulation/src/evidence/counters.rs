@@ -106,8 +106,17 @@ pub(crate) fn count(
         ("requests forbidden", calls(|call| call.code == 403)),
     ]);
     counts.extend(super::scheduling::count(&evidence.commands));
+    counts.extend(count_ended_pods(evidence));
     counts.extend(count_log(&evidence.members));
     counts
+}
+
+fn count_ended_pods(evidence: &Evidence) -> [(&'static str, u64); 2] {
+    let ended = crate::invariants::node_termination::ended_by_nodes(evidence);
+    let pods: BTreeMap<_, _> =
+        ended.map(|(pod, value)| (pod.uid, value["status"]["reason"] == "Evicted")).collect();
+    let evicted = pods.values().filter(|is_evicted| **is_evicted).count() as u64;
+    [("pods evicted by nodes", evicted), ("pods stopped by shutdowns", pods.len() as u64 - evicted)]
 }
 
 fn count_log(log: &LogEvidence) -> [(&'static str, u64); 7] {

@@ -64,6 +64,8 @@ pub(crate) trait FaultTarget {
     }
     /// Reboots an agent's machine, which stops all its containers.
     fn reboot(&self, agent: Node);
+    /// Makes an agent stop its pods and exit. It counts as a call of `down`.
+    fn shut_down(&self, agent: Node);
     /// The machine of an agent gets another address.
     fn migrate(&self, agent: Node);
     /// Multiplies the scenario's network latency by `times`.

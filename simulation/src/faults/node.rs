@@ -1,4 +1,4 @@
-//! Faults of a node's machine: reboot, reinstallation, and failing volumes or pod network.
+//! Faults of a node's machine: reboot, shutdown, reinstallation, failing volumes or pod network.
 use super::fault::{Fault, draw_agent};
 use crate::adapters::volumes::VolumeFault;
 
@@ -17,6 +17,20 @@ pub(super) const REBOOT: Fault = Fault {
         }
     },
     undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
+};
+
+pub(super) const SHUTDOWN: Fault = Fault {
+    name: "shutdown",
+    description: "a node's agent stops its pods in order; at the end its machine reboots",
+    rate: 150,
+    lasts: (3_000, 25_000),
+    begin: |cluster, step| step.nodes().for_each(|node| cluster.shut_down(node)),
+    undo: |cluster, step| {
+        (REBOOT.begin)(cluster, step);
+        (REBOOT.undo)(cluster, step);
+        step.nodes().for_each(|node| cluster.up(node));
+    },
+    ..REBOOT
 };
 
 pub(super) const REINSTALL: Fault = Fault {

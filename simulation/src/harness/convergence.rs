@@ -71,6 +71,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     harness.check_certificates(&view)?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
+    machines.iter().try_for_each(|(name, machine)| check_pressure(&view, name, machine))?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
     let mounted = harness.existing_hosts().map(|(name, host)| (name, host.plugin.mounted()));
     volumes::check_attachments(&view, &mounted.collect(), exempt)?;
@@ -242,6 +243,17 @@ fn check_terminated_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> R
 /// Whether the container's program exits without being stopped.
 fn exits(container: &Value) -> bool {
     container["command"][0] == "exit" || container["command"][0] == "toss"
+}
+
+/// Checks that every hog has been evicted, and that its node accepts pods again.
+fn check_pressure(view: &View, name: &str, machine: &Machine) -> Result<(), String> {
+    let node = view.get("nodes", "", name).filter(|node| ready(node)).map(|node| node.value());
+    let has = |kind: &&str| node.as_ref().is_some_and(|node| conditions::is_true(node, kind));
+    let is_low = machine.free_disk_bytes() < node::limits::DISK_FREE_BYTES_ENOUGH;
+    if is_low || machine.has_running_hog() || ["DiskPressure", "MemoryPressure"].iter().any(has) {
+        return Err(format!("node {name} has not recovered from a hog"));
+    }
+    Ok(())
 }
 
 /// Checks that a ready Node lists the images of its machine.

@@ -132,6 +132,10 @@ impl FaultTarget for Harness {
         }
     }
 
+    fn shut_down(&self, agent: Node) {
+        self.begin_shutdown(agent);
+    }
+
     fn migrate(&self, agent: Node) {
         self.quic.sockets.migrate(agent);
     }

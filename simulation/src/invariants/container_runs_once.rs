@@ -39,6 +39,7 @@ mod tests {
     fn violations_are_found() {
         let life = |machine, from, to| ContainerRun {
             lacked_isolation: false,
+            is_hog: false,
             machine: Node(machine),
             uid: "u".into(),
             container: "c".into(),

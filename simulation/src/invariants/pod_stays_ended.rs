@@ -69,6 +69,7 @@ mod tests {
             }
             evidence.lives = vec![ContainerRun {
                 lacked_isolation: false,
+                is_hog: false,
                 machine: Node(1),
                 uid: uid.clone(),
                 container: "c".into(),

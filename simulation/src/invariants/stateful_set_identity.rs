@@ -54,6 +54,7 @@ mod tests {
         };
         let life = |machine, uid: &str, from, to| ContainerRun {
             lacked_isolation: false,
+            is_hog: false,
             machine: Node(machine),
             uid: uid.into(),
             container: "c".into(),

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 41] = [
+pub const COUNTERS: [&str; 43] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -61,6 +61,8 @@ pub const COUNTERS: [&str; 41] = [
     "revisions lost",
     "former members removed",
     "rotations finished",
+    "pods evicted by nodes",
+    "pods stopped by shutdowns",
 ];
 
 impl Expectation {

@@ -8,6 +8,7 @@ pub(crate) const NODES_MAX: u16 = 3_072;
 /// The capacity of a simulated node.
 pub(crate) const NODE_CORES: u64 = 4;
 pub(crate) const NODE_MEMORY_BYTES: u64 = 8 << 30;
+pub(crate) const NODE_DISK_BYTES: u64 = 64 << 30;
 
 /// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -90,6 +90,7 @@ const TABLE: &[(&str, Row)] = {
         ("slow-network", Moves(MEMBERS, "50", SLOW_PEERS)),
         ("address-change", Invisible("it happens at one moment, and QUIC keeps the session")),
         ("reboot", Moves(NODES, "n2", NODE_DOWN)),
+        ("shutdown", Moves(NODES, "n2", NODE_DOWN)),
         ("reboot-isolated", Moves(NODES, "n2", NODE_DOWN)),
         ("reinstall", Moves(NODES, "n2", NODE_DOWN)),
         ("bad-state-file", Moves(PODS, "n1 2", NOT_SAVED)),

@@ -26,7 +26,7 @@ fn arguments(kind: &str) -> &'static str {
         "damaged-survivor" => "m2 1",
         "restore" => "n2",
         "cut" => "m1 m2",
-        "reboot-isolated" => "n2",
+        "reboot-isolated" | "shutdown" => "n2",
         "bad-state-file" => "n2 2",
         "flap" => "m1 m2 500",
         "packet-loss" => "200",

@@ -118,7 +118,8 @@ impl ChildProcess {
         }
     }
 
-    /// Sends SIGTERM and waits; kills the child after `STOP_WAIT`.
+    /// Sends SIGTERM and waits. Kills the child after `STOP_WAIT`, unless the machine shuts down: a
+    /// node then stops its pods first, and systemd limits the time.
     pub(crate) async fn stop(&mut self) {
         if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
             // The child may have exited already.
@@ -128,6 +129,9 @@ impl ChildProcess {
             );
         }
         if rt::timeout(STOP_WAIT, self.child.wait()).await.is_none() {
+            if node_linux::host::is_shutting_down().await && self.child.wait().await.is_ok() {
+                return;
+            }
             self.kill().await;
         }
     }

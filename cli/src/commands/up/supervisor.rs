@@ -67,7 +67,10 @@ pub(crate) async fn supervise(
     }
     report("stopping", "stopping".into());
     // Stop the nodes first, while they can still report to the members.
-    for child in children.iter_mut().rev() {
+    let (members, nodes): (Vec<_>, Vec<_>) =
+        children.iter_mut().partition(|child| layout.number(&child.process.name).is_some());
+    futures::future::join_all(nodes.into_iter().map(ChildProcess::stop)).await;
+    for child in members.into_iter().rev() {
         child.stop().await;
     }
     report("stopped", "stopped; run the same command to resume".into());

@@ -43,6 +43,7 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
         config,
         lowers: vec![layer_dir],
         builtin: true,
+        pulled: false,
     })
 }
 

@@ -50,7 +50,10 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the store cannot be read or changed.
-    pub fn remove_unused(&self, used: &BTreeSet<PathBuf>) -> Result<usize, ImageError> {
+    pub fn remove_unused(
+        &self,
+        used: impl FnOnce() -> BTreeSet<PathBuf>,
+    ) -> Result<usize, ImageError> {
         let lock = self.lock_file()?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => return Ok(0),
@@ -58,7 +61,7 @@ impl ImageStore {
         }
         let file_name =
             |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
-        let mut layers: BTreeSet<String> = used.iter().filter_map(file_name).collect();
+        let mut layers: BTreeSet<String> = used().iter().filter_map(file_name).collect();
         let mut blobs = BTreeSet::new();
         // Image volumes mount layers too.
         let mounts = std::fs::read("/proc/self/mountinfo").cannot("read the mounts")?;
@@ -138,9 +141,9 @@ mod tests {
             .expect("a name");
         let used = BTreeSet::from([layer(&in_use)]);
         let temporary = images.hold().expect("holds");
-        assert_eq!(images.remove_unused(&used).ok(), Some(0), "an image is being added");
+        assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(0), "an image is being added");
         drop(temporary);
-        assert_eq!(images.remove_unused(&used).ok(), Some(2), "a layer and a blob");
+        assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(2), "a layer and a blob");
         assert!(
             layer(&named).is_dir()
                 && layer(&in_use).is_dir()

@@ -63,7 +63,8 @@ pub async fn pull(
     let store = images.clone();
     let _permit = images.unpacking.acquire().await;
     // Unpacking blocks on the disk.
-    let kept = rt::blocking("image-keep", move || store.register(&reference, &manifest)).await;
+    let kept =
+        rt::blocking("image-keep", move || store.register_pulled(&reference, &manifest)).await;
     kept.map_err(|_| RuntimeError::Failed("the task that unpacks the image was aborted".into()))?
         .map_err(RuntimeError::InvalidImage)
 }

@@ -135,7 +135,10 @@ impl ImageStore {
             let info = image.info();
             by_id
                 .entry(info.id.clone())
-                .and_modify(|known| known.names.extend(info.names.clone()))
+                .and_modify(|known| {
+                    known.names.extend(info.names.clone());
+                    known.pinned |= info.pinned;
+                })
                 .or_insert(info);
         }
         Ok(by_id.into_values().collect())
@@ -150,7 +153,19 @@ impl ImageStore {
         reference: &Reference,
         manifest_digest: &str,
     ) -> Result<Image, ImageError> {
-        let image = self.unpack(reference, manifest_digest)?;
+        self.name(reference, self.unpack(reference, manifest_digest)?)
+    }
+
+    /// Like [`Self::register`], for an image that may be collected.
+    pub(super) fn register_pulled(
+        &self,
+        reference: &Reference,
+        manifest_digest: &str,
+    ) -> Result<Image, ImageError> {
+        self.name(reference, Image { pulled: true, ..self.unpack(reference, manifest_digest)? })
+    }
+
+    fn name(&self, reference: &Reference, image: Image) -> Result<Image, ImageError> {
         let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
         self.write_record(reference, &image)?;
         Ok(image)
@@ -200,6 +215,7 @@ impl ImageStore {
             config: config.config,
             lowers,
             builtin: false,
+            pulled: false,
         })
     }
 

@@ -3,12 +3,15 @@
 use super::kernel::Interface;
 use super::snapshot::{Pod, Reading, Snapshot};
 use model::revision::Millis;
+use node::agent::pressure::{Pressure, Signal};
 use node::runtime::ContainerView;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
 /// Microseconds of the period to which a CPU quota applies.
 const CPU_PERIOD: u64 = 100_000;
+/// A counter, although its name does not say so.
+const EVICTIONS: &str = "kubelet_evictions";
 
 /// `/metrics`.
 pub(super) fn kubelet(snapshot: &Snapshot) -> String {
@@ -17,6 +20,19 @@ pub(super) fn kubelet(snapshot: &Snapshot) -> String {
     page.add("kubelet_node_name", &[("node", &snapshot.node)], 1);
     page.add("kubelet_running_pods", &[], snapshot.pods.len());
     page.add("kubelet_running_containers", &[("container_state", "running")], containers);
+
+    let activities = &snapshot.activities;
+    for signal in Signal::ALL {
+        let count = activities.evictions.get(&signal).unwrap_or(&0);
+        page.add(EVICTIONS, &[("eviction_signal", signal.name())], count);
+    }
+    for pressure in Pressure::ALL {
+        let is_active = u8::from(activities.pressures.contains(&pressure));
+        page.add("rutter_node_pressure", &[("condition", pressure.condition())], is_active);
+    }
+    let removed = activities.removed_images;
+    page.add("kubelet_image_garbage_collected_total", &[("reason", "space")], removed);
+
     if let Some(usage) = rt::process::usage() {
         page.add("process_cpu_seconds_total", &[], seconds(usage.cpu_micros * 1_000));
         page.add("process_resident_memory_bytes", &[], usage.resident_bytes);
@@ -206,7 +222,8 @@ impl Page {
 
     fn print(self) -> String {
         let families = self.families.into_iter().map(|(name, lines)| {
-            let is_counter = name.ends_with("_total") && name != "container_fs_inodes_total";
+            let is_counter = name.ends_with("_total") && name != "container_fs_inodes_total"
+                || name == EVICTIONS;
             format!("# TYPE {name} {}\n{lines}", if is_counter { "counter" } else { "gauge" })
         });
         families.collect()

@@ -1,7 +1,7 @@
 //! Measures the machine, its pods and their running containers once, for all pages.
 use super::kernel::{self, Cgroup, Details, Interface};
-use crate::host::HostMeter;
 use crate::limits::METRICS_WINDOW_MAX;
+use crate::meter::{Activities, HostMeter};
 use crate::runtime::cgroup::{self, CGROUPS};
 use crate::runtime::stats;
 use model::revision::Millis;
@@ -18,6 +18,7 @@ pub(crate) struct Source {
     pub(crate) node: String,
     pub(crate) machine: Machine,
     pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) meter: Arc<HostMeter>,
     /// The agent's directory.
     pub(crate) dir: PathBuf,
 }
@@ -33,6 +34,7 @@ pub(super) struct Snapshot {
     /// The file system of the agent's directory.
     pub(super) disk: Option<FileSystem>,
     pub(super) pids: Option<Availability>,
+    pub(super) activities: Activities,
     pub(super) pods: Vec<Pod>,
     /// The paths of block devices, by `MAJOR:MINOR`.
     pub(super) devices: BTreeMap<String, String>,
@@ -106,7 +108,8 @@ impl Source {
             total: window.reading("/".into(), counters, kernel::machine_details()),
             interfaces: kernel::machine_interfaces(),
             disk: file_system(&self.dir),
-            pids: HostMeter { dir: self.dir.clone() }.measure().pids,
+            pids: self.meter.measure().pids,
+            activities: self.meter.activities().clone(),
             pods: pods.collect(),
             devices: BTreeMap::new(),
         };

@@ -28,6 +28,7 @@ use messages as cri;
 use node::image::ImageError;
 use node::image::reference::Reference;
 use node::pod::resources::Limits;
+use node::pod::storage::{DiskUsage, FileUsage};
 use node::runtime::exec_output::{ExecOutput, OUTPUT_MAX};
 use node::runtime::{
     BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
@@ -80,6 +81,10 @@ impl Cri {
                 condition.kind, condition.reason, condition.message
             )
         }));
+        // Without an answer, the agent's own disk counts as that of the images.
+        let disks: cri::ImageFsInfoResponse =
+            client.call(method!(image "ImageFsInfo"), cri::Empty {}).await.unwrap_or_default();
+        let disk = disks.image_filesystems.into_iter().find_map(|disk| disk.fs_id);
         let runtime_info = RuntimeInfo {
             name: "cri".into(),
             scheme: version.runtime_name,
@@ -92,6 +97,7 @@ impl Cri {
             groups_policy: false,
             handlers: Vec::new(),
             se_linux: super::se_linux::is_enabled(),
+            image_dir: disk.map(|disk| disk.mountpoint.into()),
             limitations,
         };
         rt::spawn_may_block("log rotation", log_rotation::run(Arc::downgrade(&client)));
@@ -340,17 +346,28 @@ impl Cri {
         Ok(spec::sandbox_view(status, containers))
     }
 
-    async fn usage(&self, uid: &str) -> Result<BTreeMap<String, u64>, RuntimeError> {
-        let mut sums = BTreeMap::new();
-        for container in self.views(Some(uid)).await?.into_iter().flat_map(|view| view.containers) {
-            let request = cri::ContainerRequest { container_id: container.id };
-            let answer: cri::ContainerStatsResponse =
-                self.client.call(method!("ContainerStats"), request).await?;
-            let layer = answer.stats.and_then(|stats| stats.writable_layer);
-            let bytes = layer.and_then(|layer| layer.used_bytes).map_or(0, |bytes| bytes.value);
-            *sums.entry(container.name).or_insert(0) += bytes;
+    async fn list_stats(
+        &self,
+        uid: Option<&str>,
+    ) -> Result<Vec<cri::CriContainerStats>, RuntimeError> {
+        let filter = Some(cri::ContainerStatsFilter { label_selector: spec::selector(uid) });
+        let request = cri::ListContainerStatsRequest { filter };
+        let found: cri::ListContainerStatsResponse =
+            self.client.call(method!("ListContainerStats"), request).await?;
+        Ok(found.stats)
+    }
+
+    async fn usage(&self, uid: &str) -> Result<DiskUsage, RuntimeError> {
+        let mut usage = DiskUsage::default();
+        // containerd refuses the call for one container if that has exited.
+        for stats in self.list_stats(Some(uid)).await? {
+            let name = stats.attributes.and_then(|of| of.metadata).unwrap_or_default().name;
+            let layer = stats.writable_layer.unwrap_or_default();
+            let [bytes, inodes] =
+                [layer.used_bytes, layer.inodes_used].map(|used| used.map_or(0, |used| used.value));
+            usage.add_container(&name, FileUsage { bytes, inodes });
         }
-        Ok(sums)
+        Ok(usage)
     }
 
     async fn connect(&self, id: &str, port: u16) -> Result<BoxDuplex, RuntimeError> {
@@ -376,17 +393,19 @@ impl Cri {
     }
 }
 
-/// Writes the hosts and termination message files into the pod's log directory, with which they are
-/// removed.
+/// Writes the files of `/etc` and the termination message file into the pod's log directory, with
+/// which they are measured and removed.
 fn write_files(
     pod: &SandboxSpec,
     spec: &ContainerSpec,
     ips: &[String],
 ) -> std::io::Result<spec::ContainerFiles> {
     use std::os::unix::fs::PermissionsExt as _;
-    let hosts = pod.log_dir.join("hosts");
+    // No container has this name.
+    let etc = pod.log_dir.join(".etc");
     std::fs::create_dir_all(pod.log_dir.join(&spec.log_path).parent().unwrap_or(&pod.log_dir))?;
-    std::fs::write(&hosts, oci::hosts(pod, ips))?;
+    std::fs::create_dir_all(&etc)?;
+    oci::write_etc_files(&etc, pod, ips)?;
     let termination_file = if spec.termination_path.starts_with('/') {
         let path = pod.log_dir.join(format!(
             "{}-{}-{:08x}.last",
@@ -400,7 +419,7 @@ fn write_files(
     } else {
         None
     };
-    Ok(spec::ContainerFiles { hosts, termination_file })
+    Ok(spec::ContainerFiles { etc, termination_file })
 }
 
 /// Returns `None` for a container without counters, such as one that has exited.
@@ -448,6 +467,14 @@ impl Runtime for Cri {
         credentials: Option<Credentials>,
     ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(self.pull_image(name, credentials))
+    }
+
+    fn remove_image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        let request =
+            cri::ImageStatusRequest { image: Some(cri::ImageSpec { image: name.into() }) };
+        Box::pin(async {
+            ignore_not_found(self.client.call(method!(image "RemoveImage"), request).await)
+        })
     }
 
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
@@ -498,20 +525,13 @@ impl Runtime for Cri {
         Box::pin(self.views(uid))
     }
 
-    fn writable_layer_bytes<'a>(
-        &'a self,
-        uid: &'a str,
-    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+    fn disk_usage<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
         Box::pin(self.usage(uid))
     }
 
     fn stats(&self) -> RuntimeFuture<'_, Vec<ContainerStats>> {
         Box::pin(async move {
-            let filter = Some(cri::ContainerStatsFilter { label_selector: spec::selector(None) });
-            let request = cri::ListContainerStatsRequest { filter };
-            let found: cri::ListContainerStatsResponse =
-                self.client.call(method!("ListContainerStats"), request).await?;
-            Ok(found.stats.into_iter().filter_map(container_stats).collect())
+            Ok(self.list_stats(None).await?.into_iter().filter_map(container_stats).collect())
         })
     }
 

@@ -1,14 +1,14 @@
 //! The built-in runtime: one shim process for each pod. `oci` and `process` have the
 //! engine-specific parts. All state is on disk, so a restarted agent finds the running containers.
 use crate::context::Context as _;
-use crate::disk_usage;
 use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
 use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
-    cgroup, container_view, gvisor, gvisor_root, image_volumes, oci, process, stats,
+    cgroup, container_view, embedded_storage, gvisor, gvisor_root, image_volumes, oci, process,
+    stats,
 };
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
@@ -17,6 +17,7 @@ use crate::shim::protocol::{
 use model::backoff::doubling;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
+use node::pod::storage::DiskUsage;
 use node::runtime::container_log;
 use node::runtime::{
     BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
@@ -63,7 +64,7 @@ impl Embedded {
         network: Arc<dyn PodNetwork>,
         limitations: Vec<String>,
     ) -> Result<Self, RuntimeError> {
-        let dir = dir.join("sandboxes");
+        let dir = dir.join(embedded_storage::SANDBOXES);
         std::fs::create_dir_all(&dir).cannot("create the runtime's directory")?;
         if engine == Engine::Oci {
             cgroup::prepare();
@@ -154,16 +155,10 @@ impl Embedded {
     }
 
     /// Removes unused image layers in the background.
-    fn remove_unused_layers(&self) {
-        let (images, dir, ids) = (self.images.clone(), self.dir.clone(), self.ids());
+    fn start_layer_removal(&self) {
+        let (images, dir) = (self.images.clone(), self.dir.clone());
         rt::blocking("unused-layers", move || {
-            let containers = ids.iter().flat_map(|id| {
-                std::fs::read_dir(dir.join(id).join(CONTAINERS)).into_iter().flatten()
-            });
-            let records = containers.flatten().filter_map(|entry| {
-                protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE)).ok()
-            });
-            match images.remove_unused(&records.flat_map(|record| record.run.lowers).collect()) {
+            match embedded_storage::remove_unused_layers(&images, &dir) {
                 Ok(0) => {}
                 Ok(count) => tracing::info!(count, "removed unused image layers and blobs"),
                 Err(error) => {
@@ -327,6 +322,10 @@ impl Embedded {
             Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id),
             Engine::Oci => oci::reclaim(&record.spec.cgroup),
             Engine::Process => process::reclaim(&dir),
+        }
+        for file in oci::POD_FILES {
+            // The pod may have filled the disk through these files, and the record needs space.
+            remove_tree(&dir.join(file))?;
         }
         self.network.detach(id).await?;
         if !record.stopped {
@@ -606,6 +605,7 @@ impl Runtime for Embedded {
             groups_policy: self.engine == Engine::Oci,
             handlers: self.handlers.keys().cloned().collect(),
             se_linux: super::se_linux::is_enabled(),
+            image_dir: None,
             limitations: self.limitations.clone(),
         }
     }
@@ -637,9 +637,18 @@ impl Runtime for Embedded {
     ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(async move {
             let pulled = registry::pull(&self.images, name, credentials).await?;
-            self.remove_unused_layers();
+            self.start_layer_removal();
             Ok(pulled.info())
         })
+    }
+
+    fn remove_image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move { embedded_storage::remove_image(&self.images, &self.dir, name) })
+    }
+
+    fn remove_unused_layers(&self) -> RuntimeFuture<'_, ()> {
+        let removal = async { embedded_storage::remove_unused_layers(&self.images, &self.dir) };
+        Box::pin(async { removal.await.map(drop).map_err(RuntimeError::ImageStore) })
     }
 
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
@@ -691,35 +700,11 @@ impl Runtime for Embedded {
         })
     }
 
-    fn writable_layer_bytes<'a>(
-        &'a self,
-        uid: &'a str,
-    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+    fn disk_usage<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
         Box::pin(async move {
             let ids = self.ids().into_iter().filter(|id| id.starts_with(&prefix(uid)));
-            let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id).join(CONTAINERS)).collect();
-            let sums = rt::blocking("container usage", move || {
-                let mut sums = BTreeMap::new();
-                for dir in
-                    dirs.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
-                {
-                    // Only the OCI engine has a separate writable layer.
-                    let Ok(record) =
-                        protocol::read_file::<ContainerRecord>(&dir.path().join(CONTAINER_FILE))
-                    else {
-                        continue;
-                    };
-                    *sums.entry(record.spec.name).or_insert(0) +=
-                        disk_usage::bytes(&dir.path().join("upper"))
-                            + disk_usage::bytes(&dir.path().join(image_volumes::DIR));
-                }
-                sums
-            });
-            sums.await.map_err(|_| {
-                RuntimeError::Failed(
-                    "the task that measures container disk usage was aborted".into(),
-                )
-            })
+            let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id)).collect();
+            Ok(embedded_storage::disk_usage(&dirs))
         })
     }
 

@@ -6,7 +6,7 @@ use crate::image::Image;
 use crate::limits::CONTAINER_PROCESSES_MAX;
 use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
 use node::pod::resources::Limits;
-use node::runtime::{ContainerSpec, Propagation, RuntimeError};
+use node::runtime::{ContainerSpec, Propagation, RuntimeError, SandboxSpec};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,8 @@ pub(crate) const CONFIG_FILE: &str = "config.json";
 pub(crate) const NOBODY: u32 = 65_534;
 /// The termination message file in the bundle directory.
 pub const TERMINATION_FILE: &str = "termination-log";
+/// The files in the sandbox's directory that each container has in `/etc`, and may write.
+pub(crate) const POD_FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];
 /// Where the shim mounts the pod's shared PID namespace, relative to the sandbox's directory.
 pub(crate) const PID_NAMESPACE_FILE: &str = "processes";
 
@@ -253,9 +255,9 @@ fn runtime_spec(
     if spec.no_new_privileges {
         process["noNewPrivileges"] = true.into();
     }
-    // Lowering the score needs a capability that many hosts do not grant. An earlier shim sets the
-    // score itself.
-    if spec.oom_score > own_oom_score().max(0) && !sandbox.has_earlier_shim() {
+    // A score below the agent's needs a capability that many hosts do not grant. An earlier shim
+    // sets the score itself.
+    if spec.oom_score > crate::oom::score() && !sandbox.has_earlier_shim() {
         process["oomScoreAdj"] = spec.oom_score.into();
     }
     let mut resources = resources(spec.limits());
@@ -279,12 +281,6 @@ fn runtime_spec(
     Ok(json!({"ociVersion": VERSION, "process": process,
         "root": {"path": dir.join("rootfs"), "readonly": spec.read_only_root},
         "mounts": mounts(pod_dir, dir, sandbox, spec, limits), "linux": linux}))
-}
-
-/// The agent's `oom_score_adj`, which its shims inherit.
-fn own_oom_score() -> i32 {
-    let text = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
-    text.trim().parse().unwrap_or(0)
 }
 
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
@@ -352,13 +348,10 @@ fn mounts(
     mounts.extend(limits);
     let taken =
         |target: &str| spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target);
-    for (target, file) in [
-        ("/etc/hosts", "hosts"),
-        ("/etc/hostname", "hostname"),
-        ("/etc/resolv.conf", "resolv.conf"),
-    ] {
-        if !taken(target) {
-            mounts.push(bind(target, pod_dir.join(file), false));
+    for file in POD_FILES {
+        let target = format!("/etc/{file}");
+        if !taken(&target) {
+            mounts.push(bind(&target, pod_dir.join(file), false));
         }
     }
     if !spec.termination_path.is_empty() && spec.termination_path.starts_with('/') {
@@ -387,15 +380,23 @@ fn mounts(
 pub fn write_pod_files(dir: &Path, sandbox: &SandboxRecord) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("cannot write the pod's files: {error}");
     std::fs::create_dir_all(dir.join("shm")).map_err(failed)?;
-    let spec = &sandbox.spec;
-    std::fs::write(dir.join("hosts"), hosts(spec, &sandbox.ips)).map_err(failed)?;
-    std::fs::write(dir.join("hostname"), format!("{}\n", hostname(spec))).map_err(failed)?;
-    std::fs::write(dir.join("resolv.conf"), resolv_conf(&spec.dns)).map_err(failed)
+    write_etc_files(dir, &sandbox.spec, &sandbox.ips).map_err(failed)
+}
+
+/// Writes the [`POD_FILES`].
+pub(super) fn write_etc_files(
+    dir: &Path,
+    pod: &SandboxSpec,
+    ips: &[String],
+) -> std::io::Result<()> {
+    std::fs::write(dir.join("hosts"), hosts(pod, ips))?;
+    std::fs::write(dir.join("hostname"), format!("{}\n", hostname(pod)))?;
+    std::fs::write(dir.join("resolv.conf"), resolv_conf(&pod.dns))
 }
 
 /// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`,
 /// `nodeHostsFileContent`). Other programs check its first line.
-pub(crate) fn hosts(spec: &node::runtime::SandboxSpec, ips: &[String]) -> String {
+pub(crate) fn hosts(spec: &SandboxSpec, ips: &[String]) -> String {
     let mut text = match spec.host_network {
         true => {
             let machine = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
@@ -417,7 +418,7 @@ pub(crate) fn hosts(spec: &node::runtime::SandboxSpec, ips: &[String]) -> String
 }
 
 /// The host name that the pod's programs see.
-fn hostname(spec: &node::runtime::SandboxSpec) -> String {
+fn hostname(spec: &SandboxSpec) -> String {
     match spec.host_network {
         true => nix::unistd::gethostname()
             .ok()

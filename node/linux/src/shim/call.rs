@@ -5,6 +5,7 @@ use super::error::ShimError;
 use super::stdio::Pipes;
 use crate::context::Context as _;
 use crate::limits::{RUNTIME_CALL_WAIT, TERMINATION_MESSAGE_BYTES};
+use crate::oom;
 use crate::runtime::handler::{Handler, SYSTEM_PATH};
 use node::system_error::SystemError;
 use serde_json::Value;
@@ -57,10 +58,12 @@ pub(super) fn command(
     command.args(&handler.flags).arg("--root").arg(sandbox_dir.join(STATE));
     command.arg("--log").arg(log_dir.join(LOG_FILE)).args(["--log-format", "json", verb]);
     command.env("PATH", SYSTEM_PATH).stdin(Stdio::null()).stdout(Stdio::null());
-    // SAFETY: `reset_signals` makes only system calls.
+    // SAFETY: the shim has one thread, so the child inherits no lock that is taken.
     unsafe {
         command.pre_exec(|| {
             reset_signals();
+            // Whatever the runtime starts must not inherit the shim's protection.
+            oom::set_score(oom::score().max(0));
             Ok(())
         });
     }

@@ -36,8 +36,13 @@ impl ShimEngine {
 
     pub(super) fn start(&self, dir: &Path, record: &ContainerRecord) -> Outcome {
         match self {
-            Self::Process => process::start(&record.run, record.spec.tty, record.spec.stdin)
-                .map(Progress::Started),
+            Self::Process => process::start(
+                &record.run,
+                record.spec.oom_score,
+                record.spec.tty,
+                record.spec.stdin,
+            )
+            .map(Progress::Started),
             Self::Oci(engine) => engine.start(dir, record),
         }
     }
@@ -46,7 +51,8 @@ impl ShimEngine {
         match self {
             Self::Process => {
                 let run = ProcessSpec { args: exec.command.clone(), ..record.run.clone() };
-                process::start(&run, exec.tty, exec.stdin).map(Progress::Started)
+                process::start(&run, record.spec.oom_score, exec.tty, exec.stdin)
+                    .map(Progress::Started)
             }
             Self::Oci(engine) => engine.exec(dir, &record.id, exec),
         }

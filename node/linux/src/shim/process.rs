@@ -12,7 +12,12 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildProcess, ShimError> {
+pub(super) fn start(
+    run: &ProcessSpec,
+    oom_score: i32,
+    tty: bool,
+    stdin: bool,
+) -> Result<ChildProcess, ShimError> {
     let program = run.args.first().ok_or(ShimError::NoCommand)?;
     let path = find_executable(program, run)?;
     let mut command = Command::new(&path);
@@ -56,6 +61,8 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
     unsafe {
         command.pre_exec(move || {
             reset_signals();
+            // The kernel refuses only a score below that of a shim without protection.
+            crate::oom::set_score(oom_score);
             nix::unistd::setsid()?;
             if let Some(master) = master {
                 libc::close(master);

@@ -164,14 +164,24 @@ pub fn read_file<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }
 
-/// Replaces a JSON file atomically.
+/// Replaces a JSON file atomically. On a full disk it overwrites the file instead, which needs no
+/// new block, so that containers can still be stopped.
 ///
 /// # Errors
 /// On an I/O error.
 pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let beside = path.with_extension("new");
-    write_private(&beside, &serde_json::to_vec(value)?)?;
-    std::fs::rename(&beside, path)
+    let mut text = serde_json::to_vec(value)?;
+    match write_private(&beside, &text).and_then(|()| std::fs::rename(&beside, path)) {
+        Err(full) if full.kind() == io::ErrorKind::StorageFull => {
+            let Ok(mut file) = File::options().write(true).open(path) else { return Err(full) };
+            // JSON may end in spaces, so one write is enough.
+            let length = usize::try_from(file.metadata()?.len()).unwrap_or(0);
+            text.resize(text.len().max(length), b' ');
+            file.write_all(&text)
+        }
+        result => result,
+    }
 }
 
 /// Writes a file that only its owner may read, because a container's environment holds secrets.

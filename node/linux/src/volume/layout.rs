@@ -128,7 +128,7 @@ impl Layout {
         self.logs().join("containers")
     }
 
-    pub(super) fn pods(&self) -> PathBuf {
+    pub(crate) fn pods(&self) -> PathBuf {
         self.kubelet.join("pods")
     }
 

@@ -14,12 +14,14 @@ use node::volume::{DriverError, ReclaimRefusal, VolumeError};
 
 use api::volume_binding::local_path;
 use node::pod::spec::{HostPath, Pod};
+use node::pod::storage::FileUsage;
 use node::volume::driver::{DriverFuture, VolumeDriver};
 use node::volume::plugin::Users;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OwnedMutexGuard;
@@ -255,6 +257,19 @@ impl VolumeDriver for LocalDriver {
                 Ok(())
             }
         })
+    }
+
+    fn usage(&self, volume: &Value) -> FileUsage {
+        let device = |dir: &Path| fs::metadata(dir).ok().map(|meta| meta.dev());
+        match self.locate(PersistentVolume::new(volume)) {
+            Ok((_, path))
+                if local_path::node_of(volume).is_some()
+                    && device(&path) == device(&self.agent_dir) =>
+            {
+                crate::disk_usage::of(&path)
+            }
+            _ => FileUsage::default(),
+        }
     }
 
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {

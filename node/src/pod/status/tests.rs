@@ -1,5 +1,6 @@
 //! Table tests of the pod statuses that kubectl and controllers depend on.
 use super::*;
+use crate::pod::eviction::Eviction;
 use crate::pod::observed::{Failure, ObservedSandbox};
 
 fn pod(spec: Value) -> Pod {
@@ -315,7 +316,14 @@ fn an_evicted_pod_keeps_its_reason() {
     };
     let first = generate(
         &pod,
-        &Observed { evicted: Some("too much".into()), ..ended.clone() },
+        &Observed {
+            evicted: Some(Eviction::immediate(
+                EvictionCause::StorageLimit,
+                "too much".into(),
+                Millis(0),
+            )),
+            ..ended.clone()
+        },
         None,
         &host(),
         Millis(9),
@@ -376,7 +384,15 @@ fn each_status_field_is_written_or_left_out_for_a_reason() {
     let containers =
         [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: Millis(5_000) })])]
             .into();
-    let observed = Observed { containers, evicted: Some("too much".into()), ..up() };
+    let observed = Observed {
+        containers,
+        evicted: Some(Eviction::immediate(
+            EvictionCause::StorageLimit,
+            "too much".into(),
+            Millis(0),
+        )),
+        ..up()
+    };
     let status = generate(&pod, &observed, None, &host(), Millis(6_000));
     assert!(
         status["conditions"]

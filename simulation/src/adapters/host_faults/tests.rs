@@ -3,6 +3,7 @@
 mod network;
 mod offline;
 mod policies;
+mod resources;
 mod usage;
 mod volumes;
 
@@ -17,7 +18,7 @@ use crate::scenario::file::ScenarioFile;
 use crate::world::World;
 use crate::world::trace::Node;
 use crate::world::watchdog::run_watched;
-use node::agent::pressure::{Availability, FreeResources};
+use node::agent::pressure::Availability;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -184,7 +185,7 @@ fn stale_listings_start_nothing_twice() {
 }
 
 #[test]
-fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
+fn resource_pressure_taints_the_node_until_the_transition_period_ends() {
     simulate(|cluster| async move {
         let pressures = |cluster: &TestCluster| {
             ["Memory", "Disk", "PID"].map(|name| {
@@ -197,17 +198,16 @@ fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
                 active
             })
         };
-        let (faults, low) = (cluster.machine.faults(), Some(Availability { free: 1, total: 100 }));
-        faults.lock().free.disk_bytes = low;
-        sleep(15).await;
+        let faults = cluster.machine.faults();
+        faults.lock().other_file_bytes = crate::scenario::size::NODE_DISK_BYTES;
+        sleep(5).await;
         assert_eq!(pressures(&cluster), [false, true, false]);
-        faults.lock().free =
-            FreeResources { memory_bytes: Some(1), disk_bytes: low, inodes: None, pids: low };
+        faults.lock().pids = Some(Availability { free: 1, total: 100 });
+        sleep(5).await;
+        *faults.lock() = Default::default();
         sleep(15).await;
-        faults.lock().free = FreeResources::default();
-        sleep(270).await;
-        assert_eq!(pressures(&cluster), [true; 3]);
-        sleep(60).await;
+        assert_eq!(pressures(&cluster), [false, true, true]);
+        sleep(10).await;
         assert_eq!(pressures(&cluster), [false; 3]);
     });
 }

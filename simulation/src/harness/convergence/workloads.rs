@@ -81,11 +81,17 @@ pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     ))
 }
 
-/// Whether a pod has terminated, has released its address, and has no finalizer. Never true with
-/// `restartPolicy: Always`.
+/// Whether a pod has terminated, has released its address, and has no finalizer. With
+/// `restartPolicy: Always`, only an eviction or a shutdown may have ended it.
 pub(crate) fn is_terminated(pod: &Object) -> bool {
     let is_terminated = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
-    let works_on = pod.facet.field("spec.restartPolicy") == Some("Always");
+    let is_ended_by_node = || {
+        let reason = pod.value_at(&["status", "reason"]);
+        matches!(reason.as_str(), Some("Evicted" | "Terminated" | "NodeShutdown"))
+    };
+    let works_on = is_terminated
+        && pod.facet.field("spec.restartPolicy") == Some("Always")
+        && !is_ended_by_node();
     let left = pod.facet.field("status.podIP").is_none();
     is_terminated && left && !works_on && pod.facet.deleting.is_none() && !pod.facet.finalizers
 }

@@ -7,7 +7,7 @@ use super::configuration::{Capabilities, Configuration, pod_address};
 use super::filters::{self, PodLink};
 use super::process::{self, Invocation};
 use crate::context::Context as _;
-use crate::limits::CNI_PLUGIN_WAIT;
+use crate::limits::{CNI_PLUGIN_WAIT, CNI_PURGE_SILENT};
 use crate::network::netns;
 use crate::nft;
 use crate::shim::protocol;
@@ -273,7 +273,13 @@ impl CniNetwork {
     /// cluster on which a plug-in depends.
     async fn clear(&self) {
         for sandbox in self.sandboxes() {
-            if let Err(error) = self.detach_pod(&sandbox).await {
+            let progress = async {
+                rt::sleep(CNI_PURGE_SILENT).await;
+                let seconds_max = self.timeout.as_secs();
+                tracing::info!(sandbox, seconds_max, "waiting for a CNI plug-in to release a pod");
+                std::future::pending().await
+            };
+            if let Err(error) = rt::race(self.detach_pod(&sandbox), progress).await {
                 tracing::warn!(sandbox, %error, "a CNI plug-in may keep the address of a pod");
                 if let Ok(Some(record)) = load(&self.dir.join(&sandbox)) {
                     netns::remove(&record.netns);

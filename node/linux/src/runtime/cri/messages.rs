@@ -592,6 +592,14 @@ pub(super) struct CriImage {
     pub(super) uid: Option<Int64Value>,
     #[prost(string, tag = "6")]
     pub(super) username: String,
+    #[prost(bool, tag = "8")]
+    pub(super) pinned: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ImageFsInfoResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) image_filesystems: Vec<FilesystemUsage>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -600,6 +608,7 @@ pub(super) struct ListImagesResponse {
     pub(super) images: Vec<CriImage>,
 }
 
+/// Also the request of `RemoveImage`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ImageStatusRequest {
     #[prost(message, optional, tag = "1")]
@@ -632,12 +641,6 @@ pub(super) struct PullImageRequest {
 pub(super) struct PullImageResponse {
     #[prost(string, tag = "1")]
     pub(super) image_ref: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct ContainerStatsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub(super) stats: Option<CriContainerStats>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -694,8 +697,18 @@ pub(super) struct MemoryUsage {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct FilesystemUsage {
+    #[prost(message, optional, tag = "2")]
+    pub(super) fs_id: Option<FilesystemIdentifier>,
     #[prost(message, optional, tag = "3")]
     pub(super) used_bytes: Option<UInt64Value>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) inodes_used: Option<UInt64Value>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FilesystemIdentifier {
+    #[prost(string, tag = "1")]
+    pub(super) mountpoint: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

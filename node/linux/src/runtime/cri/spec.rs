@@ -120,8 +120,11 @@ pub(super) fn container(
         let (container_path, host_path) = (target.to_owned(), source.display().to_string());
         mounts.push(cri::CriMount { container_path, host_path, readonly, propagation });
     };
-    if !spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == "/etc/hosts") {
-        bind("/etc/hosts", &extra.hosts, false, 0);
+    for file in oci::POD_FILES {
+        let target = format!("/etc/{file}");
+        if !spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target) {
+            bind(&target, &extra.etc.join(file), false, 0);
+        }
     }
     let mut annotations = BTreeMap::from([
         (LEVEL.to_owned(), spec.level.to_string()),
@@ -241,7 +244,8 @@ fn seccomp(spec: &ContainerSpec) -> cri::CriSecurityProfile {
 
 /// Files that the agent creates and mounts into a container.
 pub(super) struct ContainerFiles {
-    pub(super) hosts: PathBuf,
+    /// Holds the files of `/etc`. The runtime has its own, but does not report their size.
+    pub(super) etc: PathBuf,
     pub(super) termination_file: Option<PathBuf>,
 }
 
@@ -276,7 +280,11 @@ pub(super) fn image(image: &cri::CriImage) -> ImageInfo {
         None if image.username.is_empty() => Some(0),
         None => None,
     };
+    // An imported image has no digest of a registry. Older runtimes do not pin their sandbox image.
+    let is_pulled = image.repo_digests.iter().any(|digest| !digest.contains("/import-"));
+    let is_pause = image.repo_tags.iter().any(|tag| tag.contains("/pause:"));
     ImageInfo {
+        pinned: image.pinned || !is_pulled || is_pause,
         id: image.repo_digests.first().unwrap_or(&image.id).clone(),
         names: image.repo_tags.clone(),
         bytes: image.size,

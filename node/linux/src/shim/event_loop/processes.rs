@@ -302,7 +302,9 @@ impl EventLoop {
 
         let state = StateRecord { started, end: Some(end), ..StateRecord::default() };
         if let Err(error) = protocol::write_file(&self.container_dir(id).join(STATE_FILE), &state) {
-            eprintln!("cannot save the exit of container {id}: {error}");
+            // The agent would wait for this exit for ever. It does notice the end of the shim.
+            eprintln!("cannot save the exit of container {id}; ending the sandbox: {error}");
+            self.end();
         }
         self.notify_change(id);
     }

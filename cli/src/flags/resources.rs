@@ -1,0 +1,237 @@
+//! The flags that protect a node's resources and stop its pods at a shutdown. They have the names
+//! and the syntax of the kubelet's flags and configuration.
+use crate::failure::Failure;
+use api::quantity::Quantity;
+use node::agent::pressure::Signal;
+use node::agent::resource_settings::{ResourceSettings, Threshold};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ResourceFlags {
+    /// Evict pods at once below these thresholds, such as
+    /// 'memory.available<200Mi,nodefs.available<10%'. It replaces all defaults: 100Mi of memory,
+    /// 10% of a disk but at most 1Gi, 5% of its inodes but at most 100k, and 5% of the PIDs.
+    #[arg(long, value_name = "THRESHOLDS")]
+    eviction_hard: Option<String>,
+    /// Evict pods when these thresholds have been met for their grace periods.
+    #[arg(long, value_name = "THRESHOLDS")]
+    eviction_soft: Option<String>,
+    /// The grace period of each soft threshold, such as memory.available=1m30s.
+    #[arg(long, value_name = "PERIODS")]
+    eviction_soft_grace_period: Option<String>,
+    /// The longest grace period of a pod that a soft threshold evicts. Default: 0.
+    #[arg(long, value_name = "SECONDS")]
+    eviction_max_pod_grace_period: Option<u32>,
+    /// How long a pressure condition keeps new pods away after its cause has ended. Default: 5m.
+    #[arg(long, value_name = "DURATION")]
+    eviction_pressure_transition_period: Option<String>,
+    /// Remove unused images when the disk is fuller than this; 100 turns that off. Default: 85, but
+    /// only if less than 4Gi is free.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
+    image_gc_high_threshold: Option<u8>,
+    /// Remove unused images until the disk is this full. Default: 80, or until 6Gi is free.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
+    image_gc_low_threshold: Option<u8>,
+    /// How long an unused image stays at least. Default: 2m.
+    #[arg(long, value_name = "DURATION")]
+    minimum_image_ttl_duration: Option<String>,
+    /// Resources that pods cannot request, such as cpu=200m,memory=1Gi. Default: 10% of the memory,
+    /// at least 128Mi and at most 1Gi.
+    #[arg(long, value_name = "RESOURCES")]
+    system_reserved: Option<String>,
+    /// The time for pods to stop when the machine shuts down; 0s turns that off. Default: 45s.
+    #[arg(long, value_name = "DURATION")]
+    shutdown_grace_period: Option<String>,
+    /// The last part of that time, in which critical pods stop. Default: 10s, or a third if that is
+    /// less.
+    #[arg(long, value_name = "DURATION")]
+    shutdown_grace_period_critical_pods: Option<String>,
+}
+
+impl ResourceFlags {
+    pub(crate) fn settings(&self) -> Result<ResourceSettings, Failure> {
+        let mut settings = ResourceSettings::default();
+        self.set_thresholds(&mut settings)?;
+        self.set_images(&mut settings)?;
+        self.set_reserved(&mut settings)?;
+
+        let total = duration("shutdown-grace-period", self.shutdown_grace_period.as_deref())?;
+        let total = total.unwrap_or(settings.shutdown_grace);
+        let flag = "shutdown-grace-period-critical-pods";
+        let critical = duration(flag, self.shutdown_grace_period_critical_pods.as_deref())?;
+        let critical = critical.unwrap_or(settings.shutdown_grace_critical.min(total / 3));
+        if critical > total {
+            let error = format!("--{flag} is longer than --shutdown-grace-period");
+            return Err(Failure::new(error, "it is a part of that time, so raise the other flag"));
+        }
+        Ok(ResourceSettings {
+            shutdown_grace: total,
+            shutdown_grace_critical: critical,
+            ..settings
+        })
+    }
+
+    /// The same flags for a child process.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let percent = |percent: Option<u8>| percent.map(|percent| percent.to_string());
+        let seconds = self.eviction_max_pod_grace_period.map(|seconds| seconds.to_string());
+        let flags = [
+            ("eviction-hard", &self.eviction_hard),
+            ("eviction-soft", &self.eviction_soft),
+            ("eviction-soft-grace-period", &self.eviction_soft_grace_period),
+            ("eviction-max-pod-grace-period", &seconds),
+            ("eviction-pressure-transition-period", &self.eviction_pressure_transition_period),
+            ("image-gc-high-threshold", &percent(self.image_gc_high_threshold)),
+            ("image-gc-low-threshold", &percent(self.image_gc_low_threshold)),
+            ("minimum-image-ttl-duration", &self.minimum_image_ttl_duration),
+            ("system-reserved", &self.system_reserved),
+            ("shutdown-grace-period", &self.shutdown_grace_period),
+            ("shutdown-grace-period-critical-pods", &self.shutdown_grace_period_critical_pods),
+        ];
+        let set = flags.iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
+        set.map(|(flag, value)| format!("--{flag}={value}")).collect()
+    }
+
+    fn set_thresholds(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
+        if let Some(hard) = &self.eviction_hard {
+            settings.hard = by_signal("eviction-hard", hard, "<500Mi", Threshold::parse)?;
+        }
+        let periods = self.eviction_soft_grace_period.as_deref().unwrap_or_default();
+        let periods =
+            by_signal("eviction-soft-grace-period", periods, "=1m30s", model::duration::parse)?;
+        let soft = self.eviction_soft.as_deref().unwrap_or_default();
+        for (signal, threshold) in by_signal("eviction-soft", soft, "<500Mi", Threshold::parse)? {
+            let name = signal.name();
+            let period = periods.get(&signal).ok_or_else(|| {
+                let error = format!("the soft threshold of {name} has no grace period");
+                Failure::new(error, format!("add --eviction-soft-grace-period {name}=1m"))
+            })?;
+            settings.soft.insert(signal, (threshold, *period));
+        }
+
+        let seconds = self.eviction_max_pod_grace_period.unwrap_or(0);
+        settings.soft_pod_grace_max = Duration::from_secs(seconds.into());
+        let flag = "eviction-pressure-transition-period";
+        let period = duration(flag, self.eviction_pressure_transition_period.as_deref())?;
+        settings.transition_period = period.unwrap_or(settings.transition_period);
+        Ok(())
+    }
+
+    fn set_images(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
+        let flag = "minimum-image-ttl-duration";
+        let age = duration(flag, self.minimum_image_ttl_duration.as_deref())?;
+        settings.image_age_min = age.unwrap_or(settings.image_age_min);
+
+        let (high, low) = match (self.image_gc_high_threshold, self.image_gc_low_threshold) {
+            (None, None) => return Ok(()),
+            (high, low) => (high.unwrap_or(85), low.unwrap_or(80)),
+        };
+        if low > high {
+            let error = format!("the image collection would start at {high}% and end at {low}%");
+            let next = "set --image-gc-low-threshold below --image-gc-high-threshold";
+            return Err(Failure::new(error, next));
+        }
+        settings.images_start = Threshold::percent((100 - high).into());
+        settings.images_target = Threshold::percent((100 - low).into());
+        Ok(())
+    }
+
+    fn set_reserved(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
+        for item in items(self.system_reserved.as_deref().unwrap_or_default()) {
+            let parsed = item.split_once('=').and_then(|(resource, amount)| {
+                Some((resource, u64::try_from(Quantity::parse(amount).ok()?.thousandths()).ok()?))
+            });
+            match parsed {
+                Some(("cpu", thousandths)) => settings.reserved_millicores = thousandths,
+                Some(("memory", amount)) => settings.reserved_memory_bytes = Some(amount / 1_000),
+                _ => return Err(invalid("system-reserved", item, "cpu=200m,memory=1Gi")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses a list whose items look like a signal followed by `example`.
+fn by_signal<T>(
+    flag: &str,
+    list: &str,
+    example: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<BTreeMap<Signal, T>, Failure> {
+    let parse_item = |item: &str| {
+        let (name, value) = item.split_once(&example[..1])?;
+        Some((Signal::ALL.into_iter().find(|signal| signal.name() == name)?, parse(value)?))
+    };
+    let signals = Signal::ALL.map(Signal::name).join(", ");
+    let form = format!("memory.available{example}, with one of the signals {signals}");
+    items(list).map(|item| parse_item(item).ok_or_else(|| invalid(flag, item, &form))).collect()
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn duration(flag: &str, text: Option<&str>) -> Result<Option<Duration>, Failure> {
+    let parse = |text| model::duration::parse(text).ok_or_else(|| invalid(flag, text, "1m30s"));
+    text.map(parse).transpose()
+}
+
+fn invalid(flag: &str, value: &str, form: &str) -> Failure {
+    Failure::new(format!("--{flag}: invalid value {value:?}"), format!("write it like {form}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        flags: ResourceFlags,
+    }
+
+    fn settings(line: &str) -> Result<ResourceSettings, String> {
+        let flags =
+            Command::parse_from(["rutter"].into_iter().chain(line.split_whitespace())).flags;
+        assert_eq!(flags.arguments().join(" "), line, "a child gets the same flags");
+        flags.settings().map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn the_kubelets_syntax_is_accepted() {
+        assert_eq!(settings(""), Ok(ResourceSettings::default()));
+        let line = "--eviction-hard=nodefs.available<5% --eviction-soft=memory.available<1Ki \
+            --eviction-soft-grace-period=memory.available=1m --image-gc-high-threshold=90 \
+            --system-reserved=cpu=0.5,memory=1Ki --shutdown-grace-period=9s";
+        let soft = (Threshold::quantity(1_024), Duration::from_secs(60));
+        let expected = ResourceSettings {
+            hard: [(Signal::NodeBytes, Threshold::percent(5))].into(),
+            soft: [(Signal::Memory, soft)].into(),
+            images_start: Threshold::percent(10),
+            images_target: Threshold::percent(20),
+            reserved_memory_bytes: Some(1_024),
+            reserved_millicores: 500,
+            shutdown_grace: Duration::from_secs(9),
+            shutdown_grace_critical: Duration::from_secs(3),
+            ..ResourceSettings::default()
+        };
+        assert_eq!(settings(line), Ok(expected));
+    }
+
+    #[test]
+    fn a_wrong_value_is_named() {
+        for (line, named) in [
+            ("--eviction-hard=disk<1Gi", "disk<1Gi"),
+            ("--eviction-hard=memory.available>1Gi", "memory.available>1Gi"),
+            ("--eviction-soft=pid.available<5%", "pid.available has no grace period"),
+            ("--image-gc-high-threshold=50", "start at 50% and end at 80%"),
+            ("--system-reserved=memory=-1", "memory=-1"),
+            ("--shutdown-grace-period=soon", "soon"),
+            ("--shutdown-grace-period-critical-pods=1h", "is longer than"),
+        ] {
+            assert!(settings(line).is_err_and(|error| error.contains(named)), "{line}");
+        }
+    }
+}

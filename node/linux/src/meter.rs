@@ -1,0 +1,161 @@
+//! Measures the free resources of the host and the usage of whole pods, and keeps the metrics of
+//! evictions.
+use crate::runtime::cgroup::{self, CGROUPS};
+use crate::runtime::stats::{self, field, read};
+use nix::sys::statvfs::{Statvfs, statvfs};
+use node::agent::pressure::{
+    Activity, Availability, FreeResources, Pressure, ResourceMeter, Signal,
+};
+use node::runtime::Counters;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub struct HostMeter {
+    volume_dir: PathBuf,
+    /// `None` if the images are on the file system of the volumes.
+    image_dir: Option<PathBuf>,
+    activities: Mutex<Activities>,
+}
+
+/// The sum of all that the agent has recorded.
+#[derive(Clone, Default)]
+pub(crate) struct Activities {
+    pub(crate) pressures: Vec<Pressure>,
+    pub(crate) evictions: BTreeMap<Signal, u64>,
+    pub(crate) removed_images: u64,
+}
+
+impl HostMeter {
+    /// Measures the file systems that hold these directories.
+    #[must_use]
+    pub fn new(volume_dir: &Path, image_dir: &Path) -> Self {
+        let device = |dir: &Path| std::fs::metadata(dir).ok().map(|meta| meta.dev());
+        // The subvolumes of btrfs have different devices, but share their space.
+        let size = |dir: &Path| statvfs(dir).ok().map(|disk| disk.blocks());
+        let is_separate = device(image_dir).is_some_and(|own| Some(own) != device(volume_dir))
+            && size(image_dir) != size(volume_dir);
+        Self {
+            volume_dir: volume_dir.to_owned(),
+            image_dir: is_separate.then(|| image_dir.to_owned()),
+            activities: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn activities(&self) -> MutexGuard<'_, Activities> {
+        self.activities.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ResourceMeter for HostMeter {
+    fn measure(&self) -> FreeResources {
+        let volumes = statvfs(&self.volume_dir).ok();
+        let images = self.image_dir.as_ref().and_then(|dir| statvfs(dir).ok());
+        let bytes = |disk: Statvfs| Availability {
+            free: disk.blocks_available().saturating_mul(disk.fragment_size()),
+            total: disk.blocks().saturating_mul(disk.fragment_size()),
+        };
+        let inodes =
+            |one: Statvfs| Availability { free: one.files_available(), total: one.files() };
+
+        let meminfo = read("/proc/meminfo");
+        let memory = field(&meminfo, "MemAvailable:").zip(field(&meminfo, "MemTotal:"));
+        let limits = [read("/proc/sys/kernel/pid_max"), read("/proc/sys/kernel/threads-max")];
+        FreeResources {
+            memory_bytes: memory
+                .map(|(free, total)| Availability { free: free << 10, total: total << 10 }),
+            disk_bytes: volumes.map(bytes),
+            inodes: volumes.map(inodes),
+            image_bytes: images.map(bytes),
+            image_inodes: images.map(inodes),
+            pids: parse_pids(&read("/proc/loadavg"), &limits),
+        }
+    }
+
+    fn counters(&self) -> Option<Counters> {
+        stats::of_machine()
+    }
+
+    fn pod_memory_bytes(&self, uid: &str) -> u64 {
+        let counters = stats::of_cgroup(Path::new(CGROUPS), &pod_cgroup(uid));
+        counters.map_or(0, |counters| counters.memory_bytes)
+    }
+
+    fn pod_threads(&self, uid: &str) -> u64 {
+        let dirs = cgroup::dirs(&pod_cgroup(uid));
+        dirs.iter().find_map(|dir| read(dir.join("pids.current")).trim().parse().ok()).unwrap_or(0)
+    }
+
+    fn pod_deleted_file_bytes(&self, uid: &str) -> u64 {
+        // An overlay has a device of its own, but the size of the file system that it writes to.
+        let size = |path: &Path| statvfs(path).ok().map(|disk| disk.blocks());
+        let sizes = [size(&self.volume_dir), self.image_dir.as_deref().and_then(size)];
+
+        let cgroups = cgroup::dirs(&pod_cgroup(uid));
+        let containers = cgroups.iter().find(|dir| dir.join("pids.current").exists());
+        let mut files = BTreeMap::new();
+        for container in containers.into_iter().flat_map(|dir| entries(dir)) {
+            for pid in read(container.join("cgroup.procs")).lines() {
+                let open = entries(Path::new(&format!("/proc/{pid}/fd")));
+                for file in open.filter(|file| is_deleted(file)) {
+                    if let Ok(meta) = std::fs::metadata(&file)
+                        && meta.nlink() == 0
+                        && size(&file).is_some_and(|size| sizes.contains(&Some(size)))
+                    {
+                        files.insert((meta.dev(), meta.ino()), meta.blocks() * 512);
+                    }
+                }
+            }
+        }
+        files.values().sum()
+    }
+
+    fn record(&self, activity: Activity) {
+        let mut activities = self.activities();
+        match activity {
+            Activity::Pressures(pressures) => activities.pressures = pressures,
+            Activity::Eviction(signal) => *activities.evictions.entry(signal).or_default() += 1,
+            Activity::ImageRemoval => activities.removed_images += 1,
+        }
+    }
+}
+
+fn pod_cgroup(uid: &str) -> String {
+    cgroup::of_pod(&format!("pod{uid}")).expect("the name is not empty")
+}
+
+/// Processes and cgroups can disappear at any time.
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// It does not ask the file's own file system, which may hang.
+fn is_deleted(descriptor: &Path) -> bool {
+    let target = descriptor.read_link().unwrap_or_default();
+    target.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")
+}
+
+/// The fourth field of `loadavg` is `runnable/existing` threads. Each thread uses a PID.
+fn parse_pids(loadavg: &str, limits: &[String]) -> Option<Availability> {
+    let used: u64 = loadavg.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
+    let total: u64 = limits.iter().filter_map(|limit| limit.trim().parse().ok()).min()?;
+    Some(Availability { free: total.saturating_sub(used), total })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_is_measured() {
+        let dir = std::env::temp_dir();
+        let free = HostMeter::new(&dir, &dir).measure();
+        for measured in [free.memory_bytes, free.disk_bytes, free.pids] {
+            assert!(measured.is_some_and(|one| 0 < one.free && one.free <= one.total), "{free:?}");
+        }
+        assert_eq!(free.image_bytes, None);
+        let pids = parse_pids("0.1 0.2 0.3 2/300 77\n", &["4000\n".into(), "1000\n".into()]);
+        assert_eq!(pids, Some(Availability { free: 700, total: 1_000 }));
+    }
+}

@@ -1,0 +1,93 @@
+//! Measures how much each pod uses of a resource that is low.
+use super::actions::{self, PodInterfaces};
+use super::health::with_timeout;
+use super::pressure::{ResourceMeter, Signal};
+use crate::pod::spec::Pod;
+use crate::runtime::RuntimeError;
+use crate::volume::driver;
+use api::typed::core_v1::PersistentVolume;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A pod, and the PersistentVolumes to which it can write.
+pub(super) type MeasuredPod = (Arc<Pod>, Vec<Value>);
+
+/// One pod's usage, in the unit of the signal.
+#[derive(Debug, Default)]
+pub(crate) struct Consumption {
+    /// Everything that the removal of the pod frees.
+    pub(super) own: u64,
+    pub(super) containers: BTreeMap<String, u64>,
+    /// The content of its claims on the node's disk, and the part of it beyond their sizes.
+    pub(super) claims: u64,
+    pub(super) claims_excess: u64,
+}
+
+/// Returns the usage by uid. It may include pods that are not among `pods`. May block.
+pub(super) async fn measure(
+    signal: Signal,
+    pods: &[MeasuredPod],
+    interfaces: &PodInterfaces,
+    meter: &dyn ResourceMeter,
+) -> Result<BTreeMap<String, Consumption>, RuntimeError> {
+    let mut all: BTreeMap<String, Consumption> = BTreeMap::new();
+    if signal == Signal::Memory {
+        for container in with_timeout(interfaces.runtime.stats()).await? {
+            let (pod, bytes) =
+                (all.entry(container.pod_uid).or_default(), container.counters.memory_bytes);
+            pod.own = pod.own.saturating_add(bytes);
+            pod.containers.insert(container.name, bytes);
+        }
+    }
+
+    for (pod, claims) in pods {
+        let uid = &pod.metadata.uid;
+        let used = all.entry(uid.clone()).or_default();
+        match signal {
+            Signal::Memory => used.own = used.own.max(meter.pod_memory_bytes(uid)),
+            Signal::Pids => used.own = meter.pod_threads(uid),
+            _ => {
+                *used = of_files(signal, pod, interfaces, meter).await;
+                add_claims(used, signal, claims, interfaces);
+            }
+        }
+    }
+    Ok(all)
+}
+
+async fn of_files(
+    signal: Signal,
+    pod: &Pod,
+    interfaces: &PodInterfaces,
+    meter: &dyn ResourceMeter,
+) -> Consumption {
+    let mut usage = actions::disk_usage(interfaces, pod).await;
+    if signal.counts_inodes() {
+        return Consumption { own: usage.inodes, ..Consumption::default() };
+    }
+
+    // With two file systems, one has the volumes and the other the writable layers.
+    match (meter.measure().image_bytes, signal) {
+        (None, _) => {}
+        (Some(_), Signal::ImageBytes) => usage.volumes.clear(),
+        (Some(_), _) => usage.containers.clear(),
+    }
+    let own = usage.bytes().saturating_add(meter.pod_deleted_file_bytes(&pod.metadata.uid));
+    Consumption { own, containers: usage.containers, ..Consumption::default() }
+}
+
+fn add_claims(used: &mut Consumption, signal: Signal, claims: &[Value], with: &PodInterfaces) {
+    for volume in claims {
+        let Ok(driver) = driver::find(&with.drivers, volume) else { continue };
+        let content = driver.usage(volume);
+        if signal.counts_inodes() {
+            used.claims += content.inodes;
+            continue;
+        }
+        let size = PersistentVolume::new(volume).spec().capacity().get("storage");
+        let size = size.and_then(|size| size.json().as_str()).map_or(0, api::quantity::thousandths);
+        used.claims += content.bytes;
+        used.claims_excess += content.bytes.saturating_sub(size.unsigned_abs() / 1_000);
+    }
+}

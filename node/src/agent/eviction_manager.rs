@@ -1,0 +1,311 @@
+//! Frees a resource that is low: removes unused images and the data of ended pods, and evicts one
+//! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a leader nor a free disk.
+use super::consumption::{self, Consumption, MeasuredPod};
+use super::context::NodeContext;
+use super::events::Event;
+use super::image_collection::{ImageCollection, images_of};
+use super::loop_event::LoopEvent;
+use super::pod_manager::PodManager;
+use super::pod_state::PodState;
+use super::pod_worker;
+use super::pressure::{Activity, Pressure, Reading, ResourceMeter, Shortage, Signal};
+use super::resource_settings::Threshold;
+use crate::limits::{
+    EVICTION_CLEANUP_WAIT, EVICTION_SEARCH_WAIT_MAX, IMAGE_COLLECTION_EVERY, PRESSURE_CHECK_EVERY,
+};
+use crate::pod::eviction::{
+    Consumer, DataRemoval, EVICTED, Eviction, EvictionCause, Remedy, choose,
+};
+use crate::pod::resources::requested;
+use crate::pod::spec::Pod;
+use crate::pod::storage::format_bytes;
+use model::backoff::doubling;
+use model::revision::Millis;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) struct EvictionManager {
+    meter: Arc<dyn ResourceMeter>,
+    /// The work on each resource that is low. A slow search of a disk does not delay the others.
+    reclaims: BTreeMap<Pressure, Reclaim>,
+    /// By image id: the last start of a container.
+    image_uses: BTreeMap<String, Millis>,
+    started: Millis,
+    /// The earliest time of the next collection of images; `None` while one runs.
+    collect_at: Option<Millis>,
+}
+
+#[derive(Default)]
+struct Reclaim {
+    searching: bool,
+    /// Consecutive searches that have found no pod, and the earliest time of the next one.
+    misses: u32,
+    search_at: Millis,
+    /// The uid of the pod that is being removed, and until when the next search waits for that.
+    victim: Option<(String, Millis)>,
+    /// The content of each pod's claims at its first search.
+    claims_before: BTreeMap<(Signal, String), u64>,
+}
+
+/// The result of a task.
+pub(crate) enum EvictionEvent {
+    /// The ids of the removed images.
+    Collected(Vec<String>),
+    Searched {
+        signal: Signal,
+        removed_images: Vec<String>,
+        /// `None` if the shortage has ended, or the pods could not be measured.
+        found: Option<(Shortage, BTreeMap<String, Consumption>)>,
+    },
+}
+
+impl EvictionManager {
+    pub(super) fn new(meter: Arc<dyn ResourceMeter>, now: Millis) -> Self {
+        let (reclaims, image_uses) = Default::default();
+        Self { meter, reclaims, image_uses, started: now, collect_at: Some(now) }
+    }
+
+    pub(super) fn record_image_use(&mut self, id: &str, now: Millis) {
+        self.image_uses.insert(id.to_owned(), now);
+    }
+
+    /// Starts the collection and the searches that the reading calls for.
+    pub(super) fn handle_reading(
+        &mut self,
+        reading: &Reading,
+        pods: &mut PodManager,
+        context: &mut NodeContext,
+        now: Millis,
+    ) {
+        if reading.images_are_due && self.collect_at.take_if(|at| *at <= now).is_some() {
+            let target = Some(context.machine.resources.images_target);
+            let collection = self.collection(target, pods, context, now);
+            let (runtime, meter) = (context.interfaces.runtime.clone(), self.meter.clone());
+            context.tasks.spawn("image collection", async move {
+                let removed = collection.run(&*runtime, &*meter).await;
+                LoopEvent::Eviction(EvictionEvent::Collected(removed))
+            });
+        }
+
+        for pressure in Pressure::ALL {
+            let of_pressure = reading.shortages.iter().filter(|s| s.signal.pressure() == pressure);
+            let Some(shortage) = of_pressure.min_by_key(|shortage| shortage.is_soft) else {
+                self.reclaims.retain(|other, reclaim| *other != pressure || reclaim.searching);
+                continue;
+            };
+            let reclaim = self.reclaims.entry(pressure).or_default();
+            if reclaim.awaits_victim(shortage, pods, context, now)
+                || reclaim.searching
+                || now < reclaim.search_at
+            {
+                continue;
+            }
+
+            reclaim.searching = true;
+            if reclaim.misses == 0 && context.outbox.connected {
+                let message = format!("Attempting to reclaim {}", shortage.signal.resource());
+                let event = Event::warning("EvictionThresholdMet", "", message);
+                context.outbox.record_node_event(&event);
+            }
+            self.search(*shortage, pods, context, now);
+        }
+    }
+
+    /// Returns whether images were removed.
+    pub(super) fn handle(
+        &mut self,
+        event: EvictionEvent,
+        pods: &mut PodManager,
+        context: &mut NodeContext,
+        now: Millis,
+    ) -> bool {
+        let removed_images = match event {
+            EvictionEvent::Collected(removed) => {
+                self.collect_at = Some(now + IMAGE_COLLECTION_EVERY);
+                removed
+            }
+            EvictionEvent::Searched { signal, removed_images, found } => {
+                let reclaim = self.reclaims.entry(signal.pressure()).or_default();
+                reclaim.searching = false;
+                let remedy = found.and_then(|(shortage, usage)| {
+                    reclaim.free(&shortage, &usage, pods, context, now)
+                });
+                if remedy == Some(Remedy::Evict) {
+                    self.meter.record(Activity::Eviction(signal));
+                }
+                reclaim.misses =
+                    if remedy.is_some() { 0 } else { reclaim.misses.saturating_add(1) };
+                let wait = doubling(PRESSURE_CHECK_EVERY, reclaim.misses, EVICTION_SEARCH_WAIT_MAX);
+                reclaim.search_at = now + (wait - PRESSURE_CHECK_EVERY);
+                removed_images
+            }
+        };
+        self.image_uses.retain(|id, _| !removed_images.contains(id));
+        !removed_images.is_empty()
+    }
+
+    fn collection(
+        &self,
+        target: Option<Threshold>,
+        pods: &PodManager,
+        context: &NodeContext,
+        now: Millis,
+    ) -> ImageCollection {
+        let active = pods.iter().filter(|one| one.admission.is_none() || one.holds_resources());
+        let active = active.filter_map(|state| state.pod.as_deref().ok());
+        ImageCollection {
+            needed: active.flat_map(images_of).collect(),
+            last_used: self.image_uses.clone(),
+            unknown_use: self.started,
+            used_before: now - context.machine.resources.image_age_min,
+            target,
+        }
+    }
+
+    /// Removes unused images if a disk is low, and measures the pods if that was not enough.
+    fn search(&self, shortage: Shortage, pods: &PodManager, context: &NodeContext, now: Millis) {
+        let signal = shortage.signal;
+        let is_disk = signal.pressure() == Pressure::Disk;
+        let collection = is_disk.then(|| self.collection(None, pods, context, now));
+        let measured = pods.iter().filter(|state| !state.removed).filter_map(|state| {
+            let requests = pods.volume_requests(state, context).into_values().flatten();
+            let claims = requests.filter(|request| !request.read_only && state.holds_resources());
+            Some((state.pod.clone().ok()?, claims.map(|request| request.volume).collect()))
+        });
+        let measured: Vec<MeasuredPod> = measured.collect();
+
+        let (interfaces, meter) = (context.interfaces.clone(), self.meter.clone());
+        context.tasks.spawn("eviction search", async move {
+            let has_images = signal.is_of_images() || meter.measure().image_bytes.is_none();
+            let removed_images = match collection {
+                Some(images) if has_images => images.run(&*interfaces.runtime, &*meter).await,
+                _ => Vec::new(),
+            };
+            let search = async {
+                shortage.confirm(&meter.measure())?;
+                let usage = consumption::measure(signal, &measured, &interfaces, &*meter).await;
+                let usage = usage.inspect_err(|error| {
+                    tracing::warn!(%error, "measuring the pods for an eviction failed; will retry");
+                });
+                Some((shortage.confirm(&meter.measure())?, usage.ok()?))
+            };
+            let found = search.await;
+            LoopEvent::Eviction(EvictionEvent::Searched { signal, removed_images, found })
+        });
+    }
+}
+
+impl Reclaim {
+    /// Whether the last victim may still free the resource. A hard threshold ends its grace period.
+    fn awaits_victim(
+        &self,
+        shortage: &Shortage,
+        pods: &mut PodManager,
+        context: &NodeContext,
+        now: Millis,
+    ) -> bool {
+        let Some((uid, until)) = &self.victim else { return false };
+        let Some(state) = pods.get_mut(uid) else { return false };
+        let eviction = state.observed.evicted.as_mut();
+        if let Some(eviction) = eviction.filter(|one| !shortage.is_soft && one.kill_at > now) {
+            eviction.kill_at = now;
+            pod_worker::request_sync(state, context);
+        }
+        now < *until && !state.removed && state.observed.data_removal != DataRemoval::Done
+    }
+
+    /// Begins to remove the pod that must go, if there is one.
+    fn free(
+        &mut self,
+        shortage: &Shortage,
+        usage: &BTreeMap<String, Consumption>,
+        pods: &mut PodManager,
+        context: &mut NodeContext,
+        now: Millis,
+    ) -> Option<Remedy> {
+        let signal = shortage.signal;
+        let consumers = usage.iter().map(|(uid, used)| self.consumer(signal, uid, used, pods));
+        let consumers: Vec<Consumer> = consumers.collect();
+        let Some(Consumer { uid, remedy, .. }) = choose(&consumers, shortage.threshold) else {
+            if self.misses == 0 {
+                let signal = signal.name();
+                tracing::warn!(signal, "evicting a pod would not end the shortage; will retry");
+            }
+            return None;
+        };
+
+        let state = pods.get_mut(uid)?;
+        let grace = context.machine.resources.soft_pod_grace_max;
+        let kill_at = if shortage.is_soft { now + grace } else { now };
+        if *remedy == Remedy::Evict {
+            let message = message(shortage, state.pod.as_ref().ok()?, &usage[uid]);
+            tracing::warn!(pod = state.full_name(), reason = message, "evicting a pod");
+            context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));
+            let eviction = Eviction::immediate(EvictionCause::Pressure, message, now);
+            state.evict(Eviction { kill_at, ..eviction });
+        } else {
+            let (pod, signal) = (state.full_name(), signal.name());
+            tracing::info!(pod, signal, "a resource is low; removing the data of an ended pod");
+            state.observed.data_removal = DataRemoval::Wanted;
+        }
+        pod_worker::request_sync(state, context);
+        self.victim = Some((uid.clone(), kill_at + EVICTION_CLEANUP_WAIT));
+        Some(*remedy)
+    }
+
+    /// An eviction frees nothing of a claim, but stops its growth. So a claim counts with what
+    /// exceeds its size, or with what it has gained during the shortage.
+    fn consumer(
+        &mut self,
+        signal: Signal,
+        uid: &str,
+        used: &Consumption,
+        pods: &PodManager,
+    ) -> Consumer {
+        let before = *self.claims_before.entry((signal, uid.to_owned())).or_insert(used.claims);
+        let claims = used.claims.saturating_sub(before).max(used.claims_excess);
+        let state = pods.get(uid);
+        let pod = state.filter(|state| state.holds_resources()).and_then(|s| s.pod.as_ref().ok());
+        Consumer {
+            uid: uid.to_owned(),
+            used: used.own.saturating_add(claims),
+            requested: pod.map_or(0, |pod| requested(pod, signal.resource())),
+            priority: pod.map_or(0, |pod| pod.spec.priority),
+            remedy: state.map_or(Remedy::None, remedy),
+        }
+    }
+}
+
+fn remedy(state: &PodState) -> Remedy {
+    let Ok(pod) = &state.pod else { return Remedy::None };
+    match state.holds_resources() {
+        _ if state.observed.data_removal != DataRemoval::NotWanted => Remedy::None,
+        true if !pod.is_critical() => Remedy::Evict,
+        false if state.is_admitted() && !state.deleted && !state.removed => Remedy::RemoveData,
+        _ => Remedy::None,
+    }
+}
+
+/// The kubelet's message.
+fn message(shortage: &Shortage, pod: &Pod, used: &Consumption) -> String {
+    let resource = shortage.signal.resource();
+    let is_count = shortage.signal.counts_inodes() || shortage.signal == Signal::Pids;
+    let shown = |amount: u64| if is_count { amount.to_string() } else { format_bytes(amount) };
+    let mut message = format!(
+        "The node was low on resource: {resource}. Threshold quantity: {}, available: {}. ",
+        shown(shortage.threshold),
+        shown(shortage.available)
+    );
+    for container in pod.spec.containers.iter().chain(&pod.spec.init_containers) {
+        let request = container.resources.requested(resource).unwrap_or(0);
+        if let Some(&used) = used.containers.get(&container.name).filter(|used| **used > request) {
+            message += &format!(
+                "Container {} was using {}, request is {}, has larger consumption of {resource}. ",
+                container.name,
+                shown(used),
+                shown(request)
+            );
+        }
+    }
+    message
+}

@@ -1,0 +1,82 @@
+//! Stops the pods when the machine shuts down: first the ordinary ones, then the critical ones
+//! (kubelet: `pkg/kubelet/nodeshutdown`).
+use super::context::NodeContext;
+use super::pod_manager::PodManager;
+use super::pod_state::PodState;
+use super::pod_worker;
+use crate::limits::{SHUTDOWN_GROUP_SLACK, SHUTDOWN_PROXIES_WAIT, SHUTDOWN_UNREADY_WAIT};
+use crate::pod::admission::Rejection;
+use crate::pod::eviction::{Eviction, EvictionCause};
+use crate::pod::plan::terminal_phase;
+use api::kinds::core::pod::conditions::POD_READY;
+use model::revision::Millis;
+
+/// The message of the Node's `Ready` condition.
+pub(super) const NOT_READY: &str = "node is shutting down";
+const TERMINATED: &str = "Pod was terminated in response to imminent node shutdown.";
+
+pub(super) fn rejection() -> Rejection {
+    let message = "Pod was rejected: Pod was rejected as the node is shutting down.";
+    Rejection { reason: "NodeShutdown".into(), message: message.into() }
+}
+
+/// Stops the pods whose turn has come in a shutdown that started at `began`. Returns true once all
+/// have stopped, or their time is over.
+pub(super) fn advance(
+    began: Millis,
+    pods: &mut PodManager,
+    context: &NodeContext,
+    now: Millis,
+) -> bool {
+    let settings = &context.machine.resources;
+    let ordinary = settings.shutdown_grace.saturating_sub(settings.shutdown_grace_critical);
+    let mut give_up_at = began;
+    for (is_critical, grace) in [(false, ordinary), (true, settings.shutdown_grace_critical)] {
+        let kill_at = now.min(give_up_at) + grace;
+        give_up_at = give_up_at + grace + SHUTDOWN_GROUP_SLACK;
+
+        let mut has_ended = true;
+        for state in pods.iter_mut().filter(|state| state.is_admitted() && !state.removed) {
+            if state.pod.as_ref().is_ok_and(|pod| pod.is_critical() == is_critical) {
+                stop(state, kill_at, context, now);
+                has_ended &= is_finished(state, context);
+            }
+        }
+        if !has_ended && now < give_up_at {
+            return false;
+        }
+    }
+    true
+}
+
+/// A pod that serves is first reported as not ready. Its hooks and stop signals wait until the
+/// leader has stored that, and the Service proxies have had time to follow.
+fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Millis) {
+    let Ok(pod) = &state.pod else { return };
+    let mut conditions = pod.status().conditions().iter();
+    let is_ready = conditions.any(|one| one.r#type() == POD_READY && one.status().is_true());
+    let stop_at = match &state.observed.evicted {
+        None if !state.holds_resources() => return,
+        None if is_ready && context.outbox.connected && state.should_run(now) => {
+            now + SHUTDOWN_UNREADY_WAIT
+        }
+        None => Millis::EPOCH,
+        Some(known) if is_ready => known.stop_at,
+        Some(_) => now + SHUTDOWN_PROXIES_WAIT,
+    };
+
+    let eviction = Eviction::immediate(EvictionCause::Shutdown, TERMINATED.into(), now);
+    if state.evict(Eviction { stop_at: stop_at.min(kill_at), kill_at, ..eviction }) {
+        pod_worker::request_sync(state, context);
+    }
+}
+
+/// With a leader, the pod's end must be stored and its volumes unmounted, so that another node can
+/// take over.
+fn is_finished(state: &PodState, context: &NodeContext) -> bool {
+    let is_stored = state.pod.as_ref().is_ok_and(|pod| terminal_phase(pod).is_some());
+    let is_released = is_stored && !state.observed.has_plugin_volumes;
+    state.listing.has_succeeded()
+        && !state.observed.active()
+        && (is_released || !context.outbox.connected)
+}
