@@ -5,6 +5,7 @@ pub mod as_of;
 pub mod audit;
 pub mod authorization;
 pub mod cloud;
+pub mod cluster_network;
 pub mod codec;
 pub mod event_recorder;
 pub mod expressions;

@@ -8,7 +8,8 @@ use crate::request::resource::MODIFIED;
 use crate::server::ApiServer;
 use crate::state::consistency;
 use crate::write::submit;
-use api::kinds::core::service::cluster_ips::{DEFAULT_NAME, DEFAULT_RANGE};
+use api::cluster_network::ClusterNetwork;
+use api::kinds::core::service::cluster_ips::DEFAULT_NAME;
 use api::kinds::core::service_account::{AUTHORITY, TOKEN_SECRET};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
@@ -31,7 +32,8 @@ use store::view::View;
 /// If a write fails. An object that already exists is not an error.
 pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
     ensure_default_policy(server).await?;
-    for (path, object) in objects(port) {
+    let network = ClusterNetwork::read(&*server.state().member().view());
+    for (path, object) in objects(port, &network) {
         post(server, path, &object).await?;
     }
     Ok(())
@@ -254,7 +256,7 @@ async fn send(
     Err(Status::internal(format!("cluster bootstrap failed: {method} {path}: {message}")))
 }
 
-fn objects(port: u16) -> Vec<(&'static str, Value)> {
+fn objects(port: u16, network: &ClusterNetwork) -> Vec<(&'static str, Value)> {
     let mut objects = Vec::new();
     for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
         objects.push(("/api/v1/namespaces", json!({"metadata": {"name": name}})));
@@ -278,8 +280,8 @@ fn objects(port: u16) -> Vec<(&'static str, Value)> {
         });
         objects.push(("/apis/scheduling.k8s.io/v1/priorityclasses", class));
     }
-    let network =
-        json!({"metadata": {"name": DEFAULT_NAME}, "spec": {"cidrs": [DEFAULT_RANGE.to_string()]}});
+    let range = network.services.to_string();
+    let network = json!({"metadata": {"name": DEFAULT_NAME}, "spec": {"cidrs": [range]}});
     objects.push(("/apis/networking.k8s.io/v1/servicecidrs", network));
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let ports = json!([{"name": "https", "port": 443, "protocol": "TCP", "targetPort": port}]);

@@ -228,6 +228,7 @@ async fn forged_and_expired_tokens_are_rejected() {
     let uid = account["metadata"]["uid"].as_str().expect("a uid").to_owned();
     let now = rt::wall().0 / 1_000;
     let good = Claims {
+        issuer: "https://kubernetes.default.svc.cluster.local".into(),
         audiences: vec![ISSUER.into()],
         issued: now,
         not_before: now,

@@ -1,8 +1,10 @@
 //! Groups of flags that several subcommands share.
+pub(crate) mod addresses;
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod cloud;
 pub(crate) mod cluster;
+pub(crate) mod election;
 pub(crate) mod images;
 pub(crate) mod join_token;
 pub(crate) mod network;

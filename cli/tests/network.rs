@@ -4,6 +4,7 @@
 
 mod cni;
 mod proxies;
+mod ranges;
 
 use crate::client;
 use crate::cluster::{any_kubectl, eventually, rutter, text};
@@ -38,6 +39,10 @@ struct Hosts {
 impl Hosts {
     /// Creates the hosts and starts the member. `None` without root.
     fn new() -> Option<Self> {
+        Self::founded_with(&[])
+    }
+
+    fn founded_with(flags: &[&str]) -> Option<Self> {
         let topology = Topology::open(&["m1", "n1", "n2", "n3"])?;
         for host in ["n1", "n2", "n3"] {
             // A machine without a default route sends nothing to a Service's address.
@@ -45,7 +50,7 @@ impl Hosts {
         }
         let dir = tempfile::tempdir().expect("a directory");
         let mut machines = Self { topology, dir, running: BTreeMap::new(), pods: BTreeMap::new() };
-        machines.member(&["--found"]);
+        machines.member(&[&["--found"], flags].concat());
         Some(machines)
     }
 

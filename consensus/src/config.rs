@@ -1,8 +1,8 @@
 //! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots
 //! and retention.
 use crate::limits::{
-    CHECKPOINT_INTERVAL, ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES,
-    RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES, VERIFY_INTERVAL,
+    CHECKPOINT_INTERVAL, ELECTION_TIMEOUT_MIN, ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE,
+    RETENTION_BYTES, RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES, VERIFY_INTERVAL,
 };
 use crate::write_limits::WriteLimits;
 use model::cluster::Format;
@@ -50,11 +50,20 @@ pub struct Tuning {
     pub checkpoint_every: Duration,
     /// How often all old files are verified.
     pub verify_every: Duration,
+    /// The lower bound of the election timeout. Members may have different values.
+    pub election_timeout: Duration,
     /// Injects a bug into this member alone. Has no effect in a release.
     pub bug: Option<Bug>,
 }
 
 impl Tuning {
+    /// The bounds of the election timeout, in milliseconds. A follower starts an election when it
+    /// has heard no leader for the upper bound plus a random time between the bounds.
+    pub(crate) fn election_ms(&self) -> (u64, u64) {
+        let lower = self.election_timeout.as_millis() as u64;
+        (lower, lower * 9 / 5)
+    }
+
     /// Whether `bug` is injected into this member or into the whole thread.
     pub(crate) fn injected(&self, bug: Bug) -> bool {
         injected_bugs::ENABLED && (self.bug == Some(bug) || injected_bugs::injected(bug))
@@ -73,6 +82,7 @@ impl Default for Tuning {
             limits: WriteLimits::default(),
             checkpoint_every: CHECKPOINT_INTERVAL,
             verify_every: VERIFY_INTERVAL,
+            election_timeout: ELECTION_TIMEOUT_MIN,
             bug: None,
         }
     }

@@ -28,6 +28,7 @@ pub use backup::log::{AppendError, BackupLog};
 pub use config::{RetentionPolicy, Tuning};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};
+pub use limits::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN};
 pub use member::raft_node::{Role, Status};
 pub use member::start::{Options, StartError};
 pub use member::{LeadershipWatch, Member};

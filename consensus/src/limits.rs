@@ -31,20 +31,18 @@ pub(crate) const APPEND_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The lowest bandwidth, in bytes a second, at which a follower can catch up.
 pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
-/// Interval of the leader's heartbeats, in milliseconds.
+/// Interval of the leader's heartbeats, in milliseconds. It does not grow with the election
+/// timeout, so a follower with a short timeout can follow a leader with a long one.
 pub(crate) const HEARTBEAT_MS: u64 = 60;
-/// Bounds of the election timeout, in milliseconds. A follower starts an election when it has heard
-/// no leader for the upper bound plus a random time between the bounds. Writes resume within 500 ms
-/// unless the first vote is split.
-pub(crate) const ELECTION_MS: (u64, u64) = (100, 180);
-/// How long a follower has heard no leader when openraft's tick resumes. No election is due before
-/// that, except after a failed leadership transfer; such an election waits too.
-pub(crate) const SILENCE_BEFORE_TICKS: Duration =
-    Duration::from_millis(ELECTION_MS.1 + ELECTION_MS.0);
 /// How long a member's requests fail, or a leader is not heard, before it counts as down.
 pub(crate) const PEER_SILENCE: Duration = Duration::from_secs(2);
 /// How long one sync of the log takes before it is reported as a problem.
 pub(crate) const SYNC_STALL: Duration = Duration::from_secs(10);
+/// The shortest election timeout, which is the default. With it, writes resume within 500 ms unless
+/// the first vote is split.
+pub const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// The longest election timeout.
+pub const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
 /// Appends in flight to one follower.

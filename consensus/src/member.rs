@@ -102,6 +102,14 @@ impl Member {
         Box::pin(async move { self.node()?.change(MembershipChange::Add(info)).await.map(|_| ()) })
     }
 
+    /// Records the addresses of the member with this id and name. The call is idempotent.
+    ///
+    /// # Errors
+    /// `Refused` if there is no such member, or if the leader's version is too old.
+    pub fn update(&self, info: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.node()?.change(MembershipChange::Update(info)).await.map(drop) })
+    }
+
     /// Removes a member. Its id is never used again.
     ///
     /// # Errors
@@ -134,6 +142,16 @@ impl Member {
     #[must_use]
     pub fn members(&self) -> Vec<MembershipEntry> {
         self.node().map_or_else(|_| Vec::new(), |node| node.members())
+    }
+
+    /// Waits until the members differ from `known`, and returns them.
+    pub async fn members_other_than(&self, known: &[MembershipEntry]) -> Vec<MembershipEntry> {
+        if let Ok(node) = self.node()
+            && let Some(members) = node.members_other_than(known).await
+        {
+            return members;
+        }
+        std::future::pending().await
     }
 
     /// An id that no member ever had, as far as this one knows.

@@ -1,6 +1,6 @@
-//! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, and transfer
-//! leadership. The leader runs them. A new member is a learner until it has caught up. A member id
-//! is never used twice.
+//! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, record its
+//! addresses, and transfer leadership. The leader runs them. A new member is a learner until it has
+//! caught up. A member id is never used twice.
 use crate::limits::{MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
@@ -29,7 +29,7 @@ pub enum ChangeError {
 /// A member and its right to vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipEntry {
-    /// The identity and addresses with which the member was added.
+    /// The identity of the member, and its recorded addresses.
     pub info: MemberInfo,
     /// A voter counts towards the majority. Any other member is a learner that is catching up.
     pub voter: bool,
@@ -105,6 +105,7 @@ async fn try_change(
             Err(ChangeError::Unavailable("the leader must first transfer leadership".into()).into())
         }
         MembershipChange::Remove(id) => remove(raft, *id).await,
+        MembershipChange::Update(info) => update(raft, info).await,
         MembershipChange::Replace { old, new } => replace(raft, shared, *old, new).await,
         MembershipChange::TransferLeader(to) => Ok(transfer_leadership(raft, *to).await?),
     }
@@ -168,8 +169,10 @@ async fn add_learner(
             let error = format!("id {} belongs to member {}: use a free id", info.id, there.name);
             return Err(ChangeError::Refused(error).into());
         }
-        Some((_, there)) if there == info => return Ok(wait_until_caught_up(raft, info.id).await?),
-        Some(_) => {}
+        Some(_) => {
+            update(raft, info).await?;
+            return Ok(wait_until_caught_up(raft, info.id).await?);
+        }
         None if info.id <= shared.highest_member() => {
             let error = format!(
                 "id {} was used before; the next free one is {}",
@@ -208,6 +211,22 @@ async fn add(raft: &Raft, shared: &MemberState, info: &MemberInfo) -> Result<u64
     add_learner(raft, shared, info, &BTreeSet::new()).await?;
     let voters = ChangeMembers::AddVoterIds(BTreeSet::from([info.id]));
     propose(raft, &current(raft), voters).await?;
+    Ok(info.id)
+}
+
+/// Replaces the addresses of a member. Each Raft message names the id of its receiver, so another
+/// member at an outdated address cannot vote in this one's place.
+async fn update(raft: &Raft, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
+    let membership = current(raft);
+    let known = membership.nodes().find(|(id, known)| **id == info.id && known.name == info.name);
+    let Some((_, known)) = known else {
+        let error = format!("the cluster has no member {} with id {}", info.name, info.id);
+        return Err(ChangeError::Refused(error).into());
+    };
+    if known != info {
+        let nodes = BTreeMap::from([(info.id, info.clone())]);
+        propose(raft, &membership, ChangeMembers::SetNodes(nodes)).await?;
+    }
     Ok(info.id)
 }
 

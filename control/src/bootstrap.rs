@@ -1,5 +1,7 @@
 //! The leader's bootstrap task: creates missing default objects and roles, publishes the CA
 //! certificate, and keeps the endpoints of the Service `kubernetes` in line with the members.
+mod api_addresses;
+
 use crate::authority::CurrentAuthority;
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
@@ -10,6 +12,7 @@ use api::kinds::core::service::cluster_ips::{
 use api::typed::core_v1::{ConfigMap, Endpoints, Namespace, Node, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
+use api_addresses::Resolver;
 use apiserver::server::ApiServer;
 use consensus::Member;
 use controllers::service_load_balancer::ports::LINK_PORTS;
@@ -45,6 +48,7 @@ impl ClusterBootstrap {
         let mut completed = None;
         // The ConfigMaps with authorities, and the lineage, when they were last checked.
         let mut checked = None;
+        let mut resolver = Resolver::default();
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 // The next round repeats a failed write.
@@ -62,7 +66,7 @@ impl ClusterBootstrap {
                 }
                 self.create_initial_objects().await;
                 self.restore_authorities(&mut checked).await;
-                self.update_endpoints(term).await;
+                self.update_endpoints(term, &mut resolver).await;
             }
             stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
         }
@@ -119,18 +123,22 @@ impl ClusterBootstrap {
     }
 
     /// Updates the EndpointSlices and Endpoints of the Service `kubernetes` from the membership.
-    async fn update_endpoints(&self, term: u64) {
+    async fn update_endpoints(&self, term: u64, resolver: &mut Resolver) {
         let members = self.member.members();
-        let addresses = members.iter().filter_map(|entry| {
-            let address: SocketAddr = entry.info.api.parse().ok()?;
-            let own = entry.info.id == self.own.0 && address.port() == 0;
-            Some(if own { SocketAddr::new(address.ip(), self.own.1.port()) } else { address })
-        });
+        let mut addresses = Vec::new();
+        for entry in &members {
+            for mut address in resolver.addresses(&entry.info).await {
+                if entry.info.id == self.own.0 && address.port() == 0 {
+                    address.set_port(self.own.1.port());
+                }
+                addresses.push(address);
+            }
+        }
         let view = self.member.view();
         let link_ports =
             members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
         let links: Vec<&str> = members.iter().map(|entry| entry.info.link.as_str()).collect();
-        let addresses = addresses.map(|address| for_pods(&view, address));
+        let addresses = addresses.into_iter().map(|address| for_pods(&view, address));
         let writes = reconcile(&view, &slices(addresses, &links.join(",")), &link_ports);
         if writes.is_empty() {
             return;
@@ -236,6 +244,7 @@ fn reconcile(
         .filter_map(|(name, slice)| put(view, EndpointSlice::RESOURCE, name, slice))
         .collect();
     writes.extend(put(view, Endpoints::RESOURCE, API, &endpoints(wanted, link_ports)));
+    writes.extend(target_port(view, wanted));
     let ours = view
         .list(EndpointSlice::RESOURCE, Some(NAMESPACE))
         .filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER));
@@ -244,6 +253,21 @@ fn reconcile(
         writes.push(Write { key: slice.key.clone(), condition, change: Change::Delete });
     }
     writes
+}
+
+/// The write that makes the Service's `targetPort` one on which a member listens.
+fn target_port(view: &View, slices: &BTreeMap<String, Value>) -> Option<Write> {
+    let port = |slice| EndpointSlice::new(slice).ports().first()?.port();
+    let stored = view.get(Service::RESOURCE, NAMESPACE, API)?;
+    let mut ports = Service::FIELD.spec().ports().decode(stored);
+    let target = ports.get_mut(0)?.get_mut("targetPort")?;
+    if slices.values().any(|slice| json!(port(slice)) == *target) {
+        return None;
+    }
+    *target = json!(port(slices.get(API)?)?);
+    let mut service = stored.value();
+    Service::FIELD.spec().ports().set(&mut service, ports);
+    put(view, Service::RESOURCE, API, &service)
 }
 
 /// The write that sets the object to `value`; `None` if it is up to date.

@@ -1,7 +1,9 @@
 //! The startup configuration of a member.
-pub use consensus::{RetentionPolicy, WriteLimits};
+use api::cluster_network::NetworkChoice;
+pub use consensus::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN, RetentionPolicy, WriteLimits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -17,6 +19,8 @@ pub struct Config {
     pub advertise_api: Option<String>,
     /// The address that is advertised to members and nodes instead of `link`.
     pub advertise_link: Option<String>,
+    pub addresses: AddressSettings,
+    pub election_timeout: Duration,
     /// How much log history is retained.
     pub keep: RetentionPolicy,
     /// How much the cluster may store.
@@ -36,6 +40,17 @@ pub struct Config {
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
     pub begin: StartMode,
+}
+
+/// The addresses and names that a member needs, apart from its own.
+#[derive(Clone, Debug, Default)]
+pub struct AddressSettings {
+    /// Link addresses at which the other members may be, if they have moved.
+    pub hints: Vec<String>,
+    /// Further host names and addresses for the API server's certificate.
+    pub tls_names: Vec<String>,
+    /// Chooses the settings of a new cluster, and must agree with those of an existing one.
+    pub network: NetworkChoice,
 }
 
 /// The settings of the audit log.

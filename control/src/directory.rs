@@ -5,6 +5,7 @@ pub(crate) mod recovery;
 use crate::authority::{AuthorityStore, MemberKeys};
 use crate::encryption::key_store::{KEY_FILE, KeyFile};
 use crate::error::ControlError;
+use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use link::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use model::cluster::Format;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -99,6 +100,7 @@ const AUTHORITY_KEY: &str = "authority.key";
 const AUTHORITIES: &str = "authority.json";
 const MEMBER_KEYS: &str = "member-keys.json";
 const JOINING: &str = "joining.json";
+const NETWORK: &str = "network.json";
 const KUBECONFIG: &str = "admin.kubeconfig";
 
 impl KeyFile for Directory {
@@ -265,7 +267,7 @@ impl Directory {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
         self.remove_folder("log")?;
         self.remove_folder("state")?;
-        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, IDENTITY]
+        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, NETWORK, IDENTITY]
             .into_iter()
             .try_for_each(|name| self.remove(name))
     }
@@ -312,6 +314,17 @@ impl Directory {
             ));
         }
         self.write(IDENTITY, &format!("{identity:#}"))
+    }
+
+    /// The copy of the cluster's ranges and domain. `None` if it is missing or damaged: the log has
+    /// the original.
+    pub(crate) fn network(&self) -> Result<Option<ClusterNetwork>, ControlError> {
+        let saved = self.read(NETWORK)?.and_then(|text| serde_json::from_str(&text).ok());
+        Ok(saved.map(|saved| NetworkChoice::from_json(&saved).into()))
+    }
+
+    pub(crate) fn save_network(&self, network: &ClusterNetwork) -> Result<(), ControlError> {
+        self.write(NETWORK, &network.choice().to_json().to_string())
     }
 
     /// The administrator's kubeconfig, if there is one.

@@ -64,9 +64,12 @@ pub enum ControlError {
     /// The join was rejected for good: another member got this ID or made this replacement.
     #[error("the cluster refused to add this member: {0}")]
     JoinRefused(String),
-    /// The link address differs from the one in the cluster's membership.
-    #[error("this member is registered at {known}, but was started at {configured}")]
-    Moved { known: String, configured: String },
+    /// The member was started at a new address, from a copy of its directory.
+    #[error("this member is still running at {address}")]
+    StillRunning { address: String },
+    /// The ranges or the domain are invalid, or differ from the cluster's.
+    #[error("{0}")]
+    Network(String),
 }
 
 impl ControlError {
@@ -108,10 +111,12 @@ impl ControlError {
                 "start it again with --join and a valid token: it then requests a new member ID"
                     .to_owned()
             }
-            Self::Moved { known, .. } => format!(
-                "start it with `--link {known}` (or `--advertise-link {known}`); to move it: \
-                 `rutter member replace {name}` at another member"
-            ),
+            Self::StillRunning { .. } => {
+                "to move a member, stop it before you copy its directory, and never start the old \
+                 copy again"
+                    .to_owned()
+            }
+            Self::Network(_) => "correct or remove the flag".to_owned(),
             Self::Foreign { .. } => format!(
                 "choose another directory; if this one is damaged, run `rutter member replace \
                  {name}` at another member"

@@ -1,5 +1,6 @@
 //! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
 //! is in the other crates.
+mod addresses;
 mod audit;
 mod authentication;
 pub mod authority;

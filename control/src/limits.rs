@@ -103,6 +103,16 @@ pub const LOG_LINES_MAX: u64 = 1_000;
 pub const THROUGH_EVERY: Duration = Duration::from_secs(10);
 /// The delay before reconnecting to a member after a failure.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+/// How long a member that starts at a new address waits for a copy of itself at the old one.
+pub const COPY_WAIT: Duration = Duration::from_secs(3);
+/// How long a member that has moved waits for an address at which no member may be any more.
+pub const SEARCH_WAIT: Duration = Duration::from_secs(1);
+/// The first and the longest pause before it asks again that its addresses be recorded.
+pub const MOVE_RETRY_PAUSES: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_secs(10));
+/// How often the leader resolves the host names of members, and how long it waits for one.
+pub const RESOLVE_EVERY: Duration = Duration::from_secs(30);
+pub const RESOLVE_WAIT: Duration = Duration::from_secs(2);
 /// The delay between attempts to join, to bootstrap, and to sign certificates.
 pub const SETUP_RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// The size of a message to or from a cloud provider. 5,000 instances may have 800 bytes each.

@@ -1,5 +1,6 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
+use crate::addresses;
 use crate::authority::CurrentAuthority;
 use crate::encryption::Encryption;
 use crate::format;
@@ -9,9 +10,10 @@ use crate::member_protocol::{
 };
 use crate::nodes::{Nodes, admit_machine};
 use crate::operator::join_tokens;
-use crate::peers::CONSENSUS;
+use crate::peers::{CONSENSUS, Peers};
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
+use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use api::typed::core_v1::Node;
 use apiserver::authentication::agent::AgentCertificate;
 use consensus::{ChangeError, Health, Member, MemberInfo};
@@ -36,6 +38,7 @@ pub struct LinkServer {
     pub member: Member,
     pub cluster: Arc<str>,
     pub encryption: Encryption,
+    peers: Peers,
     node_services: Arc<OnceLock<NodeServices>>,
     /// The sessions of peers without a certificate, by address.
     joins: Slots<Option<IpAddr>>,
@@ -104,11 +107,12 @@ fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
 
 impl LinkServer {
     #[must_use]
-    pub fn new(member: Member, cluster: &str, encryption: Encryption) -> Self {
+    pub fn new(member: Member, cluster: &str, encryption: Encryption, peers: Peers) -> Self {
         Self {
             member,
             encryption,
             cluster: cluster.into(),
+            peers,
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
         }
@@ -152,10 +156,11 @@ impl LinkServer {
             },
             Peer::Member(name) => {
                 while let Ok((sender, receiver)) = session.accept().await {
-                    let (link_server, name) = (self.clone(), name.clone());
+                    let (link_server, name, session) =
+                        (self.clone(), name.clone(), session.clone());
                     rt::spawn("member stream", async move {
                         if let Err(error) =
-                            link_server.serve_member_stream(&name, sender, receiver).await
+                            link_server.serve_member_stream(&name, &session, sender, receiver).await
                         {
                             tracing::debug!(
                                 member = name, %error, "a stream from another member failed"
@@ -185,6 +190,7 @@ impl LinkServer {
     async fn serve_member_stream(
         &self,
         from: &str,
+        session: &Session,
         mut sender: Sender,
         mut receiver: Receiver,
     ) -> Result<(), LinkError> {
@@ -230,8 +236,20 @@ impl LinkServer {
             MemberRequest::Join { name, .. } if name != from => MemberResponse::Refused {
                 why: format!("member {from} cannot join under the name {name}"),
             },
-            MemberRequest::Join { id, name, link, api, replaces, format_max } => {
-                self.add_reader(MemberInfo { id, name, link, api }, replaces, format_max).await
+            MemberRequest::Join { id, name, link, api, replaces, format_max, network } => {
+                let info = MemberInfo { id, name, link, api };
+                match self.check_network(&NetworkChoice::from_json(&network)).await {
+                    Ok(()) => self.add_reader(info, replaces, format_max).await,
+                    Err(refusal) => refusal,
+                }
+            }
+            MemberRequest::Announce { id, link } => {
+                self.peers.accept_announcement(id, &link, session);
+                MemberResponse::Announced { id: self.member.id() }
+            }
+            MemberRequest::Addresses => {
+                let recorded = self.member.members().into_iter().map(|entry| entry.info.link);
+                MemberResponse::Addresses(recorded.chain(self.peers.announced()).collect())
             }
         };
         sender.json(&response).await?;
@@ -256,6 +274,20 @@ impl LinkServer {
         refusal().await.unwrap_or(response)
     }
 
+    /// Compares the flags of a joining member with the cluster's ranges and domain.
+    async fn check_network(&self, choice: &NetworkChoice) -> Result<(), MemberResponse> {
+        if *choice == NetworkChoice::default() {
+            return Ok(());
+        }
+        let view = self.member.linearizable().await;
+        let view = view.map_err(|error| MemberResponse::Retry { why: error.0 })?;
+        let Some(network) = ClusterNetwork::read_if_founded(&*view) else {
+            return Err(MemberResponse::Retry { why: "the cluster is being founded".into() });
+        };
+        let refused = |why| MemberResponse::Refused { why: format!("{why}: remove the flag") };
+        choice.check_against(&network).map_err(refused)
+    }
+
     async fn add_member(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
         let authority = match self.node_services() {
             Ok(node_services) => &node_services.authority,
@@ -275,6 +307,10 @@ impl LinkServer {
             "received a request to add a member"
         );
         let membership = self.member.members();
+        if let Some(old) = addresses::running_copy(&self.peers, &membership, &info).await {
+            let why = format!("another member {} is running at {old}", info.name);
+            return MemberResponse::Refused { why };
+        }
         // A retry is already recorded in the log.
         if !membership.iter().any(|entry| entry.info.id == info.id) {
             let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);

@@ -1,5 +1,6 @@
 //! A member as a process: opens the data directory, the log, the link port and the API listener,
 //! and passes them to `wiring`.
+use crate::addresses::{self, network};
 use crate::authority::admin_kubeconfig::AdminKubeconfig;
 use crate::authority::serving::{CertificateRenewal, ServingCertificate};
 use crate::checkpoints::Checkpoints;
@@ -16,7 +17,7 @@ use crate::limits::{
 use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
-use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
+use api::cluster_network::ClusterNetwork;
 use apiserver::http::HttpServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;
@@ -56,6 +57,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
                 check_start_mode(config, &identity, &credentials)?;
+                network::check_saved(config, &directory)?;
                 (identity, credentials)
             }
             None => first_start(config, &directory).await?,
@@ -81,13 +83,10 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             // Acknowledged entries are lost, so it must not vote, or found a second cluster of the
             // same name.
             let path = directory.log().display().to_string();
-            return Err(ControlError::Lost(format!(
-                "{path}: the log of this member is missing or empty"
-            )));
+            let error = format!("{path}: the log of this member is missing or empty");
+            return Err(ControlError::Lost(error));
         }
         let info = advertised(config, &identity, link);
-        let checkpoints: Arc<dyn consensus::CheckpointStore> =
-            Arc::new(Checkpoints::open(directory.state()));
         let parts = MemberParts {
             info: info.clone(),
             identity: identity.clone(),
@@ -98,9 +97,10 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             authority_store: Arc::new(directory.clone()),
             log,
             disk,
-            checkpoints: Some(checkpoints),
+            checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
             sessions: Arc::new(endpoint.clone()),
-            tuning: Tuning { keep: config.keep, limits: config.limits, ..Tuning::default() },
+            tuning: tuning(config),
+            addresses: config.addresses.clone(),
             cloud: open_cloud(config)?,
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
@@ -118,6 +118,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             wired => wired?,
         };
         let authority = wired.authority.get();
+        let network = network::load(config, &directory, &wired.member).await?;
         if !identity.entered {
             identity.entered = true;
             directory.save(&identity, &Credentials::Authority(authority.clone()))?;
@@ -125,7 +126,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
         wired.operator.backups.open(&directory, wired.authority.clone());
-        let server = serve_api(config, &directory, &info, &mut wired).await?;
+        let server = serve_api(config, &directory, &info, &network, &mut wired).await?;
         tracing::info!(
             cluster = &*cluster, member = identity.name, api = %server.address(), %link,
             "member started"
@@ -297,6 +298,7 @@ async fn first_start(
     let begun = match &config.begin {
         StartMode::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),
         StartMode::Found => {
+            network::check_new(config)?;
             let cluster = format!("rutter-{:08x}", rt::random() >> 32);
             let authority = Authority::generate(&cluster, now)?;
             let members = Vec::new();
@@ -349,6 +351,11 @@ async fn first_start(
     Ok(begun)
 }
 
+fn tuning(config: &Config) -> Tuning {
+    let Config { keep, limits, election_timeout, .. } = *config;
+    Tuning { keep, limits, election_timeout, ..Tuning::default() }
+}
+
 fn open_cloud(config: &Config) -> Result<Option<Arc<dyn CloudProvider>>, ControlError> {
     let Some(endpoint) = config.cloud.clone() else { return Ok(None) };
     Ok(Some(Arc::new(GrpcCloud::new(endpoint).map_err(ControlError::Cloud)?)))
@@ -378,20 +385,12 @@ async fn serve_api(
     config: &Config,
     directory: &Directory,
     info: &MemberInfo,
+    network: &ClusterNetwork,
     wired: &mut WiredMember,
 ) -> Result<HttpServer, ControlError> {
-    let host = |address: &str| {
-        address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
-    };
-    let names =
-        [host(&info.api), Some(config.api.ip().to_string()), Some(MEMBER_LOOPBACK.to_string())];
-    let names = names
-        .into_iter()
-        .flatten()
-        .filter(|name| !name.is_empty() && name != "0.0.0.0" && name != "::");
-    let names: std::collections::BTreeSet<String> = names.collect();
+    let names = addresses::certificate_names(config, info, network);
     let authority = wired.authority.clone();
-    let certificate = ServingCertificate::issue(authority.get(), names.into_iter().collect())?;
+    let certificate = ServingCertificate::issue(authority.get(), names)?;
     let server = HttpServer::start(config.api, &certificate.identity, wired.api.clone()).await;
     let server = server.map_err(|error| ControlError::Api(error.to_string()))?;
     wired.begin(server.address(), config.disable.clone());

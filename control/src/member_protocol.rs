@@ -26,7 +26,15 @@ pub enum MemberRequest {
         /// The highest format that the sender reads.
         #[serde(default)]
         format_max: Format,
+        /// The sender's `NetworkChoice`, which must agree with the cluster.
+        #[serde(default)]
+        network: serde_json::Value,
     },
+    /// Tells where the sender listens, for as long as this session lasts. Answered by
+    /// `MemberResponse::Announced`.
+    Announce { id: u64, link: String },
+    /// Asks where the other members may be. Answered by `MemberResponse::Addresses`.
+    Addresses,
     /// Relays this stream to a node that has a session with the receiver.
     NodeStream { node: String, stream: NodeStream },
     /// Answered by `MemberResponse::Clock`.
@@ -52,6 +60,12 @@ pub enum MemberResponse {
     /// The time that the member's own wall clock shows.
     Clock(Millis),
     Keys(KeyResponse),
+    /// The receiver's own ID.
+    Announced {
+        id: u64,
+    },
+    /// Link addresses, both recorded and announced ones.
+    Addresses(Vec<String>),
     /// `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
     /// One item for each subject; `None` if the member is not the leader.

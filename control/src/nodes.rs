@@ -6,6 +6,7 @@ mod evictable_stream;
 mod guard;
 mod leases;
 mod liveness;
+mod members;
 mod metrics_source;
 mod outdated_agent;
 mod policies;
@@ -34,6 +35,7 @@ use crate::limits::{
 };
 use crate::peers::Peers;
 use crate::stop::Stop;
+use api::cluster_network::ClusterNetwork;
 use apiserver::authentication::agent::NodeRefusal;
 use apiserver::authentication::signer::Signer;
 use apiserver::encryption::Keys;
@@ -61,13 +63,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use store::watch::{RevisionTooOld, WatchFilter};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use updates::{ATTACHMENTS, Feed, NODES, NodeUpdate, PODS, REFERENCED, SHARED};
 use usage::UsageTable;
 use writes::ReportWriter;
-
-/// The cluster's DNS domain.
-const CLUSTER_DOMAIN: &str = "cluster.local";
 
 /// Serves the node sessions of one member. Clones share their state.
 #[derive(Clone)]
@@ -279,7 +278,7 @@ impl Nodes {
         ToNode::Welcome {
             member: self.name.to_string(),
             full,
-            cluster_domain: CLUSTER_DOMAIN.into(),
+            cluster_domain: ClusterNetwork::read(&*self.member.view()).domain.into(),
             features: features.clone(),
             generation: self.member.view().cluster().generation,
         }
@@ -304,14 +303,17 @@ impl Nodes {
         seen: Revision,
         outbox: mpsc::Sender<Bytes>,
     ) -> LinkError {
-        let mut seen = seen;
-        loop {
-            match self.feed_from(node, guard, features, seen, &outbox).await {
-                Ok(never) => match never {},
-                Err(FeedError::Behind) => seen = Revision(0),
-                Err(FeedError::Lost(error)) => return error,
+        let (mut seen, welcomed) = (seen, Notify::new());
+        let objects = async {
+            loop {
+                match self.feed_from(node, guard, features, seen, &outbox, &welcomed).await {
+                    Ok(never) => match never {},
+                    Err(FeedError::Behind) => seen = Revision(0),
+                    Err(FeedError::Lost(error)) => return error,
+                }
             }
-        }
+        };
+        race(objects, members::send(&self.member, features, &welcomed, &outbox)).await
     }
 
     async fn feed_from(
@@ -321,6 +323,7 @@ impl Nodes {
         features: &Features,
         seen: Revision,
         outbox: &mpsc::Sender<Bytes>,
+        welcomed: &Notify,
     ) -> Result<std::convert::Infallible, FeedError> {
         let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
         // A full resync is cheap, so history that has left memory is not read from the log.
@@ -335,6 +338,7 @@ impl Nodes {
         };
         let since = if full { BTreeSet::new() } else { watches.until(view.revision()).await? };
         enqueue(outbox, json(&self.welcome(full, features))?).await?;
+        welcomed.notify_one();
         let mut feed = Feed::new(node, &self.routes);
         // The newest view includes everything that the watches have delivered.
         let view = self.member.view();

@@ -1,7 +1,10 @@
 //! Sessions to the other members, one for each address, opened on demand and reopened after a
 //! failure. They carry Raft messages (`Transport`) and `MemberRequest`s.
+mod announcements;
+
 use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
+use announcements::Announcements;
 use bytes::Bytes;
 use consensus::{MemberInfo, Transport, TransportError};
 use futures::FutureExt;
@@ -11,7 +14,7 @@ use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::Notify;
 
 /// Starts the first frame of a Raft stream, followed by the sender's and the receiver's ID (u64,
@@ -31,6 +34,9 @@ struct SessionPool {
     id: u64,
     slots: Mutex<BTreeMap<String, ConnectionState>>,
     changed: Notify,
+    /// This member's link address, which it announces on each session that it opens.
+    link: OnceLock<String>,
+    announcements: Announcements,
 }
 
 enum ConnectionState {
@@ -48,8 +54,33 @@ impl Peers {
                 id,
                 slots: Mutex::default(),
                 changed: Notify::new(),
+                link: OnceLock::new(),
+                announcements: Announcements::default(),
             }),
         }
+    }
+
+    /// Announces `link` as this member's address, on all present and future sessions.
+    pub(crate) fn announce(&self, link: &str) {
+        if self.shared.link.set(link.to_owned()).is_err() {
+            return;
+        }
+        for (address, slot) in self.shared.lock().iter() {
+            if let ConnectionState::Open(session) = slot {
+                self.shared.announce(address, session);
+            }
+        }
+    }
+
+    /// Sends Raft's messages for the session's peer, which has the id `id`, to `link` while the
+    /// session lasts.
+    pub(crate) fn accept_announcement(&self, id: u64, link: &str, session: &Session) {
+        self.shared.announcements.insert(id, link, session.clone());
+    }
+
+    /// The addresses that other members have announced.
+    pub(crate) fn announced(&self) -> Vec<String> {
+        self.shared.announcements.all()
     }
 
     /// The session with the member at `address`. Connecting continues if the caller is cancelled.
@@ -146,6 +177,23 @@ impl SessionPool {
         self.changed.notify_waiters();
     }
 
+    /// Tells the member at `address` where this one is, and learns which member it is.
+    fn announce(&self, address: &str, session: &Session) {
+        let Some(link) = self.link.get().cloned() else { return };
+        let request = MemberRequest::Announce { id: self.id, link };
+        let request = serde_json::to_vec(&request).expect("a request has a JSON form");
+        let (all, address, session) =
+            (self.announcements.clone(), address.to_owned(), session.clone());
+        rt::spawn("announce", async move {
+            // A member of an earlier version does not answer. The next session repeats a lost call.
+            if let Ok(response) = session.call(&request).await
+                && let Ok(MemberResponse::Announced { id }) = serde_json::from_slice(&response)
+            {
+                all.insert(id, &address, session);
+            }
+        });
+    }
+
     /// Connects, and removes the session from the pool when it ends.
     async fn maintain(self: Arc<Self>, address: String) {
         let error = match self.sessions.connect(&address).await {
@@ -157,6 +205,7 @@ impl SessionPool {
             Ok(session) => {
                 tracing::debug!(%address, peer = %session.peer(), "connected");
                 self.set(&address, ConnectionState::Open(session.clone()));
+                self.announce(&address, &session);
                 let error = session.closed().await;
                 tracing::debug!(%address, %error, "disconnected");
                 // The member was reachable, so the next caller may reconnect at once.
@@ -174,7 +223,8 @@ impl Transport for Peers {
         to: &MemberInfo,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (peers, address, to) = (self.clone(), to.link.clone(), to.id);
+        let address = self.shared.announcements.get(to).unwrap_or_else(|| to.link.clone());
+        let (peers, to) = (self.clone(), to.id);
         async move {
             let mut first = [CONSENSUS; 17];
             first[1..9].copy_from_slice(&peers.shared.id.to_be_bytes());

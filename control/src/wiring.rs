@@ -1,12 +1,14 @@
 //! Assembles a member from identity, log, disk and sessions: consensus, link server, API server,
 //! controllers and node sessions. Production and simulation both use this code. It opens no files
 //! or sockets.
+use crate::addresses::OwnAddresses;
 use crate::authentication;
 use crate::authority::keeper::Keeper;
 use crate::authority::{AuthorityStore, CurrentAuthority};
 use crate::bootstrap::ClusterBootstrap;
 use crate::cloud::CloudManager;
 use crate::cloud::provider::CloudProvider;
+use crate::config::AddressSettings;
 use crate::controller_manager;
 use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
 use crate::controller_manager::reconciler::Reconciler;
@@ -54,6 +56,7 @@ pub struct MemberParts {
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
     pub sessions: Arc<dyn Sessions>,
     pub tuning: Tuning,
+    pub addresses: AddressSettings,
     /// `None` disables the audit log.
     pub audit: Option<AuditConfig>,
     /// Additional token authenticators.
@@ -91,20 +94,21 @@ pub struct WiredMember {
 /// If its log is unusable or the join fails.
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let MemberParts { info, identity, authority, authority_store, sessions, tuning, .. } =
-            parts;
+        let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
+        let MemberParts { tuning, addresses, .. } = parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
         let options = Options { info: info.clone(), log, disk, checkpoints, transport, tuning };
         let member = Member::start(options).await?;
-        check_link_address(&member, &info)?;
+        let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
         let keys = parts.keys.keys.clone();
         let nodes =
             Nodes::new(member.clone(), &identity.name, Some(peers.clone())).opening(keys.clone());
         let encryption =
             Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
-        let link_server = LinkServer::new(member.clone(), &identity.cluster, encryption);
+        let link_server =
+            LinkServer::new(member.clone(), &identity.cluster, encryption, peers.clone());
         if let Some(authority) = &authority {
             link_server.open(&nodes, authority);
         }
@@ -113,13 +117,15 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             vec![rt::spawn("link server", link_server.clone().run(sessions.clone(), stop.clone()))];
         let authority = match authority {
             Some(authority) if identity.founder => {
-                member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
-                crate::format::found(&member).await?;
+                found_cluster(&member, &identity, &addresses).await?;
                 authority
             }
-            authority => join_cluster(&member, &peers, &identity, &info, authority).await?,
+            authority => {
+                join_cluster(&member, &peers, &identity, &info, &addresses, authority).await?
+            }
         };
         tasks.push(crate::clocks::start(&member, &peers, &stop));
+        tasks.push(rt::spawn("addresses", own.run(stop.clone())));
         let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
         let operator = Operator {
@@ -237,16 +243,18 @@ impl WiredMember {
     }
 }
 
-/// Checks that the link address matches the membership, which the other members use to connect.
-fn check_link_address(member: &Member, info: &MemberInfo) -> Result<(), ControlError> {
-    let membership = member.members();
-    let known = membership.iter().map(|entry| &entry.info).find(|known| known.id == info.id);
-    match known {
-        Some(known) if membership.len() > 1 && known.link != info.link => {
-            Err(ControlError::Moved { known: known.link.clone(), configured: info.link.clone() })
-        }
-        _ => Ok(()),
+/// Creates the cluster, unless the founder has done that before.
+async fn found_cluster(
+    member: &Member,
+    identity: &MemberIdentity,
+    addresses: &AddressSettings,
+) -> Result<(), ControlError> {
+    member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
+    crate::format::found(member).await?;
+    if identity.entered {
+        return Ok(());
     }
+    crate::addresses::network::found(member, &addresses.network).await
 }
 
 /// Asks the cluster to add this member, unless it is a voter already. A new member receives the CA
@@ -256,20 +264,24 @@ async fn join_cluster(
     peers: &Peers,
     identity: &MemberIdentity,
     info: &MemberInfo,
+    addresses: &AddressSettings,
     authority: Option<Arc<Authority>>,
 ) -> Result<Arc<Authority>, ControlError> {
     if let Some(authority) = &authority
-        && member.members().iter().any(|entry| entry.info == *info && entry.voter)
+        && member.members().iter().any(|entry| entry.info.id == info.id && entry.voter)
     {
         return Ok(authority.clone());
     }
     let MemberInfo { id, name, link, api } = info.clone();
     let (replaces, format_max) = (identity.replaces, member.format_max());
-    let request = MemberRequest::Join { id, name, link, api, replaces, format_max };
+    let network = addresses.network.to_json();
+    let request = MemberRequest::Join { id, name, link, api, replaces, format_max, network };
     let began = rt::now();
     let mut last = "no other member's address is known".to_owned();
     while rt::now().since(began) < JOIN_TIMEOUT {
-        for address in identity.members.iter().filter(|address| **address != info.link) {
+        let announced = peers.announced();
+        let known = addresses.hints.iter().chain(&announced).chain(&identity.members);
+        for address in known.filter(|address| **address != info.link) {
             match peers.ask(address, &request, JOIN_TIMEOUT).await {
                 Ok(MemberResponse::Joined { authority: certificate, authority_key }) => {
                     let received = || Authority::open(&certificate, &authority_key).map(Arc::new);

@@ -116,6 +116,7 @@ impl Agent {
                 format!("token {id} {}", result.err().unwrap_or_default())
             }
             ToNode::Elsewhere { leader, .. } => format!("elsewhere {leader:?}"),
+            ToNode::Members { links } => format!("members {links:?}"),
             ToNode::Pong { sent } => format!("pong {sent}"),
         }
     }

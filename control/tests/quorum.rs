@@ -20,6 +20,8 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         link: "127.0.0.1:0".parse().expect("an address"),
         advertise_api: None,
         advertise_link: None,
+        addresses: control::config::AddressSettings::default(),
+        election_timeout: control::config::ELECTION_TIMEOUT_MIN,
         keep: control::config::RetentionPolicy::default(),
         limits: control::config::WriteLimits::default(),
         audit: None,
@@ -231,17 +233,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     let late =
         start(&late).await.map(|_| ()).expect_err("the member was already replaced").to_string();
     assert!(late.contains("replaced or removed"), "{late}");
-    // A restart at another address fails, and the error gives the registered address.
     second.stop().await;
-    // The log's thread unlocks the directory shortly after the member has stopped.
-    within("the restart at another address fails", async || {
-        let why = start(&config("m2", dir.path(), StartMode::Resume))
-            .await
-            .map(|_| ())
-            .expect_err("it has moved");
-        matches!(&why, ControlError::Moved { .. }).then_some(())
-    })
-    .await;
     // An existing directory cannot found or join another cluster.
     let start_error = async |begin| {
         start(&config("m2", dir.path(), begin)).await.map(|_| ()).expect_err("no").to_string()
@@ -435,5 +427,21 @@ async fn a_new_cluster_has_format_2_and_refuses_a_program_of_format_1() {
     let refusal = &json!(response.expect("answers"))["refused"]["why"];
     assert!(refusal.to_string().contains("format 2, but this program reads only format 1"));
     assert_eq!(first.member().members().len(), 1);
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_running_member_does_not_start_at_another_address() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
+    let second = join("m2", dir.path(), &first).await;
+    let copy =
+        Config { dir: dir.path().join("copy"), ..config("m2", dir.path(), StartMode::Resume) };
+    let mut copying = std::process::Command::new("cp");
+    copying.arg("-a").arg(dir.path().join("m2")).arg(&copy.dir).status().expect("cp runs");
+
+    let error = start(&copy).await.map(drop).expect_err("the original answers");
+    assert_eq!(error, ControlError::StillRunning { address: second.link().to_string() });
+    second.stop().await;
     first.stop().await;
 }

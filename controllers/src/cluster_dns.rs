@@ -6,6 +6,7 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::{begin_deletion, create, remove, replace};
+use api::cluster_network::ClusterNetwork;
 use api::kinds::core::service::allocation;
 use api::parts::{self, Choice, Part};
 use api::typed::core_v1::{Namespace, Node, Service};
@@ -25,8 +26,6 @@ use store::view::View;
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
-/// The conventional address: the tenth of the service CIDR.
-const ADDRESS: &str = "10.96.0.10";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "cluster-dns.rutter.dev";
 /// The maximum length of an object name.
@@ -69,7 +68,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Node::RESOURCE => vec![key.clone()],
         EndpointSlice::RESOURCE => node_of(&event.object).into_iter().collect(),
         Service::RESOURCE if *key == service() => all(view),
-        IPAddress::RESOURCE if &*key.name == ADDRESS && event.event_type == EventType::Deleted => {
+        IPAddress::RESOURCE
+            if event.event_type == EventType::Deleted && *key.name == *cluster_ip(view) =>
+        {
             vec![service()]
         }
         Namespace::RESOURCE if &*key.name == NAMESPACE => all(view),
@@ -80,6 +81,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn service() -> Key {
     Key::new(Service::RESOURCE, NAMESPACE, NAME)
+}
+
+fn cluster_ip(view: &View) -> String {
+    ClusterNetwork::read(view).dns_address().to_string()
 }
 
 fn slice_name(node: &Key) -> String {
@@ -130,7 +135,8 @@ fn is_own(service: Service<'_>) -> bool {
 /// address.
 fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
     let view = context.view;
-    let claim = view.get(IPAddress::RESOURCE, "", ADDRESS).map(|claim| claim.value());
+    let ip = cluster_ip(view);
+    let claim = view.get(IPAddress::RESOURCE, "", &ip).map(|claim| claim.value());
     let parent =
         json!({"group": "", "resource": Service::RESOURCE, "namespace": NAMESPACE, "name": NAME});
     let others = claim
@@ -151,8 +157,8 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
             "labels": {"k8s-app": NAME, "kubernetes.io/cluster-service": "true"},
         },
         "spec": {
-            "type": "ClusterIP", "clusterIP": ADDRESS,
-            "clusterIPs": [ADDRESS],
+            "type": "ClusterIP", "clusterIP": ip,
+            "clusterIPs": [ip],
             "internalTrafficPolicy": "Local",
             "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
         },
@@ -162,7 +168,7 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
     if admit(Context::at(view, context.now), Service::RESOURCE, NAME, &mut value).is_err() {
         return Ok(Vec::new());
     }
-    let address = allocation::record(&Key::new(IPAddress::RESOURCE, "", ADDRESS), NAMESPACE, NAME);
+    let address = allocation::record(&Key::new(IPAddress::RESOURCE, "", &ip), NAMESPACE, NAME);
     let claimed = if claim.is_none() { Some(create(IPAddress::RESOURCE, &address)?) } else { None };
     Ok(claimed.into_iter().chain([create(Service::RESOURCE, &value)?]).collect())
 }

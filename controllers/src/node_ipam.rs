@@ -1,4 +1,4 @@
-//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream:
+//! Allocates each node's pod CIDR: the first free /24 of the cluster's pod range (upstream:
 //! `nodeipam`).
 //!
 //! One key makes all allocations, so no CIDR is allocated twice. Its decision reads all nodes, so
@@ -8,10 +8,11 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, remove, replace};
+use api::cluster_network::ClusterNetwork;
 use api::event_recorder::{KubernetesEvent, reference};
-use api::kinds::core::node::{POD_POOL, pod_cidrs};
+use api::kinds::core::node::pod_cidrs;
 use api::typed::core_v1::{ConfigMap, Event, Node};
-use ipnet::{Ipv4Net, Ipv4Subnets};
+use ipnet::Ipv4Net;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -23,17 +24,8 @@ use std::collections::BTreeSet;
 use store::context::Context;
 use store::view::View;
 
-const PREFIX_BITS: u8 = 24;
 /// The namespace and name of the ConfigMap that exists while no CIDR is free.
 const EXHAUSTED: (&str, &str) = ("kube-system", "pod-cidrs-exhausted");
-const NOT_AVAILABLE: KubernetesEvent<'static> = KubernetesEvent {
-    component: "cidrAllocator",
-    warning: true,
-    reason: "CIDRNotAvailable",
-    message: "all 3072 pod CIDRs from 10.244.0.0 to 10.255.255.255 are in use; delete a Node that \
-        has one, or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range \
-        outside of these",
-};
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
@@ -52,7 +44,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         (Node::RESOURCE, EventType::Added) if waits(object) => {
             vec![exhausted(view).map_or_else(allocator, |_| key.clone())]
         }
-        (Node::RESOURCE, EventType::Deleted) if pod_cidrs(object).any(is_in_pool) => {
+        (Node::RESOURCE, EventType::Deleted)
+            if pod_cidrs(object).any(|range| is_in_pool(view, range)) =>
+        {
             vec![allocator()]
         }
         (ConfigMap::RESOURCE, _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
@@ -81,12 +75,13 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     }
     let node = view.get_key(key).filter(|node| waits(node) && exhausted(view).is_some());
     let event = node.and_then(|node| {
-        events::write_once(
-            view,
-            &reference(Node::API_VERSION, Node::KIND, node),
-            NOT_AVAILABLE,
-            now,
-        )
+        let event = KubernetesEvent {
+            component: "cidrAllocator",
+            warning: true,
+            reason: "CIDRNotAvailable",
+            message: &not_available(view),
+        };
+        events::write_once(view, &reference(Node::API_VERSION, Node::KIND, node), event, now)
     });
     Ok(Decision::one(event.into_iter().collect(), "no pod CIDR is free"))
 }
@@ -101,7 +96,8 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
         }
     }
     let taken = BTreeSet::from_iter(taken);
-    let mut free = Ipv4Subnets::new(*POD_POOL.start(), *POD_POOL.end(), PREFIX_BITS)
+    let mut free = ClusterNetwork::read(view)
+        .node_cidrs()
         .map(|range| range.to_string())
         .filter(|range| injected(Bug::PodCidrAssignedTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
@@ -121,7 +117,7 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
         (None, None) => {
             let config_map = json!({
                 "apiVersion": "v1", "kind": "ConfigMap",
-                "data": {"message": NOT_AVAILABLE.message},
+                "data": {"message": not_available(view)},
                 "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1},
             });
             decision.push(vec![create(ConfigMap::RESOURCE, &config_map)?], "no pod CIDR is free");
@@ -135,7 +131,17 @@ fn waits(node: &Object) -> bool {
     node.facet.deleting.is_none() && pod_cidrs(node).next().is_none()
 }
 
-fn is_in_pool(range: &[u8]) -> bool {
+fn not_available(view: &View) -> String {
+    let network = ClusterNetwork::read(view);
+    let (first, last) = network.pod_addresses().into_inner();
+    let count = (last.to_bits() - first.to_bits()) / 256 + 1;
+    format!(
+        "all {count} pod CIDRs from {first} to {last} are in use; delete a Node that has one, or \
+         set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range outside of these"
+    )
+}
+
+fn is_in_pool(view: &View, range: &[u8]) -> bool {
     let range = str::from_utf8(range).ok().and_then(|range| range.parse::<Ipv4Net>().ok());
-    range.is_some_and(|range| POD_POOL.contains(&range.addr()))
+    range.is_some_and(|range| ClusterNetwork::read(view).pod_addresses().contains(&range.addr()))
 }

@@ -10,11 +10,13 @@ mod events;
 mod eviction_manager;
 mod health;
 mod image_collection;
+mod known_members;
 mod listing;
 mod loop_event;
 pub mod machine;
 mod network_sync;
 mod network_worker;
+mod node_address;
 mod node_object;
 mod node_settings;
 mod object_cache;
@@ -46,6 +48,8 @@ mod volume_upkeep;
 mod volumes_in_use;
 
 pub use actions::{PodInterfaces, RemoveError};
+pub use known_members::KnownMembers;
+pub use node_address::NodeAddress;
 pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
 pub use session::identity::{IdentityError, IdentityFiles, IdentityStore, NodeIdentity};
@@ -67,6 +71,7 @@ use crate::state_file::StateFile;
 use crate::volume::Volumes;
 use crate::volume::driver::VolumeDriver;
 use crate::volume::plugin_volumes::PluginVolumes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::message::{Feature, Features, FromNode, ToNode};
@@ -75,6 +80,7 @@ use loop_event::LoopEvent;
 use machine::Machine;
 use model::backoff::doubling;
 use network_sync::NetworkInterfaces;
+use node_address::CurrentAddress;
 use offline::OfflineEvent;
 use pressure::ResourceMeter;
 use session::dial::dial;
@@ -85,15 +91,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use sync_loop::SyncLoop;
-use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
 /// The settings and interfaces from which [`Agent::new`] builds an agent.
 pub struct AgentParts {
     /// The node name, as in the node's certificate.
     pub node: String,
-    /// Link addresses of members.
-    pub members: Vec<String>,
+    pub members: KnownMembers,
     pub sessions: Arc<dyn Sessions>,
     pub state_file: Arc<dyn StateFile>,
     pub machine: Machine,
@@ -117,7 +122,10 @@ pub struct AgentParts {
 
 /// An agent that is ready to connect.
 pub struct Agent {
-    members: Vec<String>,
+    members: KnownMembers,
+    address: CurrentAddress,
+    /// `None`: the machine keeps its address.
+    moves: Option<UnboundedReceiver<NodeAddress>>,
     sessions: Arc<dyn Sessions>,
     state_file: Arc<dyn StateFile>,
     /// `None`: the node's certificate is not renewed.
@@ -171,6 +179,8 @@ impl Agent {
         };
         Self {
             members,
+            address: CurrentAddress::new(machine.ip.clone()),
+            moves: None,
             sessions,
             state_file,
             renewal: None,
@@ -210,6 +220,12 @@ impl Agent {
         Self { shutdown: Some(shutdown), ..self }
     }
 
+    /// Makes the agent follow the machine's new addresses.
+    #[must_use]
+    pub fn with_moves(self, moves: UnboundedReceiver<NodeAddress>) -> Self {
+        Self { moves: Some(moves), ..self }
+    }
+
     #[must_use]
     pub fn name(&self) -> &str {
         &self.interfaces.node
@@ -241,6 +257,7 @@ impl Agent {
                 });
             }
             let revision = Arc::new(AtomicU64::new(0));
+            let moves = self.moves.take();
             let sync_loop = SyncLoop::new(
                 self.interfaces.clone(),
                 self.network.clone(),
@@ -250,15 +267,23 @@ impl Agent {
                 outbox,
                 events.clone(),
             );
-            let working = std::pin::pin!(sync_loop.run(event_queue, incoming, revision.clone()));
+            let working = std::pin::pin!(sync_loop.run(
+                event_queue,
+                incoming,
+                revision.clone(),
+                self.members.clone()
+            ));
             let connecting =
                 std::pin::pin!(self.connect(&inbox, &mut outgoing, &events, &revision));
-            futures::future::select(working, connecting).await;
+            // The loop runs for as long as this future.
+            let on_move = |address| _ = events.send(LoopEvent::Moved(address));
+            let following = rt::race(self.address.follow(moves, on_move), self.members.save());
+            rt::race(following, futures::future::select(working, connecting).map(drop)).await;
         })
     }
 
     fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
-        let (runtime, ip) = (self.interfaces.runtime.clone(), self.machine.ip.clone());
+        let (runtime, ip) = (self.interfaces.runtime.clone(), self.address.for_session(&session));
         rt::spawn("streams", crate::streams::serve(session, runtime, ip, self.kubelet_port.clone()))
     }
 
@@ -302,13 +327,15 @@ impl Agent {
         events: &UnboundedSender<LoopEvent>,
         revision: &AtomicU64,
     ) {
-        let mut addresses = self.members.clone();
+        let mut addresses = self.members.addresses();
         let mut next = 0;
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
         // Since the last session with a leader: rounds over all members, and redirects.
         let (mut rounds, mut redirects) = (0_u32, 0_u32);
         loop {
+            // The last session's final membership may arrive here after that session has ended.
+            self.members.add_to(&mut addresses);
             let (index, dialled) = dial(&*self.sessions, &addresses, next).await;
             let address = addresses.get(index).cloned().unwrap_or_default();
             next = index;
@@ -334,6 +361,8 @@ impl Agent {
                         let _ = events.send(LoopEvent::Disconnected);
                         rounds = 0;
                         redirects = 0;
+                        addresses = self.members.addresses();
+                        next = addresses.iter().position(|known| *known == address).unwrap_or(0);
                     }
                     ended
                 }
@@ -354,32 +383,38 @@ impl Agent {
                     rt::sleep(pause).await;
                     continue;
                 }
-                SessionEnd::Redirected(_) => {
-                    tracing::debug!(
-                        member = address,
-                        "member is not the leader and knows no leader; trying the next member"
-                    )
-                }
-                SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
-                    tracing::warn!(
-                        member = address, %error,
-                        "peer does not belong to this cluster; trying the next member"
-                    )
-                }
-                SessionEnd::Failed(error @ (LinkError::Clock { .. } | LinkError::Refused(_))) => {
-                    tracing::warn!(member = address, %error, "no session; trying the next member")
-                }
-                SessionEnd::Failed(error) => {
-                    tracing::info!(
-                        member = address, %error, "session with the member failed; reconnecting"
-                    )
-                }
+                ended => log_session_end(&address, &ended),
             }
             next += 1;
             rt::sleep(jitter(doubling(RECONNECT_WAIT_FIRST, rounds, RECONNECT_WAIT_MAX))).await;
             if next % addresses.len().max(1) == 0 {
                 rounds = rounds.saturating_add(1);
             }
+        }
+    }
+}
+
+fn log_session_end(address: &str, ended: &SessionEnd) {
+    match ended {
+        SessionEnd::Redirected(_) => {
+            tracing::debug!(
+                member = address,
+                "member is not the leader and knows no leader; trying the next member"
+            )
+        }
+        SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
+            tracing::warn!(
+                member = address, %error,
+                "peer does not belong to this cluster; trying the next member"
+            )
+        }
+        SessionEnd::Failed(error @ (LinkError::Clock { .. } | LinkError::Refused(_))) => {
+            tracing::warn!(member = address, %error, "no session; trying the next member")
+        }
+        SessionEnd::Failed(error) => {
+            tracing::info!(
+                member = address, %error, "session with the member failed; reconnecting"
+            )
         }
     }
 }

@@ -5,6 +5,7 @@ mod clocks;
 mod cloud;
 mod disk;
 mod fault;
+mod migration;
 mod network;
 mod node;
 mod node_network;
@@ -23,12 +24,13 @@ pub(crate) use disk::HISTORY_ROT;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
 pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
+pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};
 pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 57] = [
+pub const ALL: [&Fault; 59] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -86,6 +88,8 @@ pub const ALL: [&Fault; 57] = [
     &certificates::LONG_POWER_OFF,
     &certificates::ROTATE_AUTHORITY,
     &node::SHUTDOWN,
+    &migration::MIGRATE_ONE,
+    &migration::MIGRATE_ALL,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.
@@ -319,6 +323,6 @@ mod tests {
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 24, "{kinds:?}");
+        assert_eq!(kinds.len(), 26, "{kinds:?}");
     }
 }

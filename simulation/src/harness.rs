@@ -12,6 +12,7 @@ pub(crate) mod ingress;
 mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
+mod migration;
 mod recovery;
 mod shutdown;
 mod storage;
@@ -21,7 +22,7 @@ pub(crate) mod watch_client;
 use super::evidence::api_calls::ApiCalls;
 use super::evidence::{ProcessEvent, Transition};
 use super::faults::{AGENTS, FaultTarget, REPLACEMENT_OFFSET};
-use super::harness::addresses::{CLUSTER, FOUNDER, MACHINES, api, info, link, name};
+use super::harness::addresses::{CLUSTER, FOUNDER, MACHINES, api, name};
 use super::harness::api_client::{ApiClient, serve};
 use super::harness::authority::{CERTIFICATE, KEY};
 use super::harness::backup::Backup;
@@ -142,6 +143,7 @@ struct HarnessState {
     recovery: recovery::RecoveryState,
     /// The encryption keys of each member, as of its last start.
     keys: BTreeMap<Node, control::encryption::key_store::KeyStore>,
+    migrations: migration::Migrations,
 }
 
 struct RunningProcess {
@@ -368,7 +370,7 @@ impl Harness {
         }
         let (id, name) = (self.member_id(node), name(node));
         let Some(keys) = self.open_keys(node, life, disk.clone()) else { return };
-        let members = self.members().into_iter().map(link).collect();
+        let (info, members) = (self.info(node), self.links());
         let identity = MemberIdentity {
             cluster: CLUSTER.into(),
             name: name.clone(),
@@ -385,7 +387,7 @@ impl Harness {
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         let parts = MemberParts {
-            info: consensus::MemberInfo { id, ..info(node) },
+            info,
             identity,
             authority,
             authority_store: self.certificates.of_member(node),
@@ -394,6 +396,7 @@ impl Harness {
             checkpoints: None,
             sessions,
             tuning: self.with_verification(self.tuning(node)),
+            addresses: self.address_settings(),
             audit: None,
             cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
@@ -457,7 +460,14 @@ impl Harness {
         let (ring_events, checkpoint_entries) =
             (self.scenario.ring_events, self.scenario.checkpoint_entries);
         let format_max = self.format_max(node);
-        let tuning = Tuning { ring_events, checkpoint_entries, format_max, ..Tuning::default() };
+        let election_timeout = self.scenario.election_timeout(node.0);
+        let tuning = Tuning {
+            ring_events,
+            checkpoint_entries,
+            format_max,
+            election_timeout,
+            ..Tuning::default()
+        };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == self.scenario.size.members && node.0 > 1 => {
                 let (every, entries_behind) = if self.scenario.size.members_only() {
@@ -492,6 +502,7 @@ impl Harness {
             .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| {
                 (backup_node.cores, backup_node.memory_bytes)
             });
+        let moves = self.follow_moves(node);
         let machine = node::agent::machine::Machine {
             cores,
             memory_bytes,
@@ -501,18 +512,12 @@ impl Harness {
             system: "simulated".into(),
             machine_id: format!("machine-{number}.{}", host.machine.installs()),
             boot_id: format!("boot-{}", host.machine.boots()),
-            // A reinstalled machine has a new address.
-            ip: format!(
-                "10.{}.{}.{}",
-                host.machine.installs() % 90,
-                1 + number / 250,
-                1 + number % 250
-            ),
+            ip: self.node_ip(node),
             ..node::agent::machine::Machine::default()
         };
         let parts = node::agent::AgentParts {
             node: self.node_name(node),
-            members: self.devices.keys().map(|node| link(*node)).collect(),
+            members: self.known_members(node).await,
             sessions,
             state_file: Arc::new(host.state_file.clone()),
             machine,
@@ -534,7 +539,7 @@ impl Harness {
         };
         let (file, cluster) = (Arc::new(host.generation_file.clone()), CLUSTER.into());
         let generation = node::agent::GenerationFile { file, cluster };
-        let agent = node::agent::Agent::new(parts).with_renewal(renewal);
+        let agent = node::agent::Agent::new(parts).with_renewal(renewal).with_moves(moves);
         self.run_until_shutdown(node, agent.with_generation_file(generation)).await;
     }
 
@@ -584,6 +589,7 @@ impl Harness {
     pub(crate) fn restart_failed(&self) {
         self.continue_recovery();
         self.rejoin_deleted_nodes();
+        self.redirect_lost_agents();
         let corruptible = {
             let inner = self.lock();
             inner.corruptible.filter(|_| inner.lost.is_none())

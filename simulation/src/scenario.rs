@@ -15,8 +15,10 @@ use super::scenario::size::Size;
 use super::scenario::units::span;
 use crate::adapters::machine::FailureRates;
 use crate::world::Order;
+use api::cluster_network::NetworkChoice;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::time::Duration;
 
 /// The name of the workload that bypasses the API.
 pub(crate) const LOG_WORKLOAD: &str = "log";
@@ -66,6 +68,10 @@ pub struct Scenario {
     pub ring_events: usize,
     /// Entries after which a member makes a checkpoint, if there are no more objects than that.
     pub checkpoint_entries: u64,
+    /// Whether the members' flags choose other ranges and another domain than the defaults.
+    pub custom_ranges: bool,
+    /// The election timeouts of the members. A short list is repeated.
+    pub election_millis: Vec<u64>,
     pub plan: Plan,
     /// Bounds on the coverage counters.
     pub expected: Vec<Expectation>,
@@ -100,6 +106,24 @@ impl Scenario {
         self.has_workload(CLOUD_WORKLOAD) && self.from.is_none()
     }
 
+    /// The members' flags for ranges and domain. The cluster of a backup has its own.
+    pub(crate) fn network(&self) -> NetworkChoice {
+        if !self.custom_ranges || self.from.is_some() {
+            return NetworkChoice::default();
+        }
+        NetworkChoice {
+            pods: "100.64.0.0/11".parse().ok(),
+            services: "172.20.8.0/22".parse().ok(),
+            domain: Some("simulated.example".into()),
+        }
+    }
+
+    /// The election timeout of the member with this number, counted from 1.
+    pub(crate) fn election_timeout(&self, number: u16) -> Duration {
+        let all = &self.election_millis;
+        Duration::from_millis(all[usize::from(number - 1) % all.len()])
+    }
+
     /// The name of the Node with this number, counted from 1.
     pub(crate) fn node(&self, number: u16) -> String {
         let backup_node = self.from.as_ref().and_then(|backup| backup.backup_node(number));
@@ -131,6 +155,9 @@ impl fmt::Display for Scenario {
             None => writeln!(f, "keep all")?,
         }
         writeln!(f, "watch-cache {}\ncheckpoint {}", self.ring_events, self.checkpoint_entries)?;
+        writeln!(f, "ranges {}", if self.custom_ranges { "custom" } else { "default" })?;
+        let timeouts: Vec<String> = self.election_millis.iter().map(|one| span(*one)).collect();
+        writeln!(f, "election-timeouts {}", timeouts.join(" "))?;
         let FailureRates { pull_millis, call_millis, failing, crashing } = self.failure_rates;
         let (pull, call) = (span(pull_millis), span(call_millis));
         writeln!(f, "runtime pull {pull} call {call} failing {failing} crashing {crashing}")?;

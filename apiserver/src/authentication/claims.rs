@@ -1,6 +1,5 @@
 //! The claims of bound service account tokens (KEP-1205, KEP-4193) and of legacy tokens in Secrets.
 use super::jwt::audiences;
-use crate::authentication::signer::ISSUER;
 use model::revision::Millis;
 use serde_json::{Map, Value, json};
 
@@ -19,6 +18,8 @@ pub struct NameAndUid {
 /// The service account of a token and the objects to which the token is bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
+    /// Empty in legacy tokens, which have a fixed one.
+    pub issuer: String,
     pub audiences: Vec<String>,
     /// Seconds since the epoch. `expires` is absent from legacy tokens only.
     pub issued: u64,
@@ -61,7 +62,7 @@ impl Claims {
             }
         }
         json!({
-            "iss": ISSUER, "sub": subject, "aud": self.audiences, "iat": self.issued,
+            "iss": self.issuer, "sub": subject, "aud": self.audiences, "iat": self.issued,
             "nbf": self.not_before, "exp": expires, "jti": self.id, "kubernetes.io": private,
         })
     }
@@ -88,6 +89,7 @@ impl Claims {
         } else {
             let private = &claims["kubernetes.io"];
             Self {
+                issuer: text(&claims["iss"]),
                 audiences: audiences(claims),
                 issued: seconds(&claims["iat"]).unwrap_or(0),
                 not_before: seconds(&claims["nbf"]).unwrap_or(0),
@@ -135,6 +137,7 @@ mod tests {
     #[test]
     fn claims_round_trip() {
         let bound = Claims {
+            issuer: "i".into(),
             audiences: vec!["a".into()],
             issued: 5,
             not_before: 5,
@@ -150,7 +153,7 @@ mod tests {
         assert_eq!(Claims::read(&value), Some(bound.clone()));
         let want = json!({
             "aud": ["a"],
-            "exp": 9, "iat": 5, "iss": ISSUER, "jti": "j", "nbf": 5,
+            "exp": 9, "iat": 5, "iss": "i", "jti": "j", "nbf": 5,
             "sub": "system:serviceaccount:n:s",
             "kubernetes.io": {
                 "namespace": "n",

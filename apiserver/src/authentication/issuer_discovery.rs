@@ -2,7 +2,6 @@
 //! verify the cluster's tokens.
 use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authentication::keys::PublicKey;
-use crate::authentication::signer::ISSUER;
 use crate::http::request::{Content, JSON, Response};
 use api::status::Status;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
@@ -16,9 +15,9 @@ const CACHE_POLICY: &str = "public, max-age=3600";
 const KEY_SET: &str = "application/jwk-set+json";
 
 #[must_use]
-pub fn configuration() -> Response {
+pub fn configuration(issuer: &str) -> Response {
     let body = json!({
-        "issuer": ISSUER, "jwks_uri": format!("{ISSUER}{KEYS}"),
+        "issuer": issuer, "jwks_uri": format!("{issuer}{KEYS}"),
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": ["ES256"],

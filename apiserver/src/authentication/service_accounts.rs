@@ -4,10 +4,10 @@ use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, NameAndUid};
 use super::cluster_keys::{ClusterKeys, SharedKeys};
 use super::jwt::Jwt;
-use super::signer::ISSUER;
 use super::token_cache::TokenCache;
 use crate::encryption::Keys;
 use crate::limits::{SIGNATURE_CACHE_TTL, TOKEN_LEEWAY};
+use api::cluster_network::ClusterNetwork;
 use api::user::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -42,8 +42,9 @@ impl ServiceAccounts {
         {
             return Ok(Some(known));
         }
+        let own = ClusterNetwork::read(&*self.member.view()).issuer();
         let Some(read) =
-            Jwt::read(token).filter(|read| matches!(read.issuer(), ISSUER | LEGACY_ISSUER))
+            Jwt::read(token).filter(|read| [&*own, LEGACY_ISSUER].contains(&read.issuer()))
         else {
             return Ok(None);
         };

@@ -13,9 +13,6 @@ use p256::ecdsa::{Signature, SigningKey};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-/// The issuer and default audience of tokens: the in-cluster URL of the API server.
-pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
-
 pub struct Signer {
     key: SigningKey,
     public: PublicKey,

@@ -1,7 +1,8 @@
 //! Issues service account tokens, for `serviceaccounts/NAME/token` and for the pods of a node.
 use crate::authentication::claims::{Claims, NameAndUid};
-use crate::authentication::signer::{ISSUER, Signer};
+use crate::authentication::signer::Signer;
 use crate::request::metadata;
+use api::cluster_network::ClusterNetwork;
 use api::status::{Cause, Status};
 use model::object::{Object, Uid};
 use model::revision::Millis;
@@ -60,9 +61,11 @@ pub fn issue(
     let found = view.get("serviceaccounts", &namespace, &name);
     let account = found.ok_or_else(|| Status::not_found("", "serviceaccounts", &name))?;
     let seconds = check_lifetime(seconds)?;
-    let audiences = if audiences.is_empty() { vec![ISSUER.to_owned()] } else { audiences };
+    let issuer = ClusterNetwork::read(view).issuer();
+    let audiences = if audiences.is_empty() { vec![issuer.clone()] } else { audiences };
     let begins = now.0 / 1_000;
     let mut claims = Claims {
+        issuer,
         audiences: audiences.clone(),
         issued: begins,
         not_before: begins,

@@ -3,10 +3,11 @@ use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::bootstrap::BootstrapTokens;
 use super::cluster_keys::SharedKeys;
 use super::service_accounts::ServiceAccounts;
-use super::signer::{ISSUER, Signer};
+use super::signer::Signer;
 use crate::encryption::Keys;
+use api::cluster_network::ClusterNetwork;
 use consensus::Member;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The first keys and the external authenticators of an API server.
 #[derive(Clone)]
@@ -28,8 +29,9 @@ impl Default for AuthenticationConfig {
 
 pub(crate) struct TokenAuthenticators {
     all: Vec<Arc<dyn Authenticator>>,
-    /// The audiences of the API itself.
-    own: Vec<String>,
+    member: Member,
+    /// The audience of the API itself, once the member has applied the cluster's first objects.
+    own: OnceLock<String>,
 }
 
 impl TokenAuthenticators {
@@ -49,8 +51,18 @@ impl TokenAuthenticators {
                 .into_iter()
                 .chain(authentication.others.iter().cloned())
                 .collect(),
-            own: vec![ISSUER.to_owned()],
+            member: member.clone(),
+            own: OnceLock::new(),
         }
+    }
+
+    /// The view of a member that has just started may be too old to name the cluster's domain.
+    async fn find_own_audience(&self) -> String {
+        let view = self.member.view();
+        if let Some(network) = ClusterNetwork::read_if_founded(&*view) {
+            return self.own.get_or_init(|| network.issuer()).clone();
+        }
+        ClusterNetwork::read(&*self.member.linearizable().await.unwrap_or(view)).issuer()
     }
 
     /// Checks `token` for `audiences`, or for the API server's audience if that list is empty.
@@ -58,14 +70,18 @@ impl TokenAuthenticators {
     /// # Errors
     /// The reasons of all authenticators that rejected the token.
     pub(crate) async fn authenticate(&self, token: &str, audiences: &[String]) -> TokenResult {
-        let requested = if audiences.is_empty() { &self.own } else { audiences };
+        let own = match self.own.get() {
+            Some(own) => own,
+            None => &Box::pin(self.find_own_audience()).await,
+        };
+        let requested = if audiences.is_empty() { std::slice::from_ref(own) } else { audiences };
         let mut errors = Vec::new();
         for each in &self.all {
             match each.authenticate(token, requested).await {
                 Ok(Some(info)) if !info.audiences.is_empty() => return Ok(Some(info)),
                 Ok(Some(TokenInfo { user, .. })) => {
                     let both: Vec<String> =
-                        requested.iter().filter(|each| self.own.contains(each)).cloned().collect();
+                        requested.iter().filter(|each| *each == own).cloned().collect();
                     if !both.is_empty() {
                         return Ok(Some(TokenInfo { user, audiences: both }));
                     }

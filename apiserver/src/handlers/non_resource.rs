@@ -12,6 +12,7 @@ use crate::state::ServerState;
 use crate::state::operator::{Operation, OperationOutput, explained_pod};
 use crate::{authorization, discovery};
 use api::authorization::AuthorizationAttributes;
+use api::cluster_network::ClusterNetwork;
 use api::status::Status;
 use api::user::UserInfo;
 use hyper::Method;
@@ -135,7 +136,10 @@ pub async fn serve(
             "/version" => Ok(Response::json(200, pretty::text(&version()))),
             "/openapi/v2" => Ok(openapi::v2(&catalog, request.http)),
             "/openapi/v3" => Ok(openapi::index(&catalog, request.http)),
-            issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
+            issuer_discovery::CONFIGURATION => {
+                let issuer = ClusterNetwork::read(&*state.member().view()).issuer();
+                Ok(issuer_discovery::configuration(&issuer))
+            }
             issuer_discovery::KEYS => {
                 issuer_discovery::key_set(request.http.header(ACCEPT), &state.keys.get())
             }

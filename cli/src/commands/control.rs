@@ -1,8 +1,10 @@
 //! `rutter control`: runs one member until it is stopped or fails.
-use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
+use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, EXIT_USAGE, Failure};
+use crate::flags::addresses::AddressFlags;
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::cloud::CloudFlags;
+use crate::flags::election::ElectionFlags;
 use crate::flags::join_token::{TOKEN_VARIABLE, TokenFlag};
 use crate::flags::parts::PartFlags;
 use crate::flags::retention::RetentionFlags;
@@ -28,7 +30,8 @@ pub(crate) struct Control {
     /// Create a new cluster. If --dir already holds the founding member, that member resumes.
     #[arg(long, conflicts_with_all = ["join", "token_file"])]
     found: bool,
-    /// Link addresses of members of the cluster to join, tried in this order.
+    /// Link addresses of members of the cluster to join, tried in this order. At a later start,
+    /// they tell where the members are if all have moved.
     #[arg(long, value_delimiter = ',')]
     join: Vec<String>,
     #[command(flatten)]
@@ -39,6 +42,10 @@ pub(crate) struct Control {
     /// Link address to advertise instead of --link, as HOST:PORT.
     #[arg(long)]
     advertise_link: Option<String>,
+    #[command(flatten)]
+    addresses: AddressFlags,
+    #[command(flatten)]
+    election: ElectionFlags,
     #[command(flatten)]
     parts: PartFlags,
     #[command(flatten)]
@@ -69,6 +76,8 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         link: flags.link,
         advertise_api: flags.advertise_api.clone(),
         advertise_link: flags.advertise_link.clone(),
+        addresses: flags.addresses.settings(&flags.join),
+        election_timeout: flags.election.timeout(),
         keep: flags.retention.policy(),
         limits: flags.retention.limits(),
         audit: Some(flags.audit.file(&flags.dir)),
@@ -153,6 +162,7 @@ fn failure(error: &ControlError, name: &str) -> Failure {
     let failure = Failure::new(error, error.next(name));
     match error {
         ControlError::Removed { .. } => failure.with_code(EXIT_REMOVED),
+        ControlError::Network(_) => failure.with_code(EXIT_USAGE),
         ControlError::Lost(_) => failure.with_code(EXIT_DATA_LOST),
         _ => failure,
     }

@@ -11,6 +11,7 @@ use node_linux::agent::{Config, LinuxAgent, RuntimeChoice, VolumeSettings};
 use node_linux::network::kernel::RoutingMode;
 use node_linux::runtime::handler::HandlerFlag;
 use serde_json::json;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
@@ -22,11 +23,15 @@ pub(crate) struct Node {
     #[arg(long)]
     dir: PathBuf,
     /// Link addresses of members, tried in this order. After joining, the node learns the other
-    /// members.
+    /// members. At a later start, they tell where the members are if all have moved.
     #[arg(long, value_delimiter = ',')]
     join: Vec<String>,
     #[command(flatten)]
     token: TokenFlag,
+    /// Address of the node, for its InternalIP and the pod network. Default: the address from which
+    /// the machine reaches the members; it follows changes.
+    #[arg(long, value_name = "IP")]
+    node_ip: Option<IpAddr>,
     #[command(flatten)]
     registration: RegistrationFlags,
     /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
@@ -83,6 +88,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         join: flags.join.clone(),
         token: flags.token.read(&flags.dir)?,
         node: flags.registration.settings(flags.pod_routes)?,
+        node_ip: flags.node_ip,
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         runtime_handlers: flags.runtime_handlers.clone(),
         cni: flags.network.cni()?,

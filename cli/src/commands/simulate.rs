@@ -20,7 +20,7 @@ pub(crate) struct Simulate {
     members: Option<u16>,
     /// Nodes of each cluster [default: 3]. With 0, members run without API, controllers and
     /// scheduler, and clients write straight into the log.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=3_072))]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=8_192))]
     nodes: Option<u16>,
     /// Length of the fault phase, in virtual time [default: 30s].
     #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_phase)]

@@ -15,10 +15,12 @@ mod systemd;
 use crate::client::ApiClient;
 use crate::commands::cloud::state::CloudDir;
 use crate::failure::{Failure, Output};
+use crate::flags::addresses::AddressFlags;
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::cloud::GroupFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
+use crate::flags::election::ElectionFlags;
 use crate::flags::images::ImageFlags;
 use crate::flags::network::NetworkFlags;
 use crate::flags::parts::PartFlags;
@@ -32,7 +34,7 @@ use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::HandlerFlag;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use tokio::net::TcpListener;
@@ -82,6 +84,13 @@ pub(crate) struct Up {
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
+    /// Address of the nodes, as for `rutter node`.
+    #[arg(long, value_name = "IP")]
+    node_ip: Option<IpAddr>,
+    #[command(flatten)]
+    addresses: AddressFlags,
+    #[command(flatten)]
+    election: ElectionFlags,
     #[command(flatten)]
     pub(crate) parts: PartFlags,
     #[command(flatten)]
@@ -135,6 +144,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         dir: dir.clone(),
         members: up.members,
         api_port: up.api_port,
+        addresses: up.addresses.clone(),
+        election: up.election.clone(),
         retention: up.retention.clone(),
         audit: up.audit.absolute()?,
         authentication: up.authentication.clone(),
@@ -169,6 +180,14 @@ fn check_flags(up: &Up) -> Result<(), Failure> {
     // A node would refuse these flags only after the members have started.
     up.network.cni()?;
     up.resources.settings()?;
+    if !up.dir.join("members").exists() {
+        let network = up.addresses.network().for_new_cluster();
+        network.map_err(|error| Failure::new(error, "choose ranges that do not overlap"))?;
+    }
+    if let Some(ip) = up.node_ip {
+        node_linux::agent::check_node_ip(ip)
+            .map_err(|error| Failure::new(error, "`ip address` lists the addresses"))?;
+    }
     let is_cri = up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri="));
     if is_cri && (up.nodes > 1 || up.cloud.is_some()) {
         let error = "nodes cannot share a CRI runtime: each would remove the pods of the others";
@@ -271,6 +290,7 @@ fn node_flags(up: &Up) -> Vec<String> {
     if let Some(port) = up.kubelet_port {
         arguments.extend(["--kubelet-port".into(), port.to_string()]);
     }
+    arguments.extend(up.node_ip.map(|ip| format!("--node-ip={ip}")));
     for handler in &up.runtime_handlers {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);
     }

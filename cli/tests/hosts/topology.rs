@@ -58,6 +58,16 @@ impl Topology {
         self.hosts[name].0.run(body)
     }
 
+    /// Replaces all addresses of the host by one, such as `10.201.0.99/24`. `address` still returns
+    /// the first one.
+    pub(crate) fn change_address(&self, name: &str, address: &str) {
+        let flags = if address.contains(':') { " nodad" } else { "" };
+        self.run(name, || {
+            must("ip address flush dev eth0 scope global");
+            must(&format!("ip address add {address} dev eth0{flags}"));
+        });
+    }
+
     /// Drops packets in one direction only.
     pub(crate) fn cut(&self, from: &str, to: &str) {
         let rule =

@@ -98,6 +98,21 @@ impl RaftNode {
         members_of(self.raft.metrics().borrow_watched().membership_config.membership())
     }
 
+    /// Returns `None` if Raft stops first.
+    pub(crate) async fn members_other_than(
+        &self,
+        known: &[MembershipEntry],
+    ) -> Option<Vec<MembershipEntry>> {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let members = members_of(metrics.borrow_and_update().membership_config.membership());
+            if members != known {
+                return Some(members);
+            }
+            metrics.changed().await.ok()?;
+        }
+    }
+
     /// Carries out a membership change, or forwards it to the leader.
     pub(crate) async fn change(&self, wanted: MembershipChange) -> Result<u64, ChangeError> {
         let deadline = rt::now().after(MEMBERSHIP_WAIT_MAX);

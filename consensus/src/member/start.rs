@@ -5,7 +5,7 @@ use crate::disk_space::{self, AlarmTask};
 use crate::divergence::{self, marker};
 use crate::history::fetch::Fetcher;
 use crate::history::maintenance::{Maintenance, Schedule};
-use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
+use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::raft_node::RaftNode;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
@@ -41,7 +41,8 @@ pub struct Options {
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
     /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
-    /// Only simulations and tests change these values, except for the retention policy.
+    /// Only simulations and tests change these values, except for the retention policy and the
+    /// election timeout.
     pub tuning: Tuning,
 }
 
@@ -74,8 +75,8 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
     Config {
         cluster_name: "rutter".into(),
         heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
+        election_timeout_min: tuning.election_ms().0,
+        election_timeout_max: tuning.election_ms().1,
         max_payload_entries: APPEND_ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(tuning.checkpoint_entries),
         max_in_snapshot_log_to_keep: tuning.entries_behind,
@@ -130,7 +131,7 @@ impl RaftNode {
             "leadership",
             track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()),
         );
-        let tick_pause = timers::TickPause::default();
+        let tick_pause = timers::TickPause::new(tuning.election_ms());
         rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         rt::spawn(

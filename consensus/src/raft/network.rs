@@ -79,7 +79,7 @@ impl Peers {
         to: &MemberInfo,
         request: &Request,
         limit: Duration,
-    ) -> impl Future<Output = Result<Response, PeerError>> + Send + 'static {
+    ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
         let (call, shared) =
             (self.transport.call(to, encode_request(request)), self.shared.clone());
         async move {
@@ -99,6 +99,19 @@ impl Peers {
     fn is_damaged_after(&self, previous: Option<LogId>) -> bool {
         let next = previous.map_or(0, |previous| previous.index + 1);
         self.shared.history().is_some_and(|history| history.reader().is_unpurged_and_missing(next))
+    }
+
+    /// Like `call`, at the member's newest address: openraft keeps a client when its member moves.
+    fn call_latest(
+        &self,
+        to: &MemberInfo,
+        request: &Request,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, PeerError>> + Send + 'static {
+        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let moved = known.get(&to.id).filter(|known| known.link != to.link).cloned();
+        drop(known);
+        self.call(moved.as_ref().unwrap_or(to), request, limit)
     }
 
     pub(crate) fn call_id(
@@ -139,7 +152,7 @@ type RpcError = RPCError<Types>;
 impl Peer {
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
         let (contacts, began) = (&self.peers.shared.metrics.contacts, rt::now());
-        let response = self.peers.call(&self.info, request, limit).await;
+        let response = self.peers.call_latest(&self.info, request, limit).await;
         match &response {
             Ok(Response::Refused(error)) => contacts.failed(&self.info, error),
             Ok(_) => contacts.answered(self.info.id, rt::now().since(began)),

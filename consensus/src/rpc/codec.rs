@@ -40,6 +40,8 @@ pub(crate) struct VoteRequest {
 pub(crate) enum MembershipChange {
     Add(MemberInfo),
     Remove(u64),
+    /// Records new addresses of a member. A leader of an earlier version refuses it.
+    Update(MemberInfo),
     /// Adds and removes in one change, so that the quorum is never smaller in between.
     Replace {
         #[serde(rename = "gone")]

@@ -7,9 +7,6 @@ use model::object::Object;
 use model::revision::Millis;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// The address of the Service `kubernetes`.
-const API_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
-
 /// Signs a certificate (PEM) that is bound to this Node and its present machine.
 pub(super) fn renew(
     authority: &Authority,
@@ -25,12 +22,12 @@ pub(super) fn renew(
 }
 
 /// Whether a node whose session comes from `remote` may have a serving certificate for `address`.
-/// With any address, a node could pose as the API server. A node on the member's own machine can
-/// do so anyway.
-pub(super) fn may_serve(remote: &str, address: IpAddr) -> bool {
+/// With any address, a node could pose as the API server, whose Service has `api_service`. A node
+/// on the member's own machine can do so anyway.
+pub(super) fn may_serve(remote: &str, address: IpAddr, api_service: Ipv4Addr) -> bool {
     let Ok(remote) = remote.parse::<SocketAddr>() else { return false };
     let (remote, address) = (remote.ip().to_canonical(), address.to_canonical());
-    address != API_SERVICE && (remote == address || remote.is_loopback())
+    address != api_service && (remote == address || remote.is_loopback())
 }
 
 #[cfg(test)]
@@ -47,7 +44,11 @@ mod tests {
             ("127.0.0.1:1", "192.0.2.7", true),
             ("127.0.0.1:1", "10.96.0.1", false),
         ] {
-            let allowed = may_serve(remote, address.parse().expect("an address"));
+            let allowed = may_serve(
+                remote,
+                address.parse().expect("an address"),
+                Ipv4Addr::new(10, 96, 0, 1),
+            );
             assert_eq!(allowed, expected, "{address} from {remote}");
         }
     }

@@ -6,6 +6,7 @@ use crate::nodes::certificate;
 use crate::nodes::guard::NodeGuard;
 use crate::nodes::report::annotate;
 use crate::submit::{Actor, submit};
+use api::cluster_network::ClusterNetwork;
 use api::status::Status;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::x509;
@@ -133,7 +134,8 @@ impl NodeRequests {
     async fn for_port(&self, request: PortRequest) -> PortResponse {
         match request {
             PortRequest::Certificate { public_key, address } => {
-                let is_own = certificate::may_serve(self.session.remote(), address);
+                let api_service = ClusterNetwork::read(&*self.member.view()).api_address();
+                let is_own = certificate::may_serve(self.session.remote(), address, api_service);
                 if !is_own {
                     tracing::warn!(
                         node = self.node, %address, remote = self.session.remote(),

@@ -90,16 +90,9 @@ pub struct Authority {
     pub(crate) previous: Option<Arc<Authority>>,
 }
 
-/// Names under which every API server is known inside a cluster.
-const API_SERVER_NAMES: [&str; 7] = [
-    "localhost",
-    "kubernetes",
-    "kubernetes.default",
-    "kubernetes.default.svc",
-    "kubernetes.default.svc.cluster.local",
-    "127.0.0.1",
-    "10.96.0.1",
-];
+/// Names under which every API server is known, whatever the cluster's ranges and domain are.
+const API_SERVER_NAMES: [&str; 5] =
+    ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "127.0.0.1"];
 
 impl Key {
     /// Generates a key pair.

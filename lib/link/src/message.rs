@@ -170,6 +170,11 @@ pub enum ToNode {
         #[serde(default)]
         generation: u64,
     },
+    /// The link addresses of all members, after `Welcome` and after each change. It needs
+    /// `Feature::Members`.
+    Members {
+        links: Vec<String>,
+    },
     /// The full state of an object that this node needs.
     Set {
         resource: String,

@@ -1,19 +1,19 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
 mod error;
 mod identity;
+mod moves;
 mod volumes;
 
 pub use error::AgentError;
 pub use volumes::VolumeSettings;
 
+use crate::address::{self, Interfaces};
 use crate::context::Context as _;
 use crate::dns::supervisor::{self, DnsSupervisor};
 use crate::host;
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
-use crate::kubelet_port;
 use crate::meter::HostMeter;
-use crate::metrics::{Metrics, Source};
 use crate::network::bridge::Bridge;
 use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
 use crate::network::cni::{Cni, CniPaths};
@@ -30,13 +30,11 @@ use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
-use node::agent::machine::Machine;
 use node::agent::resource_settings::ResourceSettings;
 use node::agent::{Agent, AgentParts, IdentityFiles, NodeIdentity, PodInterfaces, Renewal};
-use node::agent::{ImageSharing, NodeSettings, PullRecords};
+use node::agent::{ImageSharing, KnownMembers, NodeSettings, PullRecords};
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
 use node::network::policy::{PolicyFilter, PolicyTable};
@@ -47,6 +45,7 @@ use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -98,6 +97,8 @@ pub struct Config {
     /// The join token. Only the first start needs it.
     pub token: Option<String>,
     pub node: NodeSettings,
+    /// `None` follows the address from which the machine reaches the members.
+    pub node_ip: Option<IpAddr>,
     pub runtime: RuntimeChoice,
     /// The OCI runtime programs that RuntimeClasses can select.
     pub runtime_handlers: Vec<HandlerFlag>,
@@ -138,7 +139,7 @@ impl Default for ImageSettings {
 /// An agent that has its directory to itself and is ready to connect.
 pub struct LinuxAgent {
     pub agent: Agent,
-    /// Serves the kubelet port, and never ends.
+    /// Serves the kubelet port and follows the machine's address. It never ends.
     serving: BoxFuture<'static, ()>,
     /// Two agents in one directory would undo each other's work.
     lock: std::fs::File,
@@ -183,15 +184,15 @@ async fn open_agent(
     dir: &Path,
 ) -> Result<(Agent, BoxFuture<'static, ()>), AgentError> {
     let handlers = find_handlers(config).await?;
+    config.node_ip.map(check_node_ip).transpose()?;
     let identity = identity::load_or_join(&join_flags(config), dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
-    let towards = match identity.members.first() {
-        Some(address) => {
-            tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next())
-        }
-        None => None,
+    let members = known_members(dir, &identity).await?;
+    let ip = match config.node_ip {
+        Some(ip) => ip,
+        None => address::detect(&members).await,
     };
-    let mut machine = host::detect(towards, dir);
+    let mut machine = host::detect(ip, dir);
     machine.node.clone_from(&config.node);
     machine.resources.clone_from(&config.resources);
     machine.allowed_unsafe_sysctls.clone_from(&config.allowed_unsafe_sysctls);
@@ -222,11 +223,12 @@ async fn open_agent(
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let image_dir = runtime.info().image_dir.unwrap_or_else(|| dir.to_owned());
     let meter = Arc::new(HostMeter::new(&layout.pods(), &image_dir));
-    let (port, serving) =
-        open_kubelet_port(config, dir, &identity, &mut machine, &runtime, &meter).await;
+    let flags = (config.node_ip, config.kubelet_port);
+    let served =
+        moves::serve(flags, dir, &identity, &members, &mut machine, &runtime, &meter).await;
     let agent = Agent::new(AgentParts {
         node: identity.node.clone(),
-        members: identity.members.clone(),
+        members,
         sessions: Arc::new(endpoint.clone()),
         state_file: Arc::new(DiskStateFile::new(dir)),
         machine,
@@ -251,30 +253,20 @@ async fn open_agent(
     });
     let files = Arc::new(IdentityFiles(dir.to_owned()));
     let renewal = Renewal::new(files, Arc::new(endpoint), identity, config.token.clone());
-    Ok((agent.with_renewal(renewal).with_kubelet_port(port), serving))
+    let agent = agent.with_renewal(renewal).with_kubelet_port(served.port);
+    Ok((agent.with_moves(served.moves), served.running))
 }
 
-/// Sets the machine's port. Returns the server, and the future that accepts its connections.
-async fn open_kubelet_port(
-    config: &Config,
-    dir: &Path,
-    identity: &NodeIdentity,
-    machine: &mut Machine,
-    runtime: &Arc<dyn Runtime>,
-    meter: &Arc<HostMeter>,
-) -> (Arc<kubelet_port::Server>, BoxFuture<'static, ()>) {
-    let server = Arc::new(kubelet_port::Server::new(Metrics::new(Source {
-        node: identity.node.clone(),
-        machine: machine.clone(),
-        runtime: runtime.clone(),
-        meter: meter.clone(),
-        dir: dir.to_owned(),
-    })));
-    let Some(listener) = kubelet_port::listen(&machine.ip, config.kubelet_port).await else {
-        return (server, std::future::pending().boxed());
-    };
-    machine.kubelet_port = listener.local_addr().map_or(0, |address| address.port());
-    (server.clone(), server.run(listener, identity.authority.clone()).boxed())
+/// # Errors
+/// If the machine does not have the address.
+pub fn check_node_ip(ip: IpAddr) -> Result<(), AgentError> {
+    if Interfaces::read().has(ip) { Ok(()) } else { Err(AgentError::NodeIpNotLocal(ip)) }
+}
+
+async fn known_members(dir: &Path, identity: &NodeIdentity) -> Result<KnownMembers, AgentError> {
+    let dir = dir.join("members");
+    create_private_dir(&dir)?;
+    Ok(KnownMembers::load(identity.members.clone(), Arc::new(DiskStateFile::new(&dir))).await)
 }
 
 fn join_flags(config: &Config) -> identity::JoinFlags<'_> {

@@ -2,13 +2,12 @@
 use crate::limits::SYSTEMD_WAIT;
 use node::agent::machine::Machine;
 use node::runtime::Dns;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 
-/// Reads the static facts. The host's address is the source address for `towards`, a member. The
-/// disk is the one that holds `dir`.
+/// Reads the static facts. The disk is the one that holds `dir`.
 #[must_use]
-pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
+pub fn detect(ip: IpAddr, dir: &Path) -> Machine {
     let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let release = text("/etc/os-release");
     let pretty =
@@ -23,7 +22,7 @@ pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
         system: pretty.trim_matches('"').to_owned(),
         machine_id: text("/etc/machine-id"),
         boot_id: text("/proc/sys/kernel/random/boot_id"),
-        ip: source_address(towards).to_string(),
+        ip: ip.to_string(),
         kubelet_port: 0,
         resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
         ..Machine::default()
@@ -46,34 +45,6 @@ fn meminfo_bytes(text: &str, label: &str) -> Option<u64> {
         .and_then(|line| line.split_whitespace().next())
         .and_then(|number| number.parse::<u64>().ok());
     Some(kib? * 1_024)
-}
-
-/// The source address for `towards`. If that is a loopback address, returns one that pods can reach
-/// instead.
-fn source_address(towards: Option<SocketAddr>) -> IpAddr {
-    let from = |to: SocketAddr| {
-        let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    let found = towards.and_then(from).filter(|ip| !ip.is_loopback());
-    found.or_else(interface_address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-/// The first IPv4 address of an interface that is neither the loopback nor a container bridge.
-fn interface_address() -> Option<IpAddr> {
-    let all = nix::ifaddrs::getifaddrs().ok()?;
-    // The loopback interface also has the node's address in the podCIDR.
-    let ours = |name: &str| {
-        name.starts_with("lo")
-            || name.starts_with("ru")
-            || name.starts_with("br-")
-            || name.starts_with("docker")
-    };
-    all.filter(|one| !ours(&one.interface_name))
-        .filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip()))
-        .find(|ip| !ip.is_loopback() && !ip.is_link_local())
-        .map(IpAddr::V4)
 }
 
 fn parse_resolv_conf(text: &str) -> Dns {

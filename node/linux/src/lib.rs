@@ -3,6 +3,7 @@
 #[macro_use]
 mod print;
 
+mod address;
 pub mod agent;
 mod conntrack;
 mod context;

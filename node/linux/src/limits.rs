@@ -160,3 +160,7 @@ pub const METRICS_WAIT: Duration = Duration::from_secs(10);
 pub const METRICS_WINDOW_MAX: Duration = Duration::from_secs(300);
 /// Network interfaces of a pod or a machine that get metrics. A pod may create any number.
 pub const METRICS_INTERFACES_MAX: usize = 16;
+/// How long the machine's addresses may settle after a change, and the longest pause between two
+/// checks of the node's address.
+pub(crate) const ADDRESS_SETTLE: Duration = Duration::from_millis(200);
+pub(crate) const ADDRESS_RETRY_MAX: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ use link::peer::Peer;
 use link::session::{BoxFuture, Receiver, Sender, Session};
 use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
-use node::agent::{Agent, AgentParts};
+use node::agent::{Agent, AgentParts, KnownMembers};
 use node::dns::NoDns;
 use node::network::routes::NoRoutes;
 use node::runtime::Runtime;
@@ -42,14 +42,18 @@ impl Sessions for Members {
     }
 }
 
-fn agent(
+async fn agent(
     fixture: &RuntimeFixture,
     runtime: Arc<dyn Runtime>,
 ) -> (Agent, UnboundedReceiver<Session>) {
     let (dialled, sessions) = unbounded_channel();
     let agent = Agent::new(AgentParts {
         node: "n".into(),
-        members: vec!["m".into()],
+        members: KnownMembers::load(
+            vec!["m".into()],
+            Arc::new(DiskStateFile::new(&fixture.dir().join("members"))),
+        )
+        .await,
         sessions: Arc::new(Members(dialled)),
         state_file: Arc::new(DiskStateFile::new(fixture.dir())),
         machine: Machine::default(),
@@ -83,7 +87,7 @@ async fn with_pod<T>(
     test: impl AsyncFnOnce(&mut Sender, &mut Receiver) -> T,
 ) -> T {
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
-    let (agent, mut sessions) = agent(fixture, runtime.clone());
+    let (agent, mut sessions) = agent(fixture, runtime.clone()).await;
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
@@ -231,7 +235,7 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
     };
     let address = registry::registry(registry::image("app"), true).await;
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
-    let (agent, mut sessions) = agent(&fixture, runtime.clone());
+    let (agent, mut sessions) = agent(&fixture, runtime.clone()).await;
 
     let login = json!({&address: {"username": "ann", "password": "secret"}}).to_string();
     let secret = json!({

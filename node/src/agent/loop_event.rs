@@ -4,6 +4,7 @@ use super::events::Event;
 use super::eviction_manager::EvictionEvent;
 use super::health::HealthUpdate;
 use super::network_sync::{Applied, NetworkPart};
+use super::node_address::NodeAddress;
 use super::offline::OfflineEvent;
 use super::volume_upkeep::Upkeep;
 use crate::pod::storage::DiskUsage;
@@ -21,6 +22,8 @@ use tokio::sync::mpsc::UnboundedSender;
 pub(crate) enum LoopEvent {
     Connected,
     Disconnected,
+    /// The machine has a new address.
+    Moved(NodeAddress),
     /// A call beside the loop panicked. The loop panics too, because it would otherwise wait for
     /// the result for ever.
     Panicked(Box<dyn Any + Send>),

@@ -85,6 +85,10 @@ impl NetworkSync {
         }
     }
 
+    pub(crate) fn set_host_ip(&mut self, ip: &str) {
+        self.host_ip = ip.parse().ok();
+    }
+
     /// Schedules an update after a short delay, so that a burst of changes is applied together.
     pub(crate) fn schedule(&mut self, parts: &[NetworkPart], now: Millis) {
         for part in parts {
@@ -180,7 +184,7 @@ impl NetworkSync {
             routed: settings.routed_networks().into_iter().filter_map(ipv4).collect(),
             any_pod_source: !settings.checks_pod_sources(),
         };
-        let interfaces = self.interfaces.clone();
+        let (interfaces, address) = (self.interfaces.clone(), self.host_ip);
         Box::pin(async move {
             // Another program may have flushed the nftables rules.
             interfaces.services.restore().await.map_err(|error| error.to_string())?;
@@ -188,7 +192,8 @@ impl NetworkSync {
                 network.set_source_checks(!filter.any_pod_source);
                 network.restore().await.map_err(|error| error.to_string())?;
             }
-            let applied = interfaces.routes.apply(&DesiredRoutes { own, others, filter }).await;
+            let applied =
+                interfaces.routes.apply(&DesiredRoutes { own, address, others, filter }).await;
             applied.map(Applied::Warning).map_err(|error| error.to_string())
         })
     }

@@ -4,10 +4,11 @@ use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
 use super::network_sync::{NetworkPart, NetworkSync};
+use super::node_address::NodeAddress;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::registration::Registration;
-use super::{pod_worker, policy_sync};
+use super::{clock, pod_worker, policy_sync};
 use crate::runtime::{RuntimeError, SandboxView};
 use model::revision::Millis;
 
@@ -40,6 +41,22 @@ pub(super) fn finish_listing(
         network.schedule_for_pod(&context.cache, now);
     }
     is_listed
+}
+
+/// Applies the machine's new address to the network, and syncs the pods, whose statuses name it.
+pub(super) fn follow(
+    address: NodeAddress,
+    network: &mut NetworkSync,
+    pods: &mut PodManager,
+    context: &mut NodeContext,
+) {
+    network.set_host_ip(&address.ip);
+    network.schedule(&NetworkPart::ALL, clock::now());
+    context.machine.ip = address.ip;
+    context.machine.kubelet_port = address.kubelet_port;
+    for state in pods.iter_mut() {
+        pod_worker::request_sync(state, context);
+    }
 }
 
 /// Reports that the problem of a part has changed.

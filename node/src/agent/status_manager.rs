@@ -32,6 +32,10 @@ impl StatusManager {
         Self { host, reports: BTreeMap::new() }
     }
 
+    pub(super) fn set_host_ip(&mut self, ip: &str) {
+        ip.clone_into(&mut self.host.ip);
+    }
+
     /// Sends the pod's status if it has changed. The end of a pod waits while the state file could
     /// start that pod again.
     pub(super) fn report(

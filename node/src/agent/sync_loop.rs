@@ -11,6 +11,7 @@ use super::context::NodeContext;
 use super::events::Event;
 use super::eviction_manager::{EvictionEvent, EvictionManager};
 use super::health::HealthUpdate;
+use super::known_members::KnownMembers;
 use super::loop_event::{LoopEvent, Tasks};
 use super::machine::Machine;
 use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync, dns_config_key};
@@ -132,6 +133,7 @@ impl SyncLoop {
         mut events: UnboundedReceiver<LoopEvent>,
         mut inbox: Receiver<ToNode>,
         revision: Arc<AtomicU64>,
+        members: KnownMembers,
     ) {
         self.state_file.wait_for_leader(Duration::ZERO, &self.context);
         let mut timer = rt::sleep(Duration::ZERO);
@@ -149,8 +151,10 @@ impl SyncLoop {
                 }
                 Pin::new(&mut timer).poll(task).map(|()| None)
             });
-            if let Some(event) = next.await {
-                self.handle(event);
+            match next.await {
+                Some(LoopEvent::Message(ToNode::Members { links })) => members.learn(links),
+                Some(event) => self.handle(event),
+                None => {}
             }
             revision.store(self.context.cache.revision, Ordering::SeqCst);
 
@@ -217,6 +221,16 @@ impl SyncLoop {
             LoopEvent::Panicked(payload) => resume_unwind(payload),
             LoopEvent::Connected => self.context.outbox.connected = true,
             LoopEvent::Disconnected => self.handle_disconnect(),
+            LoopEvent::Moved(address) => {
+                self.statuses.set_host_ip(&address.ip);
+                self.registration.update_now();
+                network_worker::follow(
+                    address,
+                    &mut self.network,
+                    &mut self.pods,
+                    &mut self.context,
+                );
+            }
             LoopEvent::Message(message) => self.handle_message(message),
             LoopEvent::TokenHeader(header) => self.pods.renew_tokens(&header, &mut self.context),
             LoopEvent::Offline(event) => {
@@ -322,7 +336,7 @@ impl SyncLoop {
                 self.statuses.handle_response(id, result, &mut self.pods);
             }
             ToNode::Token { id, result } => self.handle_token(id, result),
-            ToNode::Pong { .. } | ToNode::Elsewhere { .. } => {}
+            ToNode::Pong { .. } | ToNode::Elsewhere { .. } | ToNode::Members { .. } => {}
         }
     }
 

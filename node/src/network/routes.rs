@@ -53,6 +53,8 @@ pub struct Route {
 pub struct DesiredRoutes {
     /// This node's pod CIDR, once it is assigned.
     pub own: Option<Cidr>,
+    /// This machine's address, which may have changed since the agent started.
+    pub address: Option<Ipv4Addr>,
     /// All other nodes, by name.
     pub others: Vec<Route>,
     pub filter: ForwardFilter,

@@ -195,6 +195,7 @@ impl Routes for Applied<DesiredRoutes> {
             };
             self.set(Some(DesiredRoutes {
                 own: routes.own,
+                address: routes.address,
                 others,
                 filter: routes.filter.clone(),
             }))?;

@@ -66,8 +66,10 @@ pub(crate) trait FaultTarget {
     fn reboot(&self, agent: Node);
     /// Makes an agent stop its pods and exit. It counts as a call of `down`.
     fn shut_down(&self, agent: Node);
-    /// The machine of an agent gets another address.
+    /// The packets of an agent come from another address, as behind NAT.
     fn migrate(&self, agent: Node);
+    /// Gives a machine a new address. A member must be down.
+    fn change_address(&self, node: Node);
     /// Multiplies the scenario's network latency by `times`.
     fn delay(&self, times: u64);
     /// Moves the wall clock of a machine.

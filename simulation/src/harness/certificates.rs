@@ -1,6 +1,6 @@
 //! The keys and certificates on the simulated machines, and the operator who rotates the CA.
 use super::Harness;
-use super::addresses::{CLIENTS, CLUSTER, link, name};
+use super::addresses::{CLIENTS, CLUSTER, name};
 use super::api_client::{ApiClient, ApiRequest};
 use crate::faults::{FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::clock::Nanos;
@@ -106,7 +106,7 @@ impl Harness {
     /// The CA with which a member starts, and its sessions. After a rotation has begun, a new
     /// member gets the CA only by joining.
     pub(super) fn open_member(&self, member: Node, peer: &Peer) -> Result<OpenedMember, LinkError> {
-        let sessions = self.sessions(member, peer, &link(member))?;
+        let sessions = self.sessions(member, peer, &self.info(member).link)?;
         let files = self.certificates.lock();
         if files.rotations.0 == 0 {
             return Ok((Some(self.authority.clone()), sessions));

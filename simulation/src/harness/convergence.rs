@@ -1,5 +1,6 @@
 //! Checks whether a cluster has converged: every object is in its desired state, and the status of
 //! each pod matches its machine.
+mod addresses;
 mod cloud;
 mod dns;
 mod ingress;
@@ -84,6 +85,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         members.iter().map(|membership_entry| membership_entry.info.api.as_str()),
     )?;
     ingress::check_ingress(&view, &harness.check_keys(&view)?, &harness.ingress.running())?;
+    addresses::check(harness, &view)?;
     routes::check_routes(&view, &harness.routes())?;
     dns::check_dns(&view, &harness.names())?;
     policies::check_policies(&view, &harness.policies())
@@ -117,7 +119,7 @@ pub(crate) fn check_members(harness: &Harness) -> Result<(), String> {
     if entered != wanted {
         return Err(format!("the members are {entered:?}, expected {wanted:?}"));
     }
-    Ok(())
+    addresses::check_membership(harness, &members)
 }
 
 /// Checks that each agent has repeated its failed network updates, and that its Node no longer

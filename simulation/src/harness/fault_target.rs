@@ -140,6 +140,10 @@ impl FaultTarget for Harness {
         self.quic.sockets.migrate(agent);
     }
 
+    fn change_address(&self, node: Node) {
+        self.move_machine(node);
+    }
+
     fn delay(&self, times: u64) {
         self.network.set_mean(self.scenario.network_micros * 1_000 * times);
     }
@@ -165,6 +169,7 @@ impl FaultTarget for Harness {
             self.certificates.forget_identity(agent);
             host.state_file.lock().content = None;
             host.generation_file.lock().content = None;
+            self.forget_members(agent);
             host.network.reinstall();
             host.services.reinstall();
             host.routes.reinstall();

@@ -7,7 +7,9 @@ use super::storage::RESERVE_BYTES;
 use crate::adapters::disk::Files;
 use crate::adapters::network::Network;
 use crate::evidence::RecoveryEvidence;
-use crate::faults::{Disaster, FaultTarget as _, ROLLING_UPGRADE, WRONG_CLOCKS};
+use crate::faults::{
+    Disaster, FaultTarget as _, MIGRATE_ALL, MIGRATE_ONE, ROLLING_UPGRADE, WRONG_CLOCKS,
+};
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
 use control::recovery::Plan;
@@ -115,8 +117,10 @@ impl Harness {
         let needs_past =
             [&ROLLING_UPGRADE, &WRONG_CLOCKS].iter().any(|one| scenario.has_fault(one));
         let needs_past = needs_past || scenario.has_cloud() || scenario.uses_log_endpoints();
+        // The recovered member looks for the former ones only at their recorded addresses.
+        let has_moves = scenario.has_fault(&MIGRATE_ONE) || scenario.has_fault(&MIGRATE_ALL);
         // The Secrets of an earlier moment are lost by design if their key is forgotten.
-        if !is_first || !is_intact || needs_past || scenario.has_workload("secrets") {
+        if !is_first || !is_intact || needs_past || has_moves || scenario.has_workload("secrets") {
             return;
         }
         let (survivor, paused) = match disaster {

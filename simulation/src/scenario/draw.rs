@@ -11,6 +11,9 @@ use crate::world::random::RandomStream;
 
 /// Seeds per thousand that use real QUIC. It costs a few times as much as simulated sessions.
 const QUIC: u64 = 100;
+/// Seeds per thousand with other ranges and another domain, and with longer election timeouts.
+const CUSTOM_RANGES: u64 = 250;
+const SLOW_ELECTIONS: u64 = 100;
 
 impl Scenario {
     /// Draws all settings except the size.
@@ -53,6 +56,8 @@ impl Scenario {
             checkpoint_entries: *RandomStream::new(seed, "whole checkpoints")
                 .pick(&[100, 1_000, 20_000]),
             client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
+            custom_ranges: RandomStream::new(seed, "ranges").chance(CUSTOM_RANGES),
+            election_millis: draw_election_timeouts(seed, size),
             from: None,
             expected: Vec::new(),
             plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
@@ -91,6 +96,14 @@ fn for_members_only(scenario: Scenario) -> Scenario {
         keep_bytes: None,
         ..scenario
     }
+}
+
+fn draw_election_timeouts(seed: u64, size: Size) -> Vec<u64> {
+    let mut random = RandomStream::new(seed, "election timeouts");
+    if !random.chance(SLOW_ELECTIONS) {
+        return vec![100];
+    }
+    (0..size.members).map(|_| *random.pick(&[100, 300, 1_000])).collect()
 }
 
 fn draw_clocks(random: &mut RandomStream, size: Size) -> Vec<(i32, i64)> {

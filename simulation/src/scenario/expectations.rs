@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 43] = [
+pub const COUNTERS: [&str; 44] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -63,6 +63,7 @@ pub const COUNTERS: [&str; 43] = [
     "rotations finished",
     "pods evicted by nodes",
     "pods stopped by shutdowns",
+    "agents given --join",
 ];
 
 impl Expectation {

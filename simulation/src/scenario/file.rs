@@ -36,6 +36,8 @@ pub struct ScenarioFile {
     keep_bytes: Option<Option<u64>>,
     ring_events: Option<usize>,
     checkpoint_entries: Option<u64>,
+    custom_ranges: Option<bool>,
+    election_millis: Option<Vec<u64>>,
     /// All clocks are exact, except those in `clocks`.
     clocks_exact: bool,
     /// Clock index, drift in parts per million, and offset in milliseconds.
@@ -65,6 +67,8 @@ impl Default for ScenarioFile {
             keep_bytes: None,
             ring_events: None,
             checkpoint_entries: None,
+            custom_ranges: None,
+            election_millis: None,
             clocks_exact: false,
             clocks: Vec::new(),
             client_groups: Vec::new(),
@@ -189,6 +193,13 @@ impl ScenarioFile {
                 self.failure_rates =
                     Some(FailureRates { pull_millis, call_millis, failing, crashing });
             }
+            ["ranges", name @ ("default" | "custom")] => {
+                self.custom_ranges = Some(*name == "custom")
+            }
+            ["election-timeouts", times @ ..] if !times.is_empty() => {
+                let times = times.iter().map(|time| election_millis(time));
+                self.election_millis = Some(times.collect::<Result<_, _>>()?);
+            }
             ["clocks", "exact"] => self.clocks_exact = true,
             ["clock", process, "drift", drift, "offset", offset] => {
                 let at = self.clock(process)?;
@@ -308,6 +319,8 @@ impl ScenarioFile {
             keep_bytes: self.keep_bytes.unwrap_or(drawn.keep_bytes),
             ring_events: self.ring_events.unwrap_or(drawn.ring_events),
             checkpoint_entries: self.checkpoint_entries.unwrap_or(drawn.checkpoint_entries),
+            custom_ranges: self.custom_ranges.unwrap_or(drawn.custom_ranges),
+            election_millis: self.election_millis.clone().unwrap_or(drawn.election_millis),
             client_groups: if self.client_groups.is_empty() {
                 drawn.client_groups
             } else {
@@ -324,7 +337,8 @@ impl ScenarioFile {
 const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORKLOAD, faults NAME,…, \
     at TIME for TIME FAULT …, expect at least|most NUMBER COUNTER, order fifo|random, \
     sessions simulated|quic, network TIME, disk TIME, client-pause TIME, pod-cpu Nm, \
-    segment BYTES, keep BYTES|all, watch-cache EVENTS, checkpoint ENTRIES, runtime …, clock …";
+    segment BYTES, keep BYTES|all, watch-cache EVENTS, checkpoint ENTRIES, \
+    ranges default|custom, election-timeouts TIME …, runtime …, clock …";
 
 fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
     word: &str,
@@ -333,6 +347,15 @@ fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
 ) -> Result<T, String> {
     let found = word.parse().ok().filter(|number| *number >= least && *number <= most);
     found.ok_or_else(|| format!("`{word}` is not a number from {least} to {most}"))
+}
+
+fn election_millis(word: &str) -> Result<u64, String> {
+    let found = millis(word)?;
+    let allowed = consensus::ELECTION_TIMEOUT_MIN..=consensus::ELECTION_TIMEOUT_MAX;
+    if !allowed.contains(&std::time::Duration::from_millis(found)) {
+        return Err(format!("`{word}` is not from 100ms to 5s"));
+    }
+    Ok(found)
 }
 
 fn micros(word: &str, most: u64) -> Result<u64, String> {
@@ -377,7 +400,7 @@ mod tests {
         for (text, word) in [
             ("members 0", "line 1"),
             ("\n\nmembers many", "line 3"),
-            ("nodes 50000", "3072"),
+            ("nodes 50000", "8192"),
             ("for ever", "not a duration"),
             ("clients 2 dancers", "no work"),
             ("clients 91 rollouts", "from 1 to 90"),

@@ -3,8 +3,8 @@ use serde::{Deserialize, Serialize};
 
 /// A larger run would take hours.
 pub(crate) const MEMBERS_MAX: u16 = 9;
-/// The number of pod address ranges (`controllers/src/node_ipam.rs`).
-pub(crate) const NODES_MAX: u16 = 3_072;
+/// The number of pod address ranges in a new cluster (`api/src/cluster_network.rs`).
+pub(crate) const NODES_MAX: u16 = 8_192;
 /// The capacity of a simulated node.
 pub(crate) const NODE_CORES: u64 = 4;
 pub(crate) const NODE_MEMORY_BYTES: u64 = 8 << 30;

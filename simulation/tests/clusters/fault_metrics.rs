@@ -71,6 +71,8 @@ const TABLE: &[(&str, Row)] = {
         ("rolling-upgrade", Moves(MEMBERS, "m1 1", Below("rutter_cluster_format_max", 2.0))),
         ("long-power-off", Moves(MEMBERS, "", NOT_UP)),
         ("rotate-authority", Moves(MEMBERS, "", Above("rutter_authority_rotating", 0.0))),
+        ("migrate-one", Moves(MEMBERS, "m2", PEER_DOWN)),
+        ("migrate-all", Moves(MEMBERS, "", NOT_UP)),
         ("replace", Moves(MEMBERS, "m2", PEER_DOWN)),
         ("disk-stall", Moves(MEMBERS, "m2", Above("rutter_log_sync_running_seconds", 1.0))),
         ("disk-full", Moves(MEMBERS, "m2 100", Below("rutter_disk_free_bytes", 1e3))),

@@ -19,6 +19,8 @@ fn arguments(kind: &str) -> &'static str {
     match kind {
         "stop" | "crash" | "pause" | "suspend" | "isolate" | "disk-stall" | "replace"
         | "misdirected-write" | "ignored-fsync" => "m1",
+        "migrate-one" => "m1",
+        "migrate-all" => "",
         "bit-rot" | "history-rot" => "m1 8",
         "reboot" | "reinstall" | "failing-volumes" | "no-pod-network" | "address-change" => "n2",
         "full-volumes" | "hung-volumes" | "failing-network-plugin" => "n2",

@@ -10,15 +10,10 @@ use crate::typed::core_v1::{Node, NodeSpec};
 use crate::validation::checks::{invalid_each, items, one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
-use core::net::{IpAddr, Ipv4Addr};
-use core::ops::RangeInclusive;
+use core::net::IpAddr;
 use model::object::{Object, raw};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-
-/// The addresses from which Rutter allocates pod CIDRs. They are enough for 3,072 nodes.
-pub const POD_POOL: RangeInclusive<Ipv4Addr> =
-    Ipv4Addr::new(10, 244, 0, 0)..=Ipv4Addr::new(10, 255, 255, 255);
 
 /// The annotation with the address of a node whose cloud-controller-manager writes the Node's
 /// addresses.

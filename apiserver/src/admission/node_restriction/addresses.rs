@@ -2,7 +2,8 @@
 //! them, so a loopback address would lead each node to itself. The owner of a node's own address
 //! is not checked.
 use super::labels::is_exempt;
-use api::kinds::core::node::{POD_POOL, has_pod_address};
+use api::cluster_network::ClusterNetwork;
+use api::kinds::core::node::has_pod_address;
 use api::typed::core_v1::{Node, Pod};
 use model::object::reader::ObjectReader;
 use serde_json::Value;
@@ -44,7 +45,8 @@ fn foreign_owner(cluster: &dyn ObjectReader, node: &str, address: IpAddr) -> Opt
         if has_pod_address(&own, address) || is_exempt(cluster, node, ANY_POD_ADDRESS) {
             return None;
         }
-        let in_pool = matches!(address, IpAddr::V4(address) if POD_POOL.contains(&address));
+        let pool = ClusterNetwork::read(cluster).pod_addresses();
+        let in_pool = matches!(address, IpAddr::V4(address) if pool.contains(&address));
         let status = Node::FIELD.status().decode(&own);
         if !in_pool && reported(&status).iter().any(|own| own.parse() == Ok(address)) {
             return None;

@@ -27,6 +27,8 @@ impl Cluster {
             dir: dir.to_owned(),
             members,
             api_port,
+            addresses: crate::flags::addresses::AddressFlags::default(),
+            election: crate::flags::election::ElectionFlags::default(),
             retention: crate::flags::retention::RetentionFlags::default(),
             audit: crate::flags::audit::AuditFlags::default(),
             authentication: crate::flags::authentication::AuthenticationFlags::default(),

@@ -193,7 +193,11 @@ fn offer(dir: &CloudDir, runtime: &str, limits: GroupFlags) -> Cloud {
     let groups = ZONES.map(|zone| Group {
         name: zone.into(),
         placement: Some(placement(zone)),
-        allocatable: node_linux::host::detect(None, &dir.0.join("nodes")).allocatable(),
+        allocatable: node_linux::host::detect(
+            std::net::Ipv4Addr::LOCALHOST.into(),
+            &dir.0.join("nodes"),
+        )
+        .allocatable(),
         labels: Machine::labels(runtime),
         nodes_max: limits.group_nodes_max,
         idle_seconds: limits.group_idle_seconds,

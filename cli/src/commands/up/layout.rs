@@ -2,8 +2,10 @@
 use super::process::ProcessSpec;
 use crate::client::ApiClient;
 use crate::failure::Failure;
+use crate::flags::addresses::AddressFlags;
 use crate::flags::audit::AuditFlags;
 use crate::flags::authentication::AuthenticationFlags;
+use crate::flags::election::ElectionFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::kubeconfig;
 use std::path::PathBuf;
@@ -22,6 +24,8 @@ pub(crate) struct Layout {
     pub(crate) members: u16,
     /// The load balancer's port. Member n uses this plus n.
     pub(crate) api_port: u16,
+    pub(crate) addresses: AddressFlags,
+    pub(crate) election: ElectionFlags,
     pub(crate) retention: RetentionFlags,
     pub(crate) audit: AuditFlags,
     pub(crate) authentication: AuthenticationFlags,
@@ -88,6 +92,8 @@ impl Layout {
         ];
         let mut arguments: Vec<String> = words.map(str::to_owned).to_vec();
         arguments.extend(["--api".into(), address(port), "--link".into(), self.link(number)]);
+        arguments.extend(self.addresses.arguments());
+        arguments.extend(self.election.argument());
         arguments.extend(self.retention.arguments());
         arguments.extend(self.audit.arguments(&self.member_dir(number)));
         arguments.extend(self.authentication.arguments());

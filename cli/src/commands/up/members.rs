@@ -146,6 +146,8 @@ mod tests {
             dir: dir.to_owned(),
             members,
             api_port: 6443,
+            addresses: crate::flags::addresses::AddressFlags::default(),
+            election: crate::flags::election::ElectionFlags::default(),
             retention: RetentionFlags::default(),
             audit: crate::flags::audit::AuditFlags::default(),
             authentication: crate::flags::authentication::AuthenticationFlags::default(),

@@ -17,6 +17,8 @@ pub enum Feature {
     VolumePlugins,
     /// `NodeStream::Metrics` and `PortRequest`.
     NodeMetrics,
+    /// `ToNode::Members`.
+    Members,
     /// Any feature of a newer version.
     #[serde(other)]
     Unknown,
@@ -34,6 +36,7 @@ impl Features {
             Feature::NetworkPolicies,
             Feature::VolumePlugins,
             Feature::NodeMetrics,
+            Feature::Members,
         ]))
     }
 

@@ -58,6 +58,8 @@ pub enum AgentError {
          `rutter purge --dir {dir}`"
     )]
     OtherNetwork { dir: PathBuf, network: &'static str },
+    #[error("--node-ip {0}: no interface of this machine has this address, or it is link-local")]
+    NodeIpNotLocal(std::net::IpAddr),
     #[error(transparent)]
     Handler(#[from] HandlerError),
     #[error(transparent)]

@@ -58,7 +58,7 @@ impl fmt::Display for RoutingMode {
 
 pub struct KernelRoutes {
     mode: RoutingMode,
-    /// This machine's own address.
+    /// This machine's address when the agent started.
     ip: Option<Ipv4Addr>,
     /// The pod bridge, if the agent manages it.
     bridge: Option<String>,
@@ -111,13 +111,14 @@ impl KernelRoutes {
             // Another program's routes to the pods of other nodes are no conflict.
             networks.retain(|network| network.connected);
         }
-        let plan = plan(own, &desired.others, self.ip, &networks);
+        let ip = desired.address.or(self.ip);
+        let plan = plan(own, &desired.others, ip, &networks);
         // Add the address first: cleanup uses it to detect that this agent has changed anything.
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
-        let uplink = self.ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
+        let uplink = ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
         nft::apply(&self.rules(&plan, &desired.filter, uplink)).await?;
         enable_forwarding();
-        let device = self.ensure_tunnel(&table, &plan).await?;
+        let device = self.ensure_tunnel(&table, &plan, ip).await?;
         let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
             range: *range,
             via: *via,
@@ -141,11 +142,12 @@ impl KernelRoutes {
         &self,
         table: &RoutingTable,
         plan: &RoutePlan,
+        ip: Option<Ipv4Addr>,
     ) -> Result<Option<u32>, RoutesError> {
         if self.mode != RoutingMode::Vxlan || plan.routes.is_empty() {
             return Ok(None);
         }
-        let local = self.ip.ok_or(RoutesError::NoIpv4Address)?;
+        let local = ip.ok_or(RoutesError::NoIpv4Address)?;
         let mtu = table.mtu(local).unwrap_or(MTU) - OVERHEAD;
         let device =
             Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;

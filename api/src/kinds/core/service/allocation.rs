@@ -3,6 +3,7 @@
 //! requests cannot get the same address.
 use super::cluster_ips::{MEMBER_LOOPBACK, free_addresses, is_usable, ready_ranges};
 use crate::admission::request::AdmissionRequest;
+use crate::cluster_network::ClusterNetwork;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
 use crate::status::{Cause, Status};
@@ -22,12 +23,6 @@ pub const PORTS: &str = "nodeports.rutter.dev";
 /// The label, with its value, of the IPAddresses that record cluster IPs.
 pub const ALLOCATOR_LABEL: (&str, &str) =
     ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
-/// The address of the Service `kubernetes`.
-const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
-/// The address of the Service `kube-system/kube-dns`, which a controller creates.
-const CLUSTER_DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
-/// The addresses that no other Service gets.
-const RESERVED: [Ipv4Addr; 3] = [KUBERNETES, CLUSTER_DNS, MEMBER_LOOPBACK];
 /// The range from which node ports are allocated.
 pub const NODE_PORTS: std::ops::Range<u16> = 30_000..32_768;
 /// The field that errors about an address name.
@@ -217,9 +212,11 @@ fn allocate_cluster_ip(
     random: fn() -> u64,
     drawn: &mut Vec<Key>,
 ) -> Result<(), Status> {
+    let network = ClusterNetwork::read(request.cluster);
+    let reserved = [network.api_address(), network.dns_address(), MEMBER_LOOPBACK];
     let name = match (request.namespace, request.name) {
-        ("default", "kubernetes") => Some(KUBERNETES),
-        ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
+        ("default", "kubernetes") => Some(network.api_address()),
+        ("kube-system", "kube-dns") => Some(network.dns_address()),
         _ => None,
     };
     if service_type(spec) == "ExternalName" {
@@ -241,13 +238,13 @@ fn allocate_cluster_ip(
     let address = match requested.as_str() {
         "None" => "None".to_owned(),
         "" => {
-            let address = free_address(request.cluster, random)?;
+            let address = free_address(request.cluster, &reserved, random)?;
             drawn.push(Key::new(ADDRESSES, "", &address));
             address
         }
         // A stored Service keeps its address, even if its ServiceCIDR is being deleted.
         text if request.old.is_some_and(|old| old["spec"]["clusterIP"] == text) => text.to_owned(),
-        text => requested_address(request, text, name)?.to_string(),
+        text => requested_address(request, text, name, &reserved)?.to_string(),
     };
     spec["clusterIP"] = address.as_str().into();
     spec["clusterIPs"] = json!([address]);
@@ -266,11 +263,12 @@ fn requested_address(
     request: &AdmissionRequest<'_>,
     text: &str,
     own: Option<Ipv4Addr>,
+    reserved: &[Ipv4Addr],
 ) -> Result<Ipv4Addr, Status> {
     let ranges = ready_ranges(request.cluster);
     let reason = match text.parse::<Ipv4Addr>() {
         Ok(address) if Some(address) == own => return Ok(address),
-        Ok(address) if RESERVED.contains(&address) => "provided IP is already allocated".to_owned(),
+        Ok(address) if reserved.contains(&address) => "provided IP is already allocated".to_owned(),
         Ok(address) if ranges.iter().any(|range| is_usable(*range, address)) => return Ok(address),
         _ => {
             let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
@@ -285,12 +283,16 @@ fn requested_address(
     Err(invalid(request.kind, request.name, vec![cause]))
 }
 
-fn free_address(cluster: &dyn ObjectReader, random: fn() -> u64) -> Result<String, Status> {
+fn free_address(
+    cluster: &dyn ObjectReader,
+    reserved: &[Ipv4Addr],
+    random: fn() -> u64,
+) -> Result<String, Status> {
     let drawn = random();
     let start = if injected(Bug::ClusterIpNotReserved) { 0 } else { drawn };
     let ranges = ready_ranges(cluster).into_iter();
     let mut free = ranges.flat_map(|range| free_addresses(cluster, range, start));
-    let address = free.find(|address| !RESERVED.contains(address)).ok_or_else(|| {
+    let address = free.find(|address| !reserved.contains(address)).ok_or_else(|| {
         Status::internal(
             "no ServiceCIDR has a free address; create another one, or delete unused Services",
         )

@@ -1,4 +1,5 @@
 //! The ranges from which cluster IPs are allocated: those of all ServiceCIDRs (KEP-1880).
+use crate::cluster_network::ClusterNetwork;
 use crate::kinds::conditions;
 use crate::typed::networking_v1::{IPAddress, ServiceCIDR};
 use core::net::Ipv4Addr;
@@ -7,10 +8,9 @@ use model::object::reader::ObjectReader;
 
 /// The name of the ServiceCIDR that every cluster has.
 pub const DEFAULT_NAME: &str = "kubernetes";
-/// The range of that ServiceCIDR.
-pub const DEFAULT_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 96, 0, 0), 16);
 /// Stands for the members' loopback address in the endpoints of the Service `kubernetes`. Nodes
-/// translate it. It is the last address of the default range, which no Service gets.
+/// translate it. No Service gets it. It is the same whatever the ranges are, because agents of
+/// all versions must know it.
 pub const MEMBER_LOOPBACK: Ipv4Addr = Ipv4Addr::new(10, 96, 255, 255);
 /// The label, with its value, of the EndpointSlices of the Service `kubernetes`.
 pub const MEMBERS_MANAGER: (&str, &str) =
@@ -45,7 +45,7 @@ pub(super) fn ready_ranges(cluster: &dyn ObjectReader) -> Vec<Ipv4Net> {
         }
         ipv4_range(ServiceCIDR::new(&cidr))
     });
-    is_missing.then_some(DEFAULT_RANGE).into_iter().chain(ready).collect()
+    is_missing.then(|| ClusterNetwork::read(cluster).services).into_iter().chain(ready).collect()
 }
 
 /// The free addresses of `range`, from a start that `random` chooses. The lowest addresses come

@@ -1,0 +1,29 @@
+//! Tells a node the link addresses of the members, so that it finds the cluster after those that it
+//! joined have been replaced or have moved.
+use bytes::Bytes;
+use consensus::Member;
+use link::error::LinkError;
+use link::message::{Feature, Features, ToNode};
+use tokio::sync::{Notify, mpsc};
+
+/// Sends each membership after the session's `Welcome`, until the session fails.
+pub(super) async fn send(
+    member: &Member,
+    features: &Features,
+    welcomed: &Notify,
+    outbox: &mpsc::Sender<Bytes>,
+) -> LinkError {
+    if !features.contains(Feature::Members) {
+        return std::future::pending().await;
+    }
+    welcomed.notified().await;
+    let mut members = Vec::new();
+    loop {
+        members = member.members_other_than(&members).await;
+        let links = members.iter().map(|entry| entry.info.link.clone()).collect();
+        let frame = serde_json::to_vec(&ToNode::Members { links }).expect("it has a JSON form");
+        if outbox.send(frame.into()).await.is_err() {
+            return LinkError::Closed("the node has disconnected".into());
+        }
+    }
+}

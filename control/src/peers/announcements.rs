@@ -1,0 +1,56 @@
+//! Where the other members have said that they are. An announcement counts while its session is
+//! open, and goes before the address in the membership, which needs a quorum to change.
+use consensus::MemberInfo;
+use link::peer::Peer;
+use link::session::Session;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The announcements for each member id, one for each session, the newest last.
+type Table = BTreeMap<u64, Vec<Arc<Announcement>>>;
+
+struct Announcement {
+    /// From the certificate. Members that join at the same time may claim the same id.
+    name: String,
+    address: String,
+}
+
+/// Clones share their state.
+#[derive(Clone, Default)]
+pub(super) struct Announcements(Arc<Mutex<Table>>);
+
+impl Announcements {
+    /// Records that the session's peer has the id `id` and is at `address`, until the session ends.
+    pub(super) fn insert(&self, id: u64, address: &str, session: Session) {
+        let Peer::Member(name) = session.peer().clone() else { return };
+        let new = Arc::new(Announcement { name, address: address.to_owned() });
+        self.lock().entry(id).or_default().push(new.clone());
+        let all = self.clone();
+        rt::spawn("announcement", async move {
+            session.closed().await;
+            all.lock().retain(|_, list| {
+                list.retain(|other| !Arc::ptr_eq(other, &new));
+                !list.is_empty()
+            });
+        });
+    }
+
+    pub(super) fn get(&self, member: &MemberInfo) -> Option<String> {
+        Some(
+            self.lock()
+                .get(&member.id)?
+                .iter()
+                .rfind(|one| one.name == member.name)?
+                .address
+                .clone(),
+        )
+    }
+
+    pub(super) fn all(&self) -> Vec<String> {
+        self.lock().values().filter_map(|list| Some(list.last()?.address.clone())).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,143 @@
+//! Chooses the node's address, and follows the machine's addresses through netlink. The node keeps
+//! its address for as long as the machine has it.
+use crate::limits::{ADDRESS_RETRY_MAX, ADDRESS_SETTLE};
+use futures::{FutureExt as _, StreamExt as _};
+use model::backoff::doubling;
+use node::agent::KnownMembers;
+use rtnetlink::MulticastGroup;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// The names of the addresses and links that agents create for pods.
+const OWN_LINKS: [&str; 2] = ["lo:", "rub"];
+/// The names of links whose addresses other machines cannot reach, unless a route says so.
+const LOCAL_LINKS: [&str; 4] = ["lo", "ru", "br-", "docker"];
+
+/// The addresses of the machine, each with the name of its link.
+pub(crate) struct Interfaces(Vec<(String, IpAddr)>);
+
+impl Interfaces {
+    pub(crate) fn read() -> Self {
+        // Without the list, the node keeps its address or has the loopback address.
+        let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|one| {
+            let address = one.address?;
+            let four = address.as_sockaddr_in().map(|four| IpAddr::V4(four.ip()));
+            let ip = four.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))?;
+            Some((one.interface_name, ip))
+        });
+        let is_link_local = |ip: &IpAddr| match ip {
+            IpAddr::V4(four) => four.is_link_local(),
+            IpAddr::V6(six) => six.is_unicast_link_local(),
+        };
+        Self(all.filter(|(_, ip)| !is_link_local(ip)).collect())
+    }
+
+    /// Whether the machine has `ip`, and a node can use it.
+    pub(crate) fn has(&self, ip: IpAddr) -> bool {
+        self.except(&OWN_LINKS).any(|own| own == ip)
+    }
+
+    /// Chooses by `source`, the address from which the machine reaches a member. IPv4 goes first,
+    /// because the pod network needs it. A loopback address comes last, because pods have their
+    /// own.
+    fn choose(&self, source: Option<IpAddr>) -> IpAddr {
+        let source = source.filter(|ip| !ip.is_loopback());
+        let others = || self.except(&LOCAL_LINKS).filter(|ip| !ip.is_loopback());
+        let four = source.into_iter().chain(others()).find(IpAddr::is_ipv4);
+        four.or(source).unwrap_or(LOCALHOST)
+    }
+
+    fn except(&self, links: &[&str]) -> impl Iterator<Item = IpAddr> {
+        let is_listed = |name: &str| links.iter().any(|prefix| name.starts_with(prefix));
+        self.0.iter().filter(move |(name, _)| !is_listed(name)).map(|(_, ip)| *ip)
+    }
+}
+
+/// The address of a node that starts.
+pub(crate) async fn detect(members: &KnownMembers) -> IpAddr {
+    let interfaces = Interfaces::read();
+    interfaces.choose(source(&interfaces, members).await)
+}
+
+/// Waits until the machine has lost `current` and reaches a member from another address, and
+/// returns that. A node with the loopback address takes any better one.
+pub(crate) async fn next(current: IpAddr, members: &KnownMembers) -> IpAddr {
+    let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
+    let (connection, _handle, mut changes) = match rtnetlink::new_multicast_connection(&groups) {
+        Ok(opened) => opened,
+        Err(error) => {
+            tracing::warn!(%error, "cannot watch addresses; restart the agent if the node moves");
+            return std::future::pending().await;
+        }
+    };
+    let listening = async {
+        connection.await;
+        std::future::pending().await
+    };
+    let checking = async {
+        let mut retries = 0_u32;
+        loop {
+            let interfaces = Interfaces::read();
+            let mut wait = ADDRESS_RETRY_MAX;
+            if current.is_loopback() || !interfaces.has(current) {
+                match source(&interfaces, members).await.map(|ip| interfaces.choose(Some(ip))) {
+                    Some(chosen) if chosen != current => return chosen,
+                    Some(_) => {}
+                    // A route follows its address, and causes no message here.
+                    None => wait = doubling(ADDRESS_SETTLE, retries, ADDRESS_RETRY_MAX),
+                }
+            }
+            // The timeout also covers messages that the kernel has dropped.
+            let has_changed = rt::timeout(wait, changes.next()).await.is_some();
+            retries = if has_changed { 0 } else { retries.saturating_add(1) };
+            rt::sleep(ADDRESS_SETTLE).await;
+            while let Some(Some(_)) = changes.next().now_or_never() {}
+        }
+    };
+    rt::race(listening, checking).await
+}
+
+/// The address from which the machine reaches the first member to which it has a route.
+async fn source(interfaces: &Interfaces, members: &KnownMembers) -> Option<IpAddr> {
+    let from = |to: SocketAddr| {
+        let any: IpAddr =
+            if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip()).filter(|ip| ip.is_loopback() || interfaces.has(*ip))
+    };
+    for member in members.addresses() {
+        // The agent reports an unknown name when it connects.
+        let found = tokio::net::lookup_host(&member).await;
+        if let Some(source) = found.into_iter().flatten().find_map(from) {
+            return Some(source);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_route_to_a_member_decides_unless_it_is_local_or_ipv4_is_available() {
+        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let machine = |links: &[(&str, &str)]| {
+            Interfaces(links.iter().map(|(name, text)| ((*name).to_owned(), ip(text))).collect())
+        };
+        let six = [("lo", "127.0.0.1"), ("rub1", "10.244.0.1"), ("eth0", "2001:db8::7")];
+        let both = [("docker0", "172.17.0.1"), ("eth0", "192.0.2.7"), ("eth1", "198.51.100.7")];
+
+        for (links, source, expected) in [
+            (&six, "2001:db8::7", "2001:db8::7"),
+            (&six, "127.0.0.1", "127.0.0.1"),
+            (&both, "198.51.100.7", "198.51.100.7"),
+            (&both, "2001:db8::7", "192.0.2.7"),
+            (&both, "127.0.0.1", "192.0.2.7"),
+        ] {
+            assert_eq!(machine(links).choose(Some(ip(source))), ip(expected), "{source}");
+        }
+        assert!(!machine(&six).has(ip("10.244.0.1")), "it belongs to the pod network");
+    }
+}

@@ -1,0 +1,72 @@
+//! Serves the kubelet port at the node's address, and moves it when that address changes.
+use crate::meter::HostMeter;
+use crate::metrics::{Metrics, Source};
+use crate::{address, kubelet_port};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use node::agent::machine::Machine;
+use node::agent::{KnownMembers, NodeAddress, NodeIdentity};
+use node::runtime::Runtime;
+use std::future::pending;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc::{self, UnboundedReceiver};
+
+pub(super) struct Served {
+    pub(super) port: Arc<kubelet_port::Server>,
+    pub(super) moves: UnboundedReceiver<NodeAddress>,
+    /// Accepts connections and sends the moves. It never ends.
+    pub(super) running: BoxFuture<'static, ()>,
+}
+
+/// Opens the port, and sets it in `machine`. With `--node-ip`, the address never changes.
+pub(super) async fn serve(
+    (node_ip, wanted_port): (Option<IpAddr>, Option<u16>),
+    dir: &Path,
+    identity: &NodeIdentity,
+    members: &KnownMembers,
+    machine: &mut Machine,
+    runtime: &Arc<dyn Runtime>,
+    meter: &Arc<HostMeter>,
+) -> Served {
+    let port = Arc::new(kubelet_port::Server::new(Metrics::new(Source {
+        node: identity.node.clone(),
+        machine: machine.clone(),
+        runtime: runtime.clone(),
+        meter: meter.clone(),
+        dir: dir.to_owned(),
+    })));
+    let mut listener = kubelet_port::listen(&machine.ip, wanted_port).await;
+    machine.kubelet_port = port_number(listener.as_ref());
+
+    let (sender, moves) = mpsc::unbounded_channel();
+    let (server, members, authority) = (port.clone(), members.clone(), identity.authority.clone());
+    let is_fixed = node_ip.is_some();
+    let mut ip = machine.ip.parse().expect("the machine has an IP address");
+    let running = async move {
+        loop {
+            let serving = async {
+                if let Some(listener) = listener {
+                    server.clone().run(listener, authority.clone()).await;
+                }
+                pending().await
+            };
+            let moving = async {
+                if is_fixed { pending().await } else { address::next(ip, &members).await }
+            };
+            ip = rt::race(serving, moving).await;
+
+            listener = kubelet_port::listen(&ip.to_string(), wanted_port).await;
+            let kubelet_port = port_number(listener.as_ref());
+            // The agent runs for as long as this future.
+            let _ = sender.send(NodeAddress { ip: ip.to_string(), kubelet_port });
+        }
+    };
+    Served { port, moves, running: running.boxed() }
+}
+
+fn port_number(listener: Option<&TcpListener>) -> u16 {
+    listener.and_then(|listener| listener.local_addr().ok()).map_or(0, |address| address.port())
+}

@@ -1,0 +1,53 @@
+//! Passes a new address of the machine to the running agent.
+use link::session::Session;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+/// Where other machines reach the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddress {
+    pub ip: String,
+    /// The open kubelet port at that address, or 0.
+    pub kubelet_port: u16,
+}
+
+/// The machine's address, and the session that was opened from it.
+pub(super) struct CurrentAddress(Mutex<(String, Option<Session>)>);
+
+impl CurrentAddress {
+    pub(super) fn new(ip: String) -> Self {
+        Self(Mutex::new((ip, None)))
+    }
+
+    /// Returns the address. The session is closed when the address changes, because the leader
+    /// signs the certificate of the kubelet port only for the address from which a session began.
+    pub(super) fn for_session(&self, session: &Session) -> String {
+        let mut current = self.lock();
+        current.1 = Some(session.clone());
+        current.0.clone()
+    }
+
+    /// Applies each change. Runs forever.
+    pub(super) async fn follow(
+        &self,
+        changes: Option<UnboundedReceiver<NodeAddress>>,
+        on_move: impl Fn(NodeAddress),
+    ) {
+        if let Some(mut changes) = changes {
+            while let Some(address) = changes.recv().await {
+                let (old, session) =
+                    std::mem::replace(&mut *self.lock(), (address.ip.clone(), None));
+                tracing::info!(old, new = address.ip, "the node's address has changed");
+                on_move(address);
+                if let Some(session) = session {
+                    session.close("the node's address has changed");
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (String, Option<Session>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

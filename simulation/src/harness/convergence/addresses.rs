@@ -1,0 +1,94 @@
+//! Checks that the membership, the InternalIPs and the routes have the machines' real addresses,
+//! and that pods, Services and DNS use the cluster's ranges and domain.
+use super::routes::range_and_address;
+use crate::faults::FaultTarget as _;
+use crate::harness::Harness;
+use api::cluster_network::ClusterNetwork;
+use consensus::MembershipEntry;
+use node::network::address::Cidr;
+use std::collections::BTreeMap;
+use store::view::View;
+
+/// The endpoints of the Service `kubernetes` are compared with the membership elsewhere.
+pub(super) fn check_membership(harness: &Harness, all: &[MembershipEntry]) -> Result<(), String> {
+    for real in harness.members().into_iter().map(|member| harness.info(member)) {
+        if !all.iter().any(|entry| (&entry.info.link, &entry.info.api) == (&real.link, &real.api)) {
+            return Err(format!("the membership lacks the addresses of {real:?}: {all:?}"));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check(harness: &Harness, view: &View) -> Result<(), String> {
+    let network = ClusterNetwork::read(view);
+    harness.scenario.network().check_against(&network)?;
+    let mut real = BTreeMap::new();
+    for (agent, host) in harness.hosts.iter() {
+        let (name, ip) = (harness.node_name(*agent), harness.node_ip(*agent));
+        if !harness.is_powered(*agent) {
+            continue;
+        }
+        if host.routes.last().is_some_and(|routes| routes.address != ip.parse().ok()) {
+            return Err(format!("the routes of node {name} do not start at its address {ip}"));
+        }
+        if host.names.last().is_some_and(|names| names.domain != network.domain) {
+            return Err(format!("node {name} does not serve the domain {}", network.domain));
+        }
+        real.insert(name, ip);
+    }
+    check_internal_ips(view, &real)?;
+    // A backup may have ranges that its users have chosen.
+    if harness.scenario.from.is_none() { check_ranges(view, &network) } else { Ok(()) }
+}
+
+/// `real` has the address of each node's machine.
+fn check_internal_ips(view: &View, real: &BTreeMap<String, String>) -> Result<(), String> {
+    for node in view.list("nodes", None) {
+        let (name, reported) = (&*node.key.name, range_and_address(&node.value()).1);
+        if let Some(ip) = real.get(name).filter(|ip| **ip != reported) {
+            return Err(format!("node {name} has the InternalIP {reported}, but is at {ip}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_ranges(view: &View, network: &ClusterNetwork) -> Result<(), String> {
+    for node in view.list("nodes", None) {
+        let range = range_and_address(&node.value()).0;
+        if !Cidr::parse(&range).is_ok_and(|one| network.pod_addresses().contains(&one.gateway())) {
+            return Err(format!("{} has the podCIDR {range:?}, outside the pod range", node.key));
+        }
+    }
+    for address in view.list("ipaddresses.networking.k8s.io", None).map(|one| &one.key.name) {
+        if !address.parse().is_ok_and(|ip| Cidr::from(network.services).holds(ip)) {
+            return Err(format!("the cluster IP {address} is outside the Service range"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::api_example::LogBuilder;
+    use api::cluster_network::NetworkChoice;
+    use serde_json::json;
+
+    #[test]
+    fn an_outdated_internal_ip_and_a_foreign_range_are_found() {
+        let node = json!({
+            "metadata": {"name": "n1"},
+            "spec": {"podCIDR": "10.244.0.0/24"},
+            "status": {"addresses": [{"type": "InternalIP", "address": "10.0.1.2"}]},
+        });
+        let evidence = LogBuilder::default().put("s", "nodes", node).build();
+        let view = evidence.members.reference.at(u64::MAX);
+        let at = |ip: &str| BTreeMap::from([("n1".to_owned(), ip.to_owned())]);
+        assert_eq!(check_internal_ips(&view, &at("10.0.1.2")), Ok(()));
+        assert!(check_internal_ips(&view, &at("10.1.1.2")).is_err());
+
+        let chosen = NetworkChoice { pods: "10.42.0.0/16".parse().ok(), ..Default::default() };
+        assert_eq!(check_ranges(&view, &NetworkChoice::default().into()), Ok(()));
+        assert!(check_ranges(&view, &chosen.into()).is_err());
+    }
+}

@@ -1,0 +1,134 @@
+//! The present addresses of the machines, and the operator who names them with `--join` to the
+//! processes that cannot find a member otherwise.
+use super::Harness;
+use super::addresses::{api, info, link};
+use crate::adapters::state_file::SimulatedStateFile;
+use crate::faults::{AGENTS, FaultTarget as _};
+use crate::world::trace::Node;
+use consensus::MemberInfo;
+use control::config::AddressSettings;
+use node::agent::{KnownMembers, NodeAddress};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+
+/// The counter of the agents that the operator has restarted because they knew no member.
+const AGENTS_REDIRECTED: &str = "agents given --join";
+/// The second byte of a machine's address stays below the Service range.
+const NETWORKS: u64 = 90;
+
+#[derive(Default)]
+pub(super) struct Migrations {
+    /// How often each machine has moved.
+    moves: BTreeMap<Node, u64>,
+    agents: BTreeMap<Node, AgentAddresses>,
+}
+
+#[derive(Default)]
+struct AgentAddresses {
+    /// The members that the agent was given.
+    configured: Vec<String>,
+    /// Holds the members that it has learned.
+    file: SimulatedStateFile,
+    /// Tells the running agent of a new address.
+    moves: Option<UnboundedSender<NodeAddress>>,
+}
+
+impl Harness {
+    fn moves(&self, node: Node) -> u64 {
+        self.lock().migrations.moves.get(&node).copied().unwrap_or(0)
+    }
+
+    /// The member with its present addresses. Clients keep using its first API address, as if that
+    /// were a name.
+    pub(crate) fn info(&self, member: Node) -> MemberInfo {
+        let network = format!("10.{}.", self.moves(member) % NETWORKS);
+        let moved = |address: String| address.replacen("10.0.", &network, 1);
+        MemberInfo {
+            id: self.member_id(member),
+            link: moved(link(member)),
+            api: moved(api(member).to_string()),
+            ..info(member)
+        }
+    }
+
+    /// The present link addresses of the members.
+    pub(super) fn links(&self) -> Vec<String> {
+        self.members().into_iter().map(|member| self.info(member).link).collect()
+    }
+
+    /// The present address of an agent's machine. A reinstalled machine has a new one too.
+    pub(super) fn node_ip(&self, agent: Node) -> String {
+        let number = agent.0 - AGENTS;
+        let changes = u64::from(self.hosts[&agent].machine.installs()) + self.moves(agent);
+        format!("10.{}.{}.{}", changes % NETWORKS, 1 + number / 250, 1 + number % 250)
+    }
+
+    pub(super) fn move_machine(&self, node: Node) {
+        *self.lock().migrations.moves.entry(node).or_insert(0) += 1;
+        if self.hosts.contains_key(&node) {
+            self.migrate(node);
+            let address = NodeAddress { ip: self.node_ip(node), kubelet_port: 0 };
+            let moves = self.lock().migrations.agents.get(&node).and_then(|one| one.moves.clone());
+            // An agent that is down finds the address at its start.
+            let _ = moves.map(|moves| moves.send(address));
+        }
+    }
+
+    /// The flags of a member. It gets `--join` only if no member is at its first address.
+    pub(super) fn address_settings(&self) -> AddressSettings {
+        let has_stayed = |node: Node| node.0 <= self.scenario.size.members && self.moves(node) == 0;
+        let is_known = self.members().into_iter().any(has_stayed);
+        let hints = if is_known { Vec::new() } else { self.links() };
+        AddressSettings { hints, network: self.scenario.network(), ..AddressSettings::default() }
+    }
+
+    /// The changes of the machine's address from now on, for an agent that starts.
+    pub(super) fn follow_moves(&self, agent: Node) -> UnboundedReceiver<NodeAddress> {
+        let (sender, moves) = mpsc::unbounded_channel();
+        self.lock().migrations.agents.entry(agent).or_default().moves = Some(sender);
+        moves
+    }
+
+    /// The members that an agent knows at its start. It joins with all that exist then.
+    pub(super) async fn known_members(&self, agent: Node) -> KnownMembers {
+        let links = self.links();
+        let (configured, file) = {
+            let mut state = self.lock();
+            let own = state.migrations.agents.entry(agent).or_default();
+            if own.configured.is_empty() {
+                own.configured = links;
+            }
+            (own.configured.clone(), own.file.clone())
+        };
+        KnownMembers::load(configured, Arc::new(file)).await
+    }
+
+    pub(super) fn forget_members(&self, agent: Node) {
+        self.lock().migrations.agents.remove(&agent);
+    }
+
+    /// Restarts the agents that have the present address of no member on their disk.
+    pub(super) fn redirect_lost_agents(&self) {
+        let links = self.links();
+        let is_lost = |own: &AgentAddresses| {
+            let saved = || String::from_utf8(own.file.lock().content.clone()?).ok();
+            let is_saved = |link: &String| saved().is_some_and(|saved| saved.contains(link));
+            !links.iter().any(|link| own.configured.contains(link) || is_saved(link))
+        };
+        let lost: Vec<Node> = {
+            let state = self.lock();
+            let agents = state.migrations.agents.iter();
+            let running = agents.filter(|(agent, _)| state.running.contains_key(agent));
+            running.filter(|(_, own)| is_lost(own)).map(|(agent, _)| *agent).collect()
+        };
+        for agent in lost {
+            self.kill(agent, false);
+            let mut state = self.lock();
+            *state.outcomes.entry(AGENTS_REDIRECTED).or_insert(0) += 1;
+            state.migrations.agents.entry(agent).or_default().configured.clone_from(&links);
+            drop(state);
+            self.start(agent);
+        }
+    }
+}
