@@ -64,7 +64,9 @@ impl Keeper {
             let result = match followed {
                 Ok(public) => {
                     monitor.clear_problem(PROBLEM);
-                    self.record(public).await
+                    self.record(public).await.inspect_err(|error| {
+                        tracing::debug!(%error, "cannot record this member's authority, will retry");
+                    })
                 }
                 Err(error) => {
                     let remedy = "check its directory and disk; if it lacks a key, replace it with \

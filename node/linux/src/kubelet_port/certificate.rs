@@ -4,9 +4,11 @@ use super::leader::Leader;
 use crate::limits::{KUBELET_CERTIFICATE_AGE, KUBELET_CERTIFICATE_PAUSE};
 use link::authority::Key;
 use link::message::{PortRequest, PortResponse};
+use model::revision::Millis;
 use std::error::Error;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -23,20 +25,32 @@ struct Issued {
     authority: String,
     acceptor: Option<TlsAcceptor>,
     renew_at: rt::Instant,
+    /// The wall clock at the last request. A certificate from before a jump may not be valid now.
+    requested: Millis,
 }
 
 impl ServingCertificate {
     pub(super) fn new(authority: String) -> Self {
-        Self { state: Mutex::new(Issued { authority, acceptor: None, renew_at: rt::now() }) }
+        Self {
+            state: Mutex::new(Issued {
+                authority,
+                acceptor: None,
+                renew_at: rt::now(),
+                requested: rt::wall(),
+            }),
+        }
     }
 
     /// Returns `None` until the leader has signed a first certificate.
     pub(super) async fn acceptor(&self, leader: &Leader, address: IpAddr) -> Option<TlsAcceptor> {
         let mut state = self.state.lock().await;
         if let Some(authority) = leader.authority().filter(|new| *new != state.authority) {
-            *state = Issued { authority, acceptor: None, renew_at: rt::now() };
+            *state =
+                Issued { authority, acceptor: None, renew_at: rt::now(), requested: rt::wall() };
         }
-        if state.renew_at <= rt::now() {
+        let jump = Duration::from_millis(rt::wall().0.abs_diff(state.requested.0));
+        if state.renew_at <= rt::now() || jump > KUBELET_CERTIFICATE_AGE {
+            state.requested = rt::wall();
             let pause = match Self::request(leader, &state.authority, address).await {
                 Ok(config) => {
                     state.acceptor = Some(Arc::new(config).into());
