@@ -142,6 +142,8 @@ pub async fn renew_token_secrets(server: &ApiServer) -> Result<(), Status> {
     let state = server.state();
     let signer = state.keys.get().signer.clone();
     let is_outdated = |secret: &&Arc<Object>| {
+        // The request for a Secret that cannot be decrypted fails, and is repeated later.
+        let Ok(secret) = state.config.keys.open(secret) else { return true };
         let secret = secret.value();
         let token = Secret::new(&secret).data().get("token").unwrap_or_default();
         STANDARD.decode(token).is_ok_and(|token| !token.starts_with(signer.header().as_bytes()))

@@ -65,7 +65,7 @@ impl Keeper {
                 Ok(public) => {
                     monitor.clear_problem(PROBLEM);
                     self.record(public).await.inspect_err(|error| {
-                        tracing::debug!(%error, "cannot record this member's authority, will retry");
+                        tracing::debug!(%error, "cannot record the authority, will retry");
                     })
                 }
                 Err(error) => {
