@@ -244,7 +244,8 @@ impl Sizes {
 impl Usage {
     fn written_lately(&self, now: Millis, limits: &WriteLimits) -> u64 {
         let Some(daily) = limits.namespace_daily_bytes else { return 0 };
-        let elapsed_ms = u128::from(now.0.saturating_sub(self.written_at.0));
+        // If the log's time was set back, the bytes would otherwise count until it has caught up.
+        let elapsed_ms = u128::from(now.0.abs_diff(self.written_at.0));
         let expired = u64::try_from(elapsed_ms * u128::from(daily) / DAY_MS).unwrap_or(u64::MAX);
         self.written.saturating_sub(expired)
     }

@@ -89,7 +89,8 @@ fn problems(member: &Member) -> Vec<(&'static str, String, &'static str)> {
         problems.push((
             "clock-wrong",
             format!(
-                "this member's clock is wrong: it shows {wall}, but the cluster's time is {now}"
+                "this member's clock is wrong, or was just set: it shows {wall}, but the cluster's \
+                 time is {now}"
             ),
             "set the machine's clock, and check its NTP service",
         ));

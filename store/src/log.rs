@@ -437,6 +437,14 @@ impl Retention {
             files.extend(fetched_before(end));
         }
 
+        // A time from before the log's time was set back would keep all later files too.
+        let now = log_index.time().0;
+        let mut later = now;
+        for (_, time) in files.iter_mut().rev() {
+            later = if *time > now { later } else { *time };
+            *time = later;
+        }
+
         let all = log_index.fetched.iter().map(|fetched| &fetched.file).chain(&log_index.segments);
         let mut left: u64 = all.map(|file| file.bytes).sum();
         let mut start = first;

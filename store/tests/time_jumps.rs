@@ -1,4 +1,4 @@
-//! Reads by time in a log whose time has jumped.
+//! Reads by time, and retention by age, in a log whose time has jumped.
 use model::cluster::{self, Format};
 use model::command::Entry;
 use model::record;
@@ -9,7 +9,7 @@ use store::apply::apply;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
 use store::log::frame::{Frame, Kind};
-use store::log::{Log, Options};
+use store::log::{Log, Options, Retention};
 use store::state::State;
 use store::testing::command;
 use store::time_jumps::{TimeJump, TimeJumps};
@@ -61,4 +61,17 @@ fn a_time_that_was_ahead_hides_no_later_entries() {
 fn a_time_that_was_behind_hides_no_earlier_entries() {
     let times = [(500, false), (600, false), (10, true), (20, false), (700, true), (800, false)];
     assert_eq!(indexes(&history(&times), [550, 15, 650, 700, 600, 900]), [1, 3, 2, 5, 2, 6]);
+}
+
+#[test]
+fn a_segment_from_a_time_that_was_ahead_expires_with_the_next() {
+    let options = Options { segment_bytes: 4_096, ..Options::default() };
+    let log = Log::open(Arc::new(MemoryDisk::default()), options).expect("opens");
+    for (index, time) in (0..).zip([10, 900, 910, 20, 30, 40, 50, 60]) {
+        let (kind, time, payload) = (Kind::Normal, Millis(time), vec![0; 5_000].into());
+        let frame = Frame { index, term: 1, leader: 1, time, kind, flags: 0, payload };
+        log.append(&[frame]).and_then(|()| log.flush()).expect("appends");
+    }
+    let retention = Retention { needed_from: u64::MAX, bytes_max: None, since: Some(Millis(35)) };
+    assert_eq!(log.surplus(&retention).map(|(first, _)| first), Some(5));
 }

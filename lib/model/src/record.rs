@@ -1,32 +1,14 @@
 //! The binary format of a log entry. A record's first byte is its version. Every existing log must
 //! remain readable, and one log may hold all versions in any order.
+mod error;
 mod v1;
 mod v2;
 
 use crate::cluster::Format;
 use crate::command::Entry;
 use bytes::Bytes;
+pub use error::RecordError;
 pub use v1::{command_size, decode_facet, encode_facet, facet_size, write_size};
-
-/// Why a record cannot be encoded or decoded.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
-    /// Even the version byte is missing.
-    #[error("the record is empty")]
-    Empty,
-    /// Written by a later Rutter.
-    #[error(
-        "the record needs a version of Rutter that reads format {0}, and this program reads only \
-         earlier formats: run the version that the other members run"
-    )]
-    Version(u8),
-    /// The entry holds something that the requested format cannot express.
-    #[error("this needs the cluster's format {0}: run `rutter member upgrade`")]
-    NeedsFormat(Format),
-    /// The bytes are invalid or too many.
-    #[error("the record is damaged: {0}")]
-    Damaged(String),
-}
 
 /// Encodes an entry for a cluster that has `format`. Format 1 drops `Command::read_index`.
 ///

@@ -1,7 +1,6 @@
 //! Objects with timers that exist while the clocks are wrong, and are observed afterwards.
 use super::worker::WorkloadClient;
 use crate::harness::Harness;
-use crate::harness::api_client::ApiRequest;
 use crate::run::until;
 use api::typed::batch_v1::CronJob;
 use api::typed::core_v1::Secret;
@@ -93,17 +92,11 @@ async fn probe_runs(harness: &Harness) -> bool {
 async fn service_account_token_works(worker: &mut WorkloadClient) -> bool {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/serviceaccounts/default/token");
     let issued = answer(worker, "POST", &path, json!({"spec": {}})).await;
-    let Some(token) = issued["status"]["token"].as_str() else { return false };
-    for _ in 0..ATTEMPTS {
-        // Another member checks it.
-        worker.client.turn();
-        let (method, path, token) = ("GET".into(), "/api".into(), token.into());
-        let request = ApiRequest { method, path, token, ..ApiRequest::default() };
-        if let Some((code, _)) = worker.send(request).await {
-            return code == 200;
-        }
-    }
-    false
+    // Another member checks it.
+    worker.client.turn();
+    let review = json!({"spec": {"token": issued["status"]["token"]}});
+    let reviews = "/apis/authentication.k8s.io/v1/tokenreviews";
+    answer(worker, "POST", reviews, review).await["status"]["authenticated"] == true
 }
 
 /// The token cleaner deletes a new token at once if the log's time is ahead.

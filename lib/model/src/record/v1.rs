@@ -3,7 +3,7 @@
 //! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`.
 //! Decoding validates the archive before use. The structs borrow from the commands, so encoding
 //! copies a text once.
-use super::RecordError;
+use super::error::RecordError;
 use crate::cluster::Format;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;
