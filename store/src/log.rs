@@ -437,12 +437,15 @@ impl Retention {
             files.extend(fetched_before(end));
         }
 
-        // A time from before the log's time was set back would keep all later files too.
-        let now = log_index.time().0;
-        let mut later = now;
-        for (_, time) in files.iter_mut().rev() {
-            later = if *time > now { later } else { *time };
-            *time = later;
+        // A file from a time that was set back would keep all later files, so it ages with the
+        // next. `since` is later than `now` while the entry that sets the time back is not applied.
+        let now = log_index.time();
+        if self.since.is_some_and(|since| since <= now) {
+            let mut later = u64::MAX;
+            for (_, time) in files.iter_mut().rev() {
+                later = if *time > now.0 { later } else { *time };
+                *time = later;
+            }
         }
 
         let all = log_index.fetched.iter().map(|fetched| &fetched.file).chain(&log_index.segments);
