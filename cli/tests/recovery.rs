@@ -250,6 +250,51 @@ fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
 }
 
 #[test]
+fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
+    let mut members = Members::new(21_350, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    let create = ["create", "secret", "generic", "s", "--from-literal=password=abc"];
+    assert!(members.try_kubectl("m1", &create, "").status.success());
+    let backup = follow(dir);
+    let keys = || std::fs::read(dir.join("backup/keys.json")).ok();
+    eventually("the backup has keys", keys);
+
+    members.rutter("m1", &["secrets", "rotate"]);
+    members.rutter("m1", &["secrets", "forget"]);
+    let old_config = std::fs::read(members.config("m1")).ok();
+    members.rutter("m1", &["authority", "rotate"]);
+    eventually("the kubeconfig is of the new authority", || {
+        (std::fs::read(members.config("m1")).ok() != old_config).then_some(())
+    });
+    refuses(dir, "backup --dir m1 --to second", "is being rotated", &["second"]);
+    members.rutter("m1", &["authority", "finish"]);
+    let key = std::fs::read(dir.join("m1/authority.key")).ok();
+    eventually("the member hands out the new key", || {
+        run(dir, "backup --dir m1 --to second", "").ok()
+    });
+    // The keys are stored before the entries of this write.
+    assert_eq!(members.create("m1", "last", 1, 10).len(), 1);
+    let (revision, _) = members.agree("m1", 1);
+    eventually("the backup has the last write", || {
+        let printed = std::fs::read_to_string(dir.join("backup.out")).ok()?;
+        let last: Value = serde_json::from_str(printed.lines().last()?).ok()?;
+        (last["revision"].as_u64()? >= revision).then_some(())
+    });
+    drop(backup);
+    members.stop("m1", true);
+
+    json(dir, "recover --from backup --to m2 --name m2 --yes");
+    assert_eq!(std::fs::read(dir.join("m2/authority.key")).ok(), key);
+    let file =
+        |member: &str| std::fs::read(dir.join(member).join("encryption.yaml")).expect("reads");
+    assert_eq!(file("m2"), file("m1"), "the forgotten key is not in the backup");
+    members.begin("m2", &[]);
+    let read = ["get", "secret", "s", "-o", "jsonpath={.data.password}"];
+    assert_eq!(text(&members.try_kubectl("m2", &read, "").stdout), "YWJj");
+}
+
+#[test]
 fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     let mut cluster = Cluster::start(21_340, &["--runtime", "process"]);
     let dir = &cluster.dir.path().to_owned();

@@ -189,6 +189,8 @@ pub const FLOOR_REVISIONS_A_SECOND: u64 = 100_000;
 pub const FORMER_MEMBER_PAUSES: (Duration, Duration) =
     (Duration::from_secs(1), Duration::from_secs(60));
 pub const FORMER_MEMBERS_TOLD_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The attempts after which a recovered member has surely recorded its own address.
+pub const FORMER_MEMBER_ROUNDS_MIN: u32 = 6;
 
 /// Keys of controllers that wait for admission webhooks or policies: in all, and in one namespace.
 /// Further keys are decided again after a growing pause.

@@ -213,7 +213,9 @@ impl Client {
             410 => {
                 Setback::Refused(Failure::new(format!("the backup would have a gap: {what}"), anew))
             }
-            401 | 403 => Setback::Refused(Failure::new(what, "use an administrator's kubeconfig")),
+            // After a rotation of the authority, the kubeconfig gets a new certificate.
+            401 => Setback::Unavailable(Failure::new(what, "use a kubeconfig that is still valid")),
+            403 => Setback::Refused(Failure::new(what, "use an administrator's kubeconfig")),
             404 => Setback::Refused(Failure::new(what, "upgrade the members")),
             _ => Setback::Unavailable(Failure::new(what, "see `rutter status`")),
         })

@@ -166,6 +166,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         nodes = cloud::add_machines(&dir, &target, up.nodes).await?;
     } else {
         for number in 1..=up.nodes {
+            await_free_name(&dir, &target, &format!("n{number}")).await;
             let token = operator::token(&target, "node").await?;
             children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
         }
@@ -295,6 +296,22 @@ fn node_flags(up: &Up) -> Vec<String> {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);
     }
     arguments
+}
+
+/// A node without an identity cannot join while its Node is Ready. That lasts some seconds after a
+/// backup was recovered into an empty directory.
+async fn await_free_name(dir: &Path, target: &ApiClient, name: &str) {
+    let (started, path) = (rt::now(), format!("/api/v1/nodes/{name}"));
+    let has_identity = dir.join("nodes").join(name).join("agent.json").exists();
+    while !has_identity && rt::now().since(started) < READY_WAIT {
+        // If the request fails, the node reports why it cannot join.
+        let Ok(mut connection) = target.connect().await else { return };
+        let Ok(node) = connection.json(hyper::Method::GET, &path, None).await else { return };
+        if !api::kinds::conditions::is_true(&node, "Ready") {
+            return;
+        }
+        rt::sleep(POLL).await;
+    }
 }
 
 /// Waits until all nodes are Ready. Fails as soon as a child exits.

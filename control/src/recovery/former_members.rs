@@ -2,7 +2,9 @@
 //! majority, and serve the clients and nodes that do not know the recovered cluster. They learn it
 //! by themselves only if that has one of the old addresses.
 use super::{FORMER_MEMBERS, FormerMembers};
-use crate::limits::{FORMER_MEMBER_PAUSES, FORMER_MEMBERS_TOLD_FOR, REQUEST_TIMEOUT};
+use crate::limits::{
+    FORMER_MEMBER_PAUSES, FORMER_MEMBER_ROUNDS_MIN, FORMER_MEMBERS_TOLD_FOR, REQUEST_TIMEOUT,
+};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::peers::Peers;
 use consensus::Member;
@@ -30,14 +32,22 @@ pub(crate) async fn tell(member: Member, peers: Peers) {
     let request = MemberRequest::Recovered { generation };
 
     for round in 0.. {
+        // A member may still record another address than the one that it has inherited.
         let members = member.members();
-        links.retain(|link| members.iter().all(|entry| entry.info.link != *link));
-        if links.is_empty() || rt::wall().since(Millis(time)) > FORMER_MEMBERS_TOLD_FOR {
+        let is_in_use = |link: &String| members.iter().any(|entry| entry.info.link == *link);
+        let (in_use, others): (Vec<String>, Vec<String>) = links.into_iter().partition(is_in_use);
+        let is_done = others.is_empty() && round >= FORMER_MEMBER_ROUNDS_MIN;
+        if is_done || rt::wall().since(Millis(time)) > FORMER_MEMBERS_TOLD_FOR {
             return;
         }
-        let asked = links.iter().map(|link| peers.ask(link, &request, REQUEST_TIMEOUT));
-        let mut answers = join_all(asked).await.into_iter();
-        links.retain(|_| !matches!(answers.next(), Some(Ok(MemberResponse::Status(_)))));
+        let asked = others.iter().map(|link| peers.ask(link, &request, REQUEST_TIMEOUT));
+        let answers = join_all(asked).await;
+        links = in_use;
+        for (link, answer) in others.into_iter().zip(answers) {
+            if !matches!(answer, Ok(MemberResponse::Status(_))) {
+                links.push(link);
+            }
+        }
         rt::sleep(doubling(FORMER_MEMBER_PAUSES.0, round, FORMER_MEMBER_PAUSES.1)).await;
     }
 }

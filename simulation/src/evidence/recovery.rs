@@ -27,7 +27,8 @@ impl Evidence {
             .filter(|event| event.revision.0 > floor)
             .map(|event| event.object.uid.to_string())
             .collect();
-        self.lives.retain(|life| new_uids.contains(&life.uid));
+        // `node_termination` needs to know every pod that deserved its eviction.
+        self.lives.retain(|life| life.is_hog || new_uids.contains(&life.uid));
         self.volume_uses.clear();
         self.mounts.clear();
         self.recovery = Some(recovery);
