@@ -1,10 +1,9 @@
 //! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots
 //! and retention.
 use crate::limits::{
-    CHECKPOINT_INTERVAL, ELECTION_TIMEOUT_MIN, ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE,
+    NAMESPACE_BYTES, NAMESPACE_DAILY_BYTES, STATE_BYTES, CHECKPOINT_INTERVAL, ELECTION_TIMEOUT_MIN, ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE,
     RETENTION_BYTES, RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES, VERIFY_INTERVAL,
 };
-use crate::write_limits::WriteLimits;
 use model::cluster::Format;
 use model::injected_bugs::{self, Bug};
 use std::time::Duration;
@@ -24,6 +23,27 @@ pub struct RetentionPolicy {
 impl Default for RetentionPolicy {
     fn default() -> Self {
         Self { age: Some(RETENTION_AGE), bytes: Some(RETENTION_BYTES), every: RETENTION_INTERVAL }
+    }
+}
+
+/// Limits of what the cluster stores. `None` is unlimited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteLimits {
+    /// Bytes of all objects.
+    pub state_bytes: Option<u64>,
+    /// Bytes of the objects of one namespace.
+    pub namespace_bytes: Option<u64>,
+    /// Bytes of object versions that one namespace may write at once, and again on each day.
+    pub namespace_daily_bytes: Option<u64>,
+}
+
+impl Default for WriteLimits {
+    fn default() -> Self {
+        Self {
+            state_bytes: Some(STATE_BYTES),
+            namespace_bytes: Some(NAMESPACE_BYTES),
+            namespace_daily_bytes: Some(NAMESPACE_DAILY_BYTES),
+        }
     }
 }
 

@@ -5,7 +5,6 @@
 #![warn(missing_docs)]
 mod backup;
 mod config;
-mod disk_space;
 mod divergence;
 mod history;
 mod limits;
@@ -18,14 +17,12 @@ mod retention;
 mod rpc;
 mod snapshot;
 mod state;
-mod storage_metrics;
 mod submit;
-mod write_limits;
 
 pub use backup::export::ExportError;
 pub use backup::import::import_log;
 pub use backup::log::{AppendError, BackupLog};
-pub use config::{RetentionPolicy, Tuning};
+pub use config::{RetentionPolicy, Tuning, WriteLimits};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};
 pub use limits::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN};
@@ -44,4 +41,3 @@ pub use snapshot::LogEnd;
 pub use snapshot::checkpoint::{Checkpoint, CheckpointStore};
 pub use state::{Health, Leadership};
 pub use submit::SubmitError;
-pub use write_limits::WriteLimits;

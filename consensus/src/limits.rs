@@ -104,12 +104,12 @@ pub(crate) const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) const VERIFY_ROUND_BYTES: u64 = 32 * 1024 * 1024;
 /// Rounds of retention between two requests for history that no member could send.
 pub(crate) const FETCH_PAUSE_ROUNDS_MAX: u64 = 256;
-/// A disk counts as full if it has no room for a base snapshot. That room is at most one of this
-/// many parts of the disk, and at most `BASE_ROOM_BYTES_MAX`.
-pub(crate) const BASE_ROOM_PARTS: u64 = 64;
-pub(crate) const BASE_ROOM_BYTES_MAX: u64 = 192 * 1024 * 1024;
-/// It also needs room for one entry, but at most one of this many parts of the disk.
-pub(crate) const ENTRY_ROOM_PARTS: u64 = 7;
+/// A disk counts as full if it has no space for a base snapshot. That space is at most one of this
+/// many parts of the disk, and at most `BASE_SPACE_BYTES_MAX`.
+pub(crate) const BASE_SPACE_PARTS: u64 = 64;
+pub(crate) const BASE_SPACE_BYTES_MAX: u64 = 192 * 1024 * 1024;
+/// It also needs space for one entry, but at most one of this many parts of the disk.
+pub(crate) const ENTRY_SPACE_PARTS: u64 = 7;
 /// How often a member with a full disk measures it again and tells the others.
 pub(crate) const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an alarm holds without being repeated.

@@ -1,4 +1,5 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
+mod disk_alarm;
 pub(crate) mod raft_node;
 pub(crate) mod standalone;
 pub(crate) mod start;

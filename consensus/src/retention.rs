@@ -3,7 +3,6 @@
 mod elapsed_time;
 
 use crate::config::RetentionPolicy;
-use crate::disk_space::{self, DiskLevel};
 use crate::history::maintenance::Maintenance;
 use crate::limits::{
     ALARM_INTERVAL, RETENTION_FREE_BYTES_MAX, RETENTION_FREE_PARTS, RETENTION_JUMP_DELAY,
@@ -14,6 +13,7 @@ use crate::snapshot::StateSnapshot;
 use crate::snapshot::rebuild::{io_error, save_base, state_at};
 use crate::state::MemberState;
 use crate::state::clock::ClockReading;
+use crate::state::disk_alarms::DiskLevel;
 use elapsed_time::ElapsedTime;
 use model::revision::Millis;
 use openraft_rt::WatchReceiver as _;
@@ -63,7 +63,7 @@ impl RetentionTask {
                 return;
             }
 
-            disk_space::measure(&self.shared, &self.log).await;
+            self.shared.measure_disk(&self.log).await;
             let bytes_max = self.bytes_max();
             if let Err(error) = maintenance.round().await {
                 tracing::warn!(%error, "maintaining the log's old files failed, will retry");

@@ -1,18 +1,21 @@
 //! The state that all tasks of a member share: the newest view, the waiting callers, the leader and
 //! the member's health.
 pub(crate) mod clock;
+pub(crate) mod disk_alarms;
+pub(crate) mod sizes;
 pub(crate) mod watermark;
 
-use crate::disk_space::DiskAlarms;
+use crate::config::WriteLimits;
 use crate::divergence::marker;
 use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
 use crate::metrics::Metrics;
 use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::clock::{Clock, ClockReading};
+use crate::state::disk_alarms::{DiskAlarms, DiskLevel};
+use crate::state::sizes::StateSizes;
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
-use crate::write_limits::{StateSizes, WriteLimits};
 use futures::FutureExt as _;
 use model::cluster::Format;
 use model::revision::Millis;
@@ -21,6 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::disk::Disk;
 use store::history::History;
+use store::log::Log;
 use store::log::error::LogError;
 use store::publish::Published;
 use store::watch::Hub;
@@ -180,6 +184,19 @@ impl MemberState {
 
     pub(crate) fn history(&self) -> Option<&History> {
         self.history.as_ref()
+    }
+
+    /// Updates the level of this member's disk from the log's last measurement.
+    pub(crate) fn note_disk(&self, log: &Log) {
+        self.disk_alarms.set_own(DiskLevel::of(log.space(), self.sizes.total_bytes()));
+    }
+
+    /// Measures the free space, and updates the level of this member's disk.
+    pub(crate) async fn measure_disk(&self, log: &Log) {
+        let measured = log.clone();
+        // The task is only stopped with the whole member.
+        let _ = rt::blocking("measure disk", move || measured.measure_space()).await;
+        self.note_disk(log);
     }
 
     pub(crate) fn health(&self) -> Health {

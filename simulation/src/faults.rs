@@ -20,7 +20,7 @@ use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
 pub(crate) use clocks::WRONG_CLOCKS;
-pub(crate) use disk::HISTORY_ROT;
+pub(crate) use disk::DAMAGED_HISTORY;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
 pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
@@ -81,7 +81,7 @@ pub const ALL: [&Fault; 59] = [
     &webhook::INCONSISTENT,
     &versions::ROLLING_UPGRADE,
     &clocks::WRONG_CLOCKS,
-    &disk::HISTORY_ROT,
+    &disk::DAMAGED_HISTORY,
     &recovery::LOST_MAJORITY,
     &recovery::DAMAGED_SURVIVOR,
     &recovery::RESTORE,

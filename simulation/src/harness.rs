@@ -134,7 +134,7 @@ struct HarnessState {
     /// The only member whose disk may corrupt data.
     corruptible: Option<Node>,
     outcomes: BTreeMap<&'static str, u64>,
-    storage: storage::StorageRecord,
+    full_disk_stops: BTreeSet<String>,
     /// When agents whose Node was deleted got a new token.
     rejoined_at: BTreeMap<Node, Nanos>,
     /// For each member, the term in which it was leading when last observed.

@@ -2,9 +2,8 @@
 //! deleted. Each is one atomically written file with a snapshot and the caller's metadata. The
 //! caller decides when to write and delete them.
 use crate::disk::stream::Stream;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, remove_if_present};
 use crate::limits::{BASE_NOTE_BYTES_MAX, READ_BYTES};
-use crate::log::fetched::remove_if_present;
 use crate::log::frame::ChainHash;
 use crate::log_replay::HistoryError;
 use crate::snapshot::{self, SnapshotError};

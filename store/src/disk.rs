@@ -138,3 +138,11 @@ pub enum DiskError {
     #[error("the disk failed: {0}")]
     Io(String),
 }
+
+/// Deletes the file if it exists.
+pub(crate) fn remove_if_present(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
+    match disk.remove(name) {
+        Err(DiskError::Missing(_)) => Ok(()),
+        other => other,
+    }
+}

@@ -383,7 +383,7 @@ impl Log {
                 log_index.start =
                     LogIndex::first_readable(&log_index.segments).max(log_index.start);
             }
-            fetched::remove_if_present(&*self.reader.disk, name)?;
+            crate::disk::remove_if_present(&*self.reader.disk, name)?;
         }
         Ok(expired.len())
     }

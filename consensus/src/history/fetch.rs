@@ -128,8 +128,8 @@ impl Fetcher {
         }
 
         // A start that has risen again shows that retention wants no older entries.
-        let has_room = bytes_max.is_none_or(|max| self.log.bytes() < max);
-        if gap_end.is_some() && start == lowest && has_room {
+        let has_space = bytes_max.is_none_or(|max| self.log.bytes() < max);
+        if gap_end.is_some() && start == lowest && has_space {
             wanted.push(Wanted::Entries(0..start));
         }
         wanted

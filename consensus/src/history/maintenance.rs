@@ -1,12 +1,12 @@
 //! Keeps damage to old files from costing more than their history. It writes regular checkpoints
 //! and base snapshots, verifies old files, and fetches what is missing from other members.
 use crate::config::Tuning;
-use crate::disk_space::DiskLevel;
 use crate::history::fetch::Fetcher;
 use crate::limits::{BASE_INTERVAL_FACTOR, VERIFY_ROUND_BYTES};
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::rebuild::{blocking, io_error, save_base};
 use crate::state::MemberState;
+use crate::state::disk_alarms::DiskLevel;
 use openraft_rt::WatchReceiver as _;
 use std::io;
 use std::sync::Arc;

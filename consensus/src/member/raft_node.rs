@@ -9,9 +9,9 @@ use crate::raft::types::MemberInfo;
 use crate::read_index::{ReadIndexClient, Unavailable};
 use crate::rpc::codec::{MembershipChange, Request, Response};
 use crate::rpc::server::RpcServer;
+use crate::state::sizes::Admitted;
 use crate::state::{Health, MemberState};
 use crate::submit::{SubmitError, Submitter};
-use crate::write_limits::admit;
 use bytes::Bytes;
 use model::command::{Command, Outcome};
 use model::revision::Revision;
@@ -199,13 +199,18 @@ impl RaftNode {
         lines(self.log.store().reader(), from, to).map_err(|error| Unavailable(error.to_string()))
     }
 
+    fn admit(&self, command: &Command) -> Result<Admitted<'_>, SubmitError> {
+        let (view, disk) = (self.shared.published.view(), self.shared.disk_alarms.cluster());
+        self.shared.sizes.admit(&view, disk, command).map_err(SubmitError::NoSpace)
+    }
+
     /// Submits a command, if the limits admit it.
     pub(crate) async fn submit(
         &self,
         command: Command,
         epoch: Option<u64>,
     ) -> Result<Outcome, SubmitError> {
-        let _admitted = admit(&self.shared, &command)?;
+        let _admitted = self.admit(&command)?;
         self.submitter.submit(command, epoch).await
     }
 
@@ -217,7 +222,7 @@ impl RaftNode {
     ) -> Vec<Result<Outcome, SubmitError>> {
         let mut admissions = Vec::with_capacity(commands.len());
         commands.retain(|command| {
-            admissions.push(admit(&self.shared, command));
+            admissions.push(self.admit(command));
             admissions.last().is_some_and(Result::is_ok)
         });
         let mut results = self.submitter.submit_all(&commands, epoch).await.into_iter();

@@ -1,11 +1,11 @@
 //! Starts openraft with its log storage, state machine and network, and the member's background
 //! tasks.
 use crate::config::Tuning;
-use crate::disk_space::{self, AlarmTask};
 use crate::divergence::{self, marker};
 use crate::history::fetch::Fetcher;
 use crate::history::maintenance::{Maintenance, Schedule};
 use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
+use crate::member::disk_alarm::AlarmTask;
 use crate::member::raft_node::RaftNode;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
@@ -166,8 +166,8 @@ async fn start_storage_tasks(
     snapshots: &SnapshotStore,
 ) -> rt::monitor::Registration {
     let SnapshotStore { log, history, tuning, .. } = snapshots.clone();
-    disk_space::measure(shared, &log).await;
-    let metrics = crate::storage_metrics::register(shared, &log, snapshots);
+    shared.measure_disk(&log).await;
+    let metrics = crate::metrics::storage::register(shared, &log, snapshots);
     let maintenance = Maintenance {
         me,
         shared: shared.clone(),

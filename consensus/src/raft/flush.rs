@@ -1,6 +1,5 @@
 //! Group commit. One thread flushes all appended entries and notifies their callers; entries that
 //! arrive meanwhile form the next batch. It uses no timer, and a slow disk blocks only this thread.
-use crate::disk_space;
 use crate::limits::NO_SPACE_PAUSE;
 use crate::raft::types::Types;
 use crate::state::{Health, MemberState};
@@ -86,11 +85,11 @@ pub(crate) async fn run(
         let last = waiting.is_empty();
         shared.metrics.begin_sync();
         let mut result = log.flush();
-        disk_space::note(&shared, &log);
+        shared.note_disk(&log);
         while result == Err(LogError::NoSpace) && shared.unhealthy_reason().is_none() {
             pauses.wait().await;
             result = log.flush();
-            disk_space::note(&shared, &log);
+            shared.note_disk(&log);
         }
         let latency = log.simulated_latency();
         if !latency.is_zero() {

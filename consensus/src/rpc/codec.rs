@@ -2,10 +2,10 @@
 //!
 //! Version 1 has a version byte, a kind byte, then little-endian numbers. Log records are copied
 //! unchanged, and only rare messages use JSON. The decoder checks every length.
-use crate::disk_space::DiskLevel;
 use crate::raft::types::{
     Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of,
 };
+use crate::state::disk_alarms::DiskLevel;
 use bytes::{BufMut, Bytes, BytesMut};
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,4 @@
 //! The server side of requests from other members. It validates each request and always responds.
-use crate::disk_space;
 use crate::history::fetch::{serve_base, serve_entries};
 use crate::limits::READ_ROUND_MAX;
 use crate::membership::{ChangeError, change};
@@ -124,7 +123,7 @@ impl RpcServer {
             Request::DiskFull(level) => {
                 self.shared.disk_alarms.receive(from, level);
                 // The members may share one disk.
-                disk_space::measure(&self.shared, &self.log).await;
+                self.shared.measure_disk(&self.log).await;
                 Response::DiskLevel(self.shared.disk_alarms.own())
             }
             Request::Change(wanted) => self.change(wanted).await,

@@ -3,13 +3,15 @@
 /// Like the standard macro, but drops the line if it cannot be written, as on a full disk.
 macro_rules! println {
     ($($argument:tt)*) => {{
-        let _ = std::io::Write::write_all(&mut std::io::stdout(), (format!($($argument)*) + "\n").as_bytes());
+        let line = format!($($argument)*) + "\n";
+        let _ = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
     }};
 }
 
 /// Like the standard macro, but drops the line if it cannot be written, as on a full disk.
 macro_rules! eprintln {
     ($($argument:tt)*) => {{
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), (format!($($argument)*) + "\n").as_bytes());
+        let line = format!($($argument)*) + "\n";
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
     }};
 }

@@ -84,8 +84,8 @@ pub(super) const BIT_ROT: Fault = Fault {
 
 /// The checkpoint stands for the hourly one. Without a restart, only a read of the past, a lagging
 /// follower or the regular verification finds the damage.
-pub(crate) const HISTORY_ROT: Fault = Fault {
-    name: "history-rot",
+pub(crate) const DAMAGED_HISTORY: Fault = Fault {
+    name: "damaged-history",
     description: "a member writes a checkpoint, and AMOUNT bits flip in the segments before it; if \
         AMOUNT is even, the member restarts at the end",
     rate: 100,

@@ -1,30 +1,22 @@
 //! Damages the members' history, and records how they cope with that and with full disks.
 use super::Harness;
 use crate::evidence::storage::{MemberHistory, StorageEvidence};
-use crate::faults::{FaultTarget as _, HISTORY_ROT};
+use crate::faults::{DAMAGED_HISTORY, FaultTarget as _};
 use crate::invariants::history_kept;
 use crate::run::until;
 use crate::world::trace::Node;
 use consensus::{Health, Member, Tuning};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Small enough that some runs with a full disk use it up.
-pub(super) const RESERVE_BYTES: u64 = 256 << 10;
 /// How often members verify their old files in a run that damages them.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
 /// How long members may take to fetch their history after the cluster has converged.
 const FETCH_MAX: Duration = Duration::from_secs(400);
 
-#[derive(Default)]
-pub(super) struct StorageRecord {
-    stops: BTreeSet<String>,
-}
-
 impl Harness {
     /// Whether a fault of this run may damage old entries.
     pub(crate) fn damages_history(&self) -> bool {
-        let kinds = [HISTORY_ROT.name, "bit-rot", "misdirected-write"];
+        let kinds = [DAMAGED_HISTORY.name, "bit-rot", "misdirected-write"];
         self.scenario.plan.iter().any(|step| kinds.contains(&step.fault.name))
     }
 
@@ -38,7 +30,7 @@ impl Harness {
 
     pub(super) fn checkpoint_and_flip_bits(&self, node: Node, bits: u64) {
         let (Some(member), harness) = (self.member(node), self.clone()) else { return };
-        self.world.spawn_on(node, "history rot", async move {
+        self.world.spawn_on(node, "damage history", async move {
             // If it fails, the bits flip before an earlier checkpoint.
             let _ = member.checkpoint().await;
             let flipped =
@@ -56,7 +48,7 @@ impl Harness {
                 && error.contains("is full")
                 && !error.contains("snapshot from the leader")
             {
-                self.lock().storage.stops.insert(format!("member {}: {error}", node.0));
+                self.lock().full_disk_stops.insert(format!("member {}: {error}", node.0));
             }
         }
     }
@@ -76,7 +68,7 @@ impl Harness {
 
     /// Call it after the members' logs were read, so that they know all their damage.
     pub(crate) fn storage_evidence(&self) -> StorageEvidence {
-        let stops = std::mem::take(&mut self.lock().storage.stops);
+        let stops = std::mem::take(&mut self.lock().full_disk_stops);
         StorageEvidence {
             histories: self.histories(),
             full_disk_stops: stops.into_iter().collect(),

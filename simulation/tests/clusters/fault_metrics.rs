@@ -77,7 +77,7 @@ const TABLE: &[(&str, Row)] = {
         ("disk-stall", Moves(MEMBERS, "m2", Above("rutter_log_sync_running_seconds", 1.0))),
         ("disk-full", Moves(MEMBERS, "m2 100", Below("rutter_disk_free_bytes", 1e3))),
         ("bit-rot", MovesAt(MEMBERS, "at 0s for 1s", "m2 8", NOT_UP)),
-        ("history-rot", MovesAt(HISTORY, "at 3s for 60s", "m1 7", HISTORY_DAMAGED)),
+        ("damaged-history", MovesAt(HISTORY, "at 3s for 60s", "m1 7", HISTORY_DAMAGED)),
         ("misdirected-write", MovesAt(MEMBERS, "at 0s for 2s", "m2", NOT_UP)),
         ("lost-majority", Moves(MEMBERS, "m2", NO_LEADER)),
         ("damaged-survivor", MovesAt(MEMBERS, "at 0s for 1s", "m2 1", RECOVERED)),

@@ -21,7 +21,7 @@ fn arguments(kind: &str) -> &'static str {
         | "misdirected-write" | "ignored-fsync" => "m1",
         "migrate-one" => "m1",
         "migrate-all" => "",
-        "bit-rot" | "history-rot" => "m1 8",
+        "bit-rot" | "damaged-history" => "m1 8",
         "reboot" | "reinstall" | "failing-volumes" | "no-pod-network" | "address-change" => "n2",
         "full-volumes" | "hung-volumes" | "failing-network-plugin" => "n2",
         "lost-majority" => "m2",

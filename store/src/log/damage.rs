@@ -3,18 +3,10 @@
 use crate::disk::DiskError;
 use crate::log::error::LogError;
 use crate::log::frame::{Kind, Position};
-use crate::log::index::{LogIndex, Offsets, Segment};
+use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::{Reader, truncated_to};
 use crate::log::segment::{SegmentHeader, scan};
 use std::ops::Range;
-
-/// The unreadable rest of a file.
-#[derive(Clone, Debug)]
-pub(crate) struct Damage {
-    /// The first entry that cannot be read.
-    pub(crate) from: u64,
-    pub(crate) error: LogError,
-}
 
 impl Reader {
     /// The retained entries that cannot be read, as far as the damage is known, in order.
@@ -202,13 +194,4 @@ impl LogIndex {
 
 pub(super) fn damaged(name: &str, offset: u64, what: &str) -> LogError {
     LogError::Damaged { segment: name.to_owned(), offset, what: what.to_owned() }
-}
-
-/// Logs damage that was just found.
-pub(super) fn warn(damage: &Damage) {
-    tracing::warn!(
-        error = %damage.error, first_entry = damage.from,
-        "old entries of the log cannot be read; reads of that history fail until another member \
-         has sent them again"
-    );
 }

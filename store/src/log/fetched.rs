@@ -1,11 +1,10 @@
 //! Entries that were fetched from another member: history from before this member's log began, or
 //! a replacement for damaged entries. They are kept in read-only files beside the segments, in the
 //! format of a segment with one batch. The hash chain proves that they belong to this log.
-use crate::disk::{Disk, DiskError};
-use crate::log::damage::Damage;
+use crate::disk::{Disk, remove_if_present};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ChainHash, Frame, FrameHeader, Kind};
-use crate::log::index::Segment;
+use crate::log::index::{Damage, FetchedFile, Segment};
 use crate::log::reader::Reader;
 use crate::log::recovery::read_header;
 use crate::log::segment::{SegmentHeader, close, scan};
@@ -21,14 +20,6 @@ pub struct Excerpt {
     before: ChainHash,
     /// Never empty. Each entry has the log's hash up to it.
     entries: VecDeque<(Frame, ChainHash)>,
-}
-
-/// A file of fetched entries.
-#[derive(Clone, Debug)]
-pub(crate) struct FetchedFile {
-    pub(crate) entries: Range<u64>,
-    /// The header's time is that of the newest entry.
-    pub(crate) file: Segment,
 }
 
 impl Excerpt {
@@ -188,11 +179,4 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<FetchedFile>, LogError> {
 fn indexes_of(name: &str) -> Option<Range<u64>> {
     let (first, end) = name.strip_prefix("fetched-")?.strip_suffix(".log")?.split_once('-')?;
     Some(first.parse().ok()?..end.parse().ok()?)
-}
-
-pub(crate) fn remove_if_present(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
-    match disk.remove(name) {
-        Err(DiskError::Missing(_)) => Ok(()),
-        other => other,
-    }
 }

@@ -1,14 +1,13 @@
 //! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches.
 //! This module does no I/O.
+use crate::disk::DiskSpace;
 use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
-use crate::log::damage::{self, Damage};
 use crate::log::error::LogError;
-use crate::log::fetched::FetchedFile;
 use crate::log::frame::{self, ALIGN, ChainHash, Frame, FrameHeader, Kind, Position};
-use crate::log::reserve::Reserve;
 use crate::log::segment::{SegmentHeader, close};
 use model::revision::Millis;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// A segment file.
 #[derive(Clone, Debug)]
@@ -34,6 +33,43 @@ impl Segment {
     pub(crate) fn has_header(&self) -> bool {
         self.bytes > 0
     }
+}
+
+/// The unreadable rest of a file.
+#[derive(Clone, Debug)]
+pub(crate) struct Damage {
+    /// The first entry that cannot be read.
+    pub(crate) from: u64,
+    pub(crate) error: LogError,
+}
+
+impl Damage {
+    /// Logs damage that was just found.
+    pub(crate) fn warn(&self) {
+        tracing::warn!(
+            error = %self.error, first_entry = self.from,
+            "old entries of the log cannot be read; reads of that history fail until another \
+             member has sent them again"
+        );
+    }
+}
+
+/// A file of fetched entries.
+#[derive(Clone, Debug)]
+pub(crate) struct FetchedFile {
+    pub(crate) entries: Range<u64>,
+    /// The header's time is that of the newest entry.
+    pub(crate) file: Segment,
+}
+
+/// The state of the space that is allocated after the active segment.
+#[derive(Debug, Default)]
+pub(crate) struct Reserve {
+    /// The length up to which the active segment can grow without free space.
+    pub(crate) until: u64,
+    /// The last attempt to extend the reserve found the disk full.
+    pub(crate) is_short: bool,
+    pub(crate) disk: Option<DiskSpace>,
 }
 
 /// Where entries `first ..` of a segment begin, in units of `ALIGN` bytes.
@@ -309,7 +345,7 @@ impl LogIndex {
         let mut files: Vec<&mut Segment> = fetched.chain(&mut self.segments[..active]).collect();
         if let Some(file) = files.iter_mut().find(|file| file.name == name) {
             if let (Some(damage), None) = (&damage, &file.damage) {
-                damage::warn(damage);
+                damage.warn();
             }
             (file.offsets, file.used, file.damage) = (Some(offsets), self.clock, damage);
         }

@@ -2,10 +2,10 @@
 //! refuses a log whose last segment is damaged.
 use crate::base_snapshot;
 use crate::disk::Disk;
-use crate::log::damage::{self, Damage, damaged};
+use crate::log::damage::damaged;
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
-use crate::log::index::{LogIndex, Offsets, Segment};
+use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
 use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, sequence};
 
@@ -165,7 +165,7 @@ fn push_unreadable(
         }
     };
     let damage = Damage { from: header.next, error };
-    damage::warn(&damage);
+    damage.warn();
     let segment = Segment { damage: Some(damage), ..Segment::new(name(sequence), header, 0) };
     push(log_index, sequence, segment)
 }

@@ -20,15 +20,6 @@ pub struct LogSpace {
     pub reserve_left: Option<u64>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Reserve {
-    /// The length up to which the active segment can grow without free space.
-    until: u64,
-    /// The last attempt to extend the reserve found the disk full.
-    is_short: bool,
-    disk: Option<DiskSpace>,
-}
-
 impl LogIndex {
     fn reserve_left(&self) -> u64 {
         self.reserve.until.saturating_sub(self.segments.last().map_or(0, |active| active.bytes))

@@ -114,6 +114,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
+    ("consensus/src/state/sizes/priority.rs", "Event Lease", "ranks the writes of any author when \
+        space is short"),
     ("control/src/cloud/observer.rs", "Node Service", "follows the changes of these kinds"),
     ("control/src/cloud/scaling.rs", "Node Pod", "follows the changes of these kinds"),
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",

@@ -67,6 +67,7 @@ const PURE_CRATES: [(&str, &[&str]); 6] = [
             "serde_json",
             "tracing",
             "rocksdb",
+            "nix",
             "loom",
         ],
     ),

@@ -28,8 +28,7 @@ impl Cluster {
         let command =
             Command { actor: actor.into(), ..store::testing::command(rt::unique(), writes) };
         let view = self.state.view();
-        let _admitted =
-            self.sizes.admit(&view, self.disk, &command).map_err(|error| error.to_string())?;
+        let _admitted = self.sizes.admit(&view, self.disk, &command)?;
         let entry = model::command::Entry::new(rt::wall(), 1, vec![command]);
         let record =
             model::record::encode(&entry, model::cluster::Format::V1).expect("it is small");

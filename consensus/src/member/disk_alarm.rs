@@ -4,113 +4,16 @@
 //! space, nothing is refused: the member only transfers its leadership. Otherwise its requests tell
 //! all members to refuse writes, so that its reserve lasts for deletions. An alarm ends when it is
 //! no longer repeated.
-use crate::limits::{
-    ALARM_DURATION, ALARM_INTERVAL, BASE_ROOM_BYTES_MAX, BASE_ROOM_PARTS, BATCH_BYTES_MAX,
-    ENTRY_ROOM_PARTS, FULL_TRANSFER_PAUSE,
-};
+use crate::limits::{ALARM_INTERVAL, FULL_TRANSFER_PAUSE};
 use crate::membership::change;
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{MembershipChange, Request, Response};
 use crate::state::MemberState;
+use crate::state::disk_alarms::DiskLevel;
 use openraft_rt::WatchReceiver as _;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::log::Log;
-use store::log::reserve::LogSpace;
-use tokio::sync::Notify;
-
-/// How much space a disk has for the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DiskLevel {
-    /// There is space for all writes.
-    #[default]
-    Available,
-    /// The log has little more than its reserve.
-    Full,
-    /// More than half of the reserve is used.
-    ReserveLow,
-}
-
-/// The level of this member's disk, and the alarms of all members.
-#[derive(Default)]
-pub(crate) struct DiskAlarms {
-    inner: Mutex<Alarms>,
-    /// Notified when this member's disk has become full.
-    filled: Notify,
-}
-
-#[derive(Default)]
-struct Alarms {
-    own: DiskLevel,
-    /// The level of each member that the cluster cannot do without, and when it was received.
-    by_member: BTreeMap<u64, (DiskLevel, rt::Instant)>,
-}
-
-impl DiskLevel {
-    /// Retention needs room for a base snapshot of the state, so writes must leave that free. The
-    /// last admitted entry must fit too, which the reserve of a small disk does not ensure.
-    pub(crate) fn of(space: LogSpace, state_bytes: u64) -> Self {
-        let is_full = space.disk.is_some_and(|disk| {
-            let room_max = BASE_ROOM_BYTES_MAX.min(disk.total_bytes / BASE_ROOM_PARTS);
-            let entry_bytes = (BATCH_BYTES_MAX as u64).min(disk.total_bytes / ENTRY_ROOM_PARTS);
-            disk.free_bytes < space.reserve_bytes.max(entry_bytes) + room_max.min(2 * state_bytes)
-        });
-        match space.reserve_left {
-            Some(left) if left < space.reserve_bytes / 2 => Self::ReserveLow,
-            Some(_) => Self::Full,
-            None if is_full && space.reserve_bytes > 0 => Self::Full,
-            None => Self::Available,
-        }
-    }
-}
-
-impl DiskAlarms {
-    fn lock(&self) -> MutexGuard<'_, Alarms> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn own(&self) -> DiskLevel {
-        self.lock().own
-    }
-
-    /// The level that limits the cluster's writes.
-    pub(crate) fn cluster(&self) -> DiskLevel {
-        let mut alarms = self.lock();
-        alarms.by_member.retain(|_, (_, at)| rt::now().since(*at) < ALARM_DURATION);
-        alarms.by_member.values().map(|(level, _)| *level).max().unwrap_or_default()
-    }
-
-    pub(crate) fn receive(&self, from: u64, level: DiskLevel) {
-        self.lock().by_member.insert(from, (level, rt::now()));
-    }
-
-    fn set_own(&self, level: DiskLevel) {
-        let before = std::mem::replace(&mut self.lock().own, level);
-        if before == DiskLevel::Available && level != before {
-            tracing::error!(
-                "this member's disk is full; free space on it. Unless a majority of the members \
-                 has space, the cluster takes only deletions and status updates until then"
-            );
-            self.filled.notify_one();
-        } else if level == DiskLevel::Available && level != before {
-            tracing::info!("this member's disk has space again");
-        }
-    }
-}
-
-/// Updates this member's level from the log's last measurement.
-pub(crate) fn note(shared: &MemberState, log: &Log) {
-    shared.disk_alarms.set_own(DiskLevel::of(log.space(), shared.sizes.total_bytes()));
-}
-
-/// Measures the free space, and updates this member's level.
-pub(crate) async fn measure(shared: &MemberState, log: &Log) {
-    let measured = log.clone();
-    // The task is only stopped with the whole member.
-    let _ = rt::blocking("measure disk", move || measured.measure_space()).await;
-    note(shared, log);
-}
 
 /// The task that acts while this member's disk is full.
 pub(crate) struct AlarmTask {
@@ -156,7 +59,7 @@ impl AlarmTask {
             }
             if was_needed || !is_needed {
                 rt::sleep(began.after(ALARM_INTERVAL).since(rt::now())).await;
-                measure(&self.shared, &self.log).await;
+                self.shared.measure_disk(&self.log).await;
             }
         }
     }

@@ -3,13 +3,10 @@
 //! against its own view, so the limits are not part of the fold, and hold for every author.
 mod priority;
 
-use crate::disk_space::DiskLevel;
-use crate::limits::{
-    NAMESPACE_BYTES, NAMESPACE_DAILY_BYTES, OBJECT_OVERHEAD_BYTES, STATE_BYTES, UPKEEP_PARTS,
-};
-use crate::state::MemberState;
-use crate::submit::SubmitError;
-use crate::write_limits::priority::Priority;
+use crate::config::WriteLimits;
+use crate::limits::{OBJECT_OVERHEAD_BYTES, UPKEEP_PARTS};
+use crate::state::disk_alarms::DiskLevel;
+use crate::state::sizes::priority::Priority;
 use model::command::{Change, Command};
 use model::object::Object;
 use model::revision::Millis;
@@ -19,27 +16,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::view::View;
 
 const DAY_MS: u128 = 24 * 3_600 * 1_000;
-
-/// Limits of what the cluster stores. `None` is unlimited.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WriteLimits {
-    /// Bytes of all objects.
-    pub state_bytes: Option<u64>,
-    /// Bytes of the objects of one namespace.
-    pub namespace_bytes: Option<u64>,
-    /// Bytes of object versions that one namespace may write at once, and again on each day.
-    pub namespace_daily_bytes: Option<u64>,
-}
-
-impl Default for WriteLimits {
-    fn default() -> Self {
-        Self {
-            state_bytes: Some(STATE_BYTES),
-            namespace_bytes: Some(NAMESPACE_BYTES),
-            namespace_daily_bytes: Some(NAMESPACE_DAILY_BYTES),
-        }
-    }
-}
 
 /// The sizes of the state, kept up to date from the events of the fold.
 #[derive(Default)]
@@ -69,14 +45,6 @@ struct Usage {
 pub(crate) struct Admitted<'a> {
     sizes: &'a StateSizes,
     growth: Vec<(Arc<str>, u64)>,
-}
-
-/// Admits a command, or refuses it because a disk is full or a limit is reached.
-pub(crate) fn admit<'a>(
-    shared: &'a MemberState,
-    command: &Command,
-) -> Result<Admitted<'a>, SubmitError> {
-    shared.sizes.admit(&shared.published.view(), shared.disk_alarms.cluster(), command)
 }
 
 impl StateSizes {
@@ -135,12 +103,13 @@ impl StateSizes {
         }
     }
 
-    fn admit(
+    /// Admits a command, or says why a full disk or a limit refuses it.
+    pub(crate) fn admit(
         &self,
         view: &View,
         disk: DiskLevel,
         command: &Command,
-    ) -> Result<Admitted<'_>, SubmitError> {
+    ) -> Result<Admitted<'_>, String> {
         let growth = growth_of(view, command);
         let mut sizes = self.lock();
         let refusal = |priority| {
@@ -152,7 +121,7 @@ impl StateSizes {
             && let Some(reason) = refusal(Priority::of(view, command))
         {
             sizes.refused_writes += 1;
-            return Err(SubmitError::NoSpace(reason));
+            return Err(reason);
         }
 
         let mut growth = growth;

@@ -1,7 +1,7 @@
 //! The metrics and problems of a member's disk, history and limits.
-use crate::disk_space::DiskLevel;
 use crate::raft::state_machine::SnapshotStore;
 use crate::state::MemberState;
+use crate::state::disk_alarms::DiskLevel;
 use rt::monitor::{Metric, Registration, Report};
 use std::sync::Arc;
 use store::log::Log;
