@@ -302,6 +302,12 @@ impl Member {
         oldest(&self.shared)
     }
 
+    /// Whether this member's disk was full when it was last measured.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.shared.disk_alarms.own() != crate::state::disk_alarms::DiskLevel::Available
+    }
+
     /// The retained entries that are known to be damaged, and were not fetched again.
     #[must_use]
     pub fn damaged_entries(&self) -> Vec<std::ops::Range<u64>> {

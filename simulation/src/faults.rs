@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 59] = [
+pub const ALL: [&Fault; 60] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -90,6 +90,7 @@ pub const ALL: [&Fault; 59] = [
     &node::SHUTDOWN,
     &migration::MIGRATE_ONE,
     &migration::MIGRATE_ALL,
+    &disk::SHARED_DISK,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

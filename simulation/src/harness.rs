@@ -612,7 +612,9 @@ impl Harness {
     /// Coverage counters of disk faults.
     pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
-        counters.entry("bits flipped in history").or_insert(0);
+        for name in ["bits flipped in history", "shared disks freed"] {
+            counters.entry(name).or_insert(0);
+        }
         counters
             .insert("bytes lost in power losses", self.devices.values().map(Device::lost).sum());
         counters

@@ -3,8 +3,10 @@ use super::fault::{
     Fault, FaultTarget, MEMBERS_MIN, PlannedFault, Process, draw_member, draw_number,
 };
 use crate::world::trace::Node;
+use std::time::Duration;
 
 const FREE_BYTES_MAX: u64 = 100_000;
+const FILL_MILLIS_MAX: u64 = 3_000;
 const BITS_MAX: u64 = 8;
 
 pub(super) const DISK_STALL: Fault = Fault {
@@ -51,6 +53,28 @@ pub(super) const DISK_FULL: Fault = Fault {
             cluster.revive(node);
         }
     },
+};
+
+/// Nothing helps the member: the node must evict the pod, and the member must notice the space.
+pub(super) const SHARED_DISK: Fault = Fault {
+    name: "shared-disk",
+    description: "a member shares the disk of a node, and a pod there fills it within AMOUNT ms",
+    rate: 60,
+    lasts: (8_000, 25_000),
+    amount_max: FILL_MILLIS_MAX,
+    sets_state: false,
+    draw: |random, size| {
+        let member = Process::Member(draw_number(random, size.members));
+        let agent = Process::Agent(draw_number(random, size.nodes));
+        (size.nodes > 0).then(|| (vec![member, agent], random.between(1, FILL_MILLIS_MAX)))
+    },
+    begin: |cluster, step| {
+        if let [member, agent] = step.nodes().collect::<Vec<_>>()[..] {
+            let [within, lasts] = [step.amount, step.lasts].map(Duration::from_millis);
+            cluster.fill_shared_disk(member, agent, within, lasts);
+        }
+    },
+    undo: |_, _| {},
 };
 
 /// The restart at the end makes the member read its log. Damage that is never read stays on the

@@ -11,6 +11,7 @@ use crate::world::World;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use std::fmt;
+use std::time::Duration;
 
 /// A replacement member's number is that of the lost member plus this offset.
 pub(crate) const REPLACEMENT_OFFSET: u16 = 10;
@@ -49,6 +50,9 @@ pub(crate) trait FaultTarget {
     /// Selects this member as the only one whose disk may corrupt data. Returns false if another
     /// member was selected or a member was lost.
     fn allow_corruption(&self, member: Node) -> bool;
+    /// Makes a pod fill the disk of an agent's machine `within` that time. The member shares that
+    /// disk for the time `lasts`.
+    fn fill_shared_disk(&self, member: Node, agent: Node, within: Duration, lasts: Duration);
     /// Makes a member write a checkpoint, and then flips `bits` bits in its older segments.
     fn damage_history(&self, member: Node, bits: u64);
     /// Starts or continues a backup.

@@ -12,6 +12,7 @@ use crate::faults::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, PlannedFault, RE
 use crate::world::World;
 use crate::world::trace::Node;
 use consensus::Health;
+use std::time::Duration;
 
 impl FaultTarget for Harness {
     fn world(&self) -> &World {
@@ -58,6 +59,16 @@ impl FaultTarget for Harness {
         let is_intact = inner.lost.is_none() && inner.recovery.begun.is_none();
         let may = is_intact && self.scenario.size.members >= MEMBERS_MIN;
         may && *inner.corruptible.get_or_insert(member) == member
+    }
+
+    fn fill_shared_disk(&self, member: Node, agent: Node, within: Duration, lasts: Duration) {
+        if self.hosts.get(&agent).is_some_and(|host| host.machine.fill_disk(within)) {
+            self.world.spawn_on(
+                Node::default(),
+                "shared disk",
+                self.clone().share_disk(member, agent, lasts),
+            );
+        }
     }
 
     fn damage_history(&self, member: Node, bits: u64) {

@@ -3,7 +3,6 @@
 //! removal, its machine is emptied and joins as a new member.
 use super::Harness;
 use super::addresses::{FOUNDER, name};
-use super::storage::RESERVE_BYTES;
 use crate::adapters::disk::Files;
 use crate::adapters::network::Network;
 use crate::evidence::RecoveryEvidence;
@@ -22,6 +21,8 @@ use store::disk::memory::MemoryDisk;
 use store::log::{Log, Options};
 use store::state::State;
 
+/// The log's reserve. It is small enough that some runs with a full disk use it up.
+const RESERVE_BYTES: u64 = 256 << 10;
 /// How long the former members cannot reach the recovered one, and a node stays paused.
 const OLD_MAJORITY_LASTS: Duration = Duration::from_secs(4);
 

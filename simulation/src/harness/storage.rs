@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// How often members verify their old files in a run that damages them.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
+/// How often the free space of a shared disk is copied.
+const SHARE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long members may take to fetch their history after the cluster has converged.
 const FETCH_MAX: Duration = Duration::from_secs(400);
 
@@ -38,6 +40,24 @@ impl Harness {
             *harness.lock().outcomes.entry("bits flipped in history").or_insert(0) +=
                 flipped as u64;
         });
+    }
+
+    /// Gives the member's disk the free space of the agent's machine for the time `lasts`. Counts
+    /// each time that the member finds it full and then takes writes again.
+    pub(super) async fn share_disk(self, node: Node, agent: Node, lasts: Duration) {
+        let (end, mut was_full) = (rt::now().after(lasts), false);
+        while rt::now() < end {
+            let free_bytes = usize::try_from(self.hosts[&agent].machine.free_disk_bytes());
+            self.devices[&node].set_free_bytes(free_bytes.ok());
+            rt::sleep(SHARE_INTERVAL).await;
+
+            let Some(member) = self.member(node) else { continue };
+            let is_full = member.is_disk_full();
+            if std::mem::replace(&mut was_full, is_full) && !is_full {
+                *self.lock().outcomes.entry("shared disks freed").or_insert(0) += 1;
+            }
+        }
+        self.devices[&node].set_free_bytes(None);
     }
 
     /// Records the members whose log has failed for lack of space.

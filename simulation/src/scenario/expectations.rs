@@ -61,6 +61,7 @@ pub const COUNTERS: [&str; 44] = [
     "revisions lost",
     "former members removed",
     "rotations finished",
+    "shared disks freed",
     "pods evicted by nodes",
     "pods stopped by shutdowns",
     "agents given --join",

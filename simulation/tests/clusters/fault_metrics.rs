@@ -76,6 +76,7 @@ const TABLE: &[(&str, Row)] = {
         ("replace", Moves(MEMBERS, "m2", PEER_DOWN)),
         ("disk-stall", Moves(MEMBERS, "m2", Above("rutter_log_sync_running_seconds", 1.0))),
         ("disk-full", Moves(MEMBERS, "m2 100", Below("rutter_disk_free_bytes", 1e3))),
+        ("shared-disk", MovesAt(PODS, "at 8s for 12s", "m1 n1 1", Above("rutter_disk_full", 0.0))),
         ("bit-rot", MovesAt(MEMBERS, "at 0s for 1s", "m2 8", NOT_UP)),
         ("damaged-history", MovesAt(HISTORY, "at 3s for 60s", "m1 7", HISTORY_DAMAGED)),
         ("misdirected-write", MovesAt(MEMBERS, "at 0s for 2s", "m2", NOT_UP)),

@@ -27,6 +27,7 @@ fn arguments(kind: &str) -> &'static str {
         "lost-majority" => "m2",
         "damaged-survivor" => "m2 1",
         "restore" => "n2",
+        "shared-disk" => "m1 n1 100",
         "cut" => "m1 m2",
         "reboot-isolated" | "shutdown" => "n2",
         "bad-state-file" => "n2 2",
