@@ -34,7 +34,7 @@ fn kubectl(members: &Members, line: &str) -> Result<String, String> {
 
 #[test]
 fn a_member_on_a_full_disk_serves_reads_and_deletions_and_then_all_writes_again() {
-    let Some((mut members, _used)) = alone_on_tmpfs(18_610, "32m", 0) else { return };
+    let Some((mut members, _used)) = alone_on_tmpfs(18_660, "32m", 0) else { return };
     assert_eq!(members.create("m1", "a", 3, 100).len(), 3);
     let finalizer = r#"patch configmap a-1 -p {"metadata":{"finalizers":["example.com/x"]}}"#;
     kubectl(&members, finalizer).expect("patches");

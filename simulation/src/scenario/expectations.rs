@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 44] = [
+pub const COUNTERS: [&str; 45] = [
     "revisions",
     "requests answered",
     "requests unanswered",
