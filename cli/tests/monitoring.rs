@@ -1,5 +1,5 @@
-//! The alert rules and their runbooks, and what `rutter status`, the metrics and the members' output
-//! say when members die.
+//! The alert rules and their runbooks, and what `rutter status`, the metrics and the members'
+//! output say when members die.
 use crate::cluster::members::Members;
 use crate::cluster::{eventually, text};
 use serde_json::Value;

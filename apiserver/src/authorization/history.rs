@@ -319,7 +319,7 @@ pub(crate) fn withheld(secret: &Object) -> Arc<Object> {
     }
     let encode = |value: &Value| Body::new(value, (*secret.facet).clone());
     let mut value = redact(value);
-    // A Secret of the largest size has no room for the mark beside its other fields.
+    // A Secret of the largest size has no space for the mark beside its other fields.
     let body = encode(&value).or_else(|_| {
         let (name, namespace) = (&*secret.key.name, &*secret.key.namespace);
         value["metadata"] =

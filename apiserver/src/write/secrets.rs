@@ -11,8 +11,8 @@ use model::object::Object;
 use std::sync::Arc;
 use store::view::View;
 
-/// Returns `writes` with sealed Secrets. A last write then refuses the command if the active key has
-/// changed: otherwise a slow command could store a Secret under a key that is forgotten by then.
+/// Returns `writes` with sealed Secrets. A last write then refuses the command if the active key
+/// has changed, so that a slow command cannot store a Secret under a forgotten key.
 ///
 /// # Errors
 /// 503 if there is no key, 413 if a sealed Secret is too large.

@@ -126,6 +126,10 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "selects the objects that a node needs to enforce policies"),
     ("control/src/nodes/report.rs", "Event Node Pod",
         "limits the objects that a node may write over its session"),
+    ("apiserver/src/encryption.rs", "Secret", "the only kind that is encrypted, with keys that \
+        never enter `api`"),
+    ("control/src/encryption/operations.rs", "Secret", "an operation has this name"),
+    ("control/src/operator.rs", "Secret", "an operation has this name"),
     ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
         "CSIDriver ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod \
