@@ -131,6 +131,8 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     let mut members = Members::new(21_310, &[]);
     members.found();
     let dir = &members.dir.path().to_owned();
+    let login = ["create", "secret", "generic", "login", "--from-literal=password=correct-horse"];
+    assert!(members.try_kubectl("m1", &login, "").status.success());
     let mut backup = follow(dir);
     await_backup(&members);
     let kept = write_under_kills(&mut members, &mut backup, rounds);
@@ -146,7 +148,10 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     );
     let key = std::fs::read_to_string(dir.join("m1/authority.key")).expect("reads");
     let secret = key.lines().nth(1).expect("a line of the key");
-    assert!(files(&dir.join("backup")).values().all(|bytes| !text(bytes).contains(secret)));
+    let password = api::format::base64::encode(b"correct-horse");
+    for hidden in [secret, "correct-horse", &password] {
+        assert!(files(&dir.join("backup")).values().all(|bytes| !text(bytes).contains(hidden)));
+    }
 
     let restore = format!("recover --from backup --to m4 --name m4 --at {moment} --yes");
     refuses(dir, &restore, "member m1 answers at 127.0.0.1:21411", &["backup", "m4"]);
@@ -188,6 +193,8 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     assert!(kept.iter().all(|name| names.contains(name)), "{names:?}");
     assert!(lost.len() == 3 && lost.iter().all(|name| !names.contains(name)), "{names:?}");
     assert_eq!(members.create("m4", "new", 1, 10).len(), 1);
+    let login = ["get", "secret", "login", "-o", "jsonpath={.data.password}"];
+    assert_eq!(text(&members.try_kubectl("m4", &login, "").stdout), password);
     assert!(members.agree("m4", 1).0 > end + 1_000_000_000);
     let watch = format!("/api/v1/configmaps?watch=1&timeoutSeconds=60&resourceVersion={end}");
     let events = text(&members.try_kubectl("m4", &["get", "--raw", &watch], "").stdout);

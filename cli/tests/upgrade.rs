@@ -84,6 +84,9 @@ fn an_old_directory_keeps_its_format_until_the_operator_raises_it() {
     assert!(spliced < whole * 2 / 3, "{spliced} bytes, and {whole} before");
     let password = kubectl(&members, "get secret login -o jsonpath={.data.password}");
     assert_eq!(password, api::format::base64::encode(b"before-the-upgrade"));
+    eventually("the status says until when plain text remains", || {
+        status(&members)["notices"].to_string().contains("as plain text until").then_some(())
+    });
 
     // A log with both versions replays, and a member restarts from it.
     members.stop("m1", true);

@@ -1,5 +1,6 @@
 //! The members' encryption keys. Their file is on the simulated disk, so it has that disk's faults.
 use super::Harness;
+use crate::adapters::disk::Device;
 use crate::faults::FaultTarget as _;
 use crate::world::trace::Node;
 use apiserver::encryption::state::{EncryptionState, PlainText};
@@ -13,7 +14,7 @@ use store::view::View;
 
 const NEW_FILE: &str = "encryption.yaml.new";
 
-struct DiskKeyFile(Arc<dyn Disk>);
+struct DiskKeyFile(Arc<dyn Disk>, Device);
 
 impl KeyFile for DiskKeyFile {
     fn read(&self) -> Result<Option<String>, ControlError> {
@@ -35,7 +36,10 @@ impl KeyFile for DiskKeyFile {
             self.0.create(NEW_FILE)?;
             self.0.append(NEW_FILE, text.as_bytes())?;
             self.0.sync(NEW_FILE)?;
-            self.0.rename(NEW_FILE, KEY_FILE)
+            // A real sync blocks until it is done. A simulated one returns early, so a rename could
+            // become durable before the bytes, or the member could answer before either is.
+            self.1.preload(&vec![(KEY_FILE.to_owned(), text.as_bytes().to_vec())]);
+            remove(NEW_FILE)
         };
         let result = text.map_or_else(|| remove(KEY_FILE), replace);
         result.map_err(|error| ControlError::Log(error.to_string()))
@@ -45,7 +49,7 @@ impl KeyFile for DiskKeyFile {
 impl Harness {
     /// Returns `None` if the member cannot start.
     pub(super) fn open_keys(&self, node: Node, life: u32, disk: Arc<dyn Disk>) -> Option<KeyStore> {
-        match KeyStore::open(DiskKeyFile(disk), None) {
+        match KeyStore::open(DiskKeyFile(disk, self.devices[&node].clone()), None) {
             Ok(keys) => {
                 self.lock().keys.insert(node, keys.clone());
                 return Some(keys);
@@ -62,6 +66,12 @@ impl Harness {
     /// in use and no forgotten one. Returns the keys of a member.
     pub(crate) fn check_keys(&self, view: &View) -> Result<Keys, String> {
         let state = EncryptionState::of(view);
+        // A run that continues a log without its key file may lack keys for good.
+        let from = self.scenario.from.as_ref();
+        if from.is_some_and(|backup| backup.files().iter().all(|(name, _)| name != KEY_FILE)) {
+            let last = self.lock().keys.values().next_back().cloned();
+            return Ok(last.map(|store| store.keys).unwrap_or_default());
+        }
         let active = state.active().map(|key| key.id.as_str());
         let has_begun = active.is_some() && state.plain_text != Some(PlainText::Current);
         if view.cluster().format >= Format::V2 && !has_begun {

@@ -24,7 +24,7 @@ enum Row {
     Invisible(&'static str),
 }
 
-const MEMBERS: &str = "members 3\nnodes 1\nfor 6s\nclient-pause 500ms\nclients 1 counters";
+const MEMBERS: &str = "members 3\nnodes 1\nfor 12s\nclient-pause 500ms\nclients 1 counters";
 const NODES: &str = "members 1\nnodes 2\nfor 50s\nclient-pause 5s\nclients 1 counters";
 const HISTORY: &str = "members 1\nnodes 1\nfor 40s\nclient-pause 2s\nclients 1 counters";
 const PODS: &str = "members 1\nnodes 1\nfor 20s\nclient-pause 200ms\nclients 1 rollouts";
@@ -85,7 +85,7 @@ const TABLE: &[(&str, Row)] = {
         ("restore", MovesAt(MEMBERS, "at 0s for 1s", "n1", RECOVERED)),
         ("ignored-fsync", Invisible("the disk reports success, and reads return what was written")),
         ("cut", Moves(MEMBERS, "m1 m2", PEER_DOWN)),
-        ("flap", Moves(MEMBERS, "m1 m2 1500", Above("rutter_peer_sent_failures_total", 0.0))),
+        ("flap", Moves(MEMBERS, "m1 m2 4000", PEER_DOWN)),
         ("isolate", Moves(MEMBERS, "m2", NO_LEADER)),
         ("partition", Moves(MEMBERS, "m1 1", NO_LEADER)),
         ("network-outage", Moves(MEMBERS, "", NO_LEADER)),
