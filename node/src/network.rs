@@ -36,6 +36,10 @@ pub trait PodNetwork: Send + Sync {
     /// # Errors
     /// If it is not an IPv4 CIDR that is large enough for a pod.
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError>;
+    /// Whether every address that `attach` gives is in the podCIDR.
+    fn uses_pod_cidr(&self) -> bool {
+        false
+    }
     /// Gives the sandbox `id` a network namespace with an address: `spec.address` if that is free.
     /// After an error, `detach` cleans up.
     fn attach<'a>(

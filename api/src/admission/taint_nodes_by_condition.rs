@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 pub const PLUGIN: Plugin =
     Plugin { name: "TaintNodesByCondition", admit: Some(admit), validate: None };
 
-const KEY: &str = "node.kubernetes.io/not-ready";
+/// The key of the taint.
+pub const KEY: &str = "node.kubernetes.io/not-ready";
 const EFFECT: &str = "NoSchedule";
 
 fn admit(request: &AdmissionRequest<'_>, node: &mut Value) -> Result<(), Status> {

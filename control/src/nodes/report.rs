@@ -2,6 +2,7 @@
 //! terminating pods, the volumes that it has reclaimed, and Events. Pure. Other writes are refused
 //! (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
 use crate::nodes::validation;
+use api::admission::taint_nodes_by_condition;
 use api::kinds::core::node::PROVIDED_NODE_IP;
 use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
 use api::kinds::core::pod::conditions::{
@@ -52,6 +53,11 @@ pub(crate) fn register(
             .map_or(Ok(()), Err)?;
         metadata.annotations().insert(&mut reported, LINK_ANNOTATION, "true");
         api::cloud::taint_new_node(view, &mut reported);
+        // The scheduler could otherwise act before the node lifecycle controller.
+        let mut conditions = Node::new(&reported).status().conditions().iter();
+        if !conditions.any(|one| one.r#type() == "Ready" && one.status() == ConditionStatus::True) {
+            api::cloud::set_taint(&mut reported, taint_nodes_by_condition::KEY, true);
+        }
         validation::created(&key.resource, &mut reported)?;
         return put(key, Condition::Absent, &reported).map(Some);
     };

@@ -16,7 +16,7 @@ use super::resolver::{self, PodDefaults};
 use super::volume_requests::VolumeRequests;
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
-use crate::network::PodNetwork;
+use crate::network::{NetworkError, PodNetwork};
 use crate::pod::api_servers::api_servers;
 use crate::pod::env::{self, Sources};
 use crate::pod::plan::{Action, RunCounts};
@@ -96,6 +96,12 @@ impl PodInterfaces {
     fn pods_with_volumes(&self) -> Vec<String> {
         let published = self.drivers.iter().flat_map(|driver| driver.pods());
         published.chain(self.plugins.pods()).chain(self.volumes.uids()).collect()
+    }
+
+    /// Whether the pod's address comes from the node's podCIDR.
+    pub(crate) fn needs_pod_cidr(&self, pod: &Pod) -> bool {
+        !pod.spec.host_network
+            && self.network.as_ref().is_some_and(|network| network.uses_pod_cidr())
     }
 
     /// Gives the node's podCIDR to the pod network. May block.
@@ -249,9 +255,14 @@ async fn run_sandbox(
     request: &ActionRequest,
     attempt: u32,
 ) -> Result<(), RuntimeError> {
-    // The task that applies a new podCIDR may not have run yet.
-    if let Some(cidr) = &request.pod_cidr {
-        interfaces.set_pod_cidr(cidr);
+    match &request.pod_cidr {
+        // The task that applies a new podCIDR may not have run yet.
+        Some(cidr) => interfaces.set_pod_cidr(cidr),
+        // The network may still have the podCIDR of a deleted Node, which another node has now.
+        None if interfaces.needs_pod_cidr(&request.pod) => {
+            return Err(NetworkError::NoPodCidr.into());
+        }
+        None => {}
     }
     if attempt > 0 {
         let message = "Pod sandbox changed, it will be killed and re-created.";

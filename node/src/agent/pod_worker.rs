@@ -55,11 +55,24 @@ pub(super) fn finish_listing(
     };
     let host_ip = (!context.runtime.pod_network).then_some(context.machine.ip.as_str());
     observe::apply_listing(&mut state.observed, &views, host_ip);
+    discard_foreign_sandbox(state, context);
     state.record_address();
     if let (None, Ok(pod)) = (&state.status, &state.pod) {
         observe::restore_probes(&mut state.observed, pod.status());
     }
     true
+}
+
+/// A Node that was deleted and registered again may have another podCIDR. A sandbox with an address
+/// from the earlier one counts as lost, because a pod of another node can get the same address.
+fn discard_foreign_sandbox(state: &mut PodState, context: &NodeContext) {
+    if state.pod.as_ref().is_ok_and(|pod| context.interfaces.needs_pod_cidr(pod))
+        && let Some(sandbox) = &mut state.observed.sandbox
+        && let Some(range) = context.pod_range()
+        && sandbox.ips.iter().any(|ip| ip.parse().is_ok_and(|ip| !range.holds(ip)))
+    {
+        sandbox.ready = false;
+    }
 }
 
 fn next_relist(context: &NodeContext) -> Millis {

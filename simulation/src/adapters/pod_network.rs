@@ -117,6 +117,10 @@ impl PodNetwork for SimulatedPodNetwork {
         })
     }
 
+    fn uses_pod_cidr(&self) -> bool {
+        true
+    }
+
     fn can_check_sources(&self) -> bool {
         true
     }

@@ -390,3 +390,15 @@ fn no_report_causes_a_panic() {
     results.extend(mutations(&reported).iter().map(|reported| event(&view, "n1", reported)));
     assert!(results.iter().any(Result::is_ok) && results.iter().any(Result::is_err));
 }
+
+#[test]
+fn a_new_node_that_is_not_ready_is_tainted_at_once() {
+    for (ready, is_tainted) in [("False", true), ("True", false)] {
+        let node = json!({
+            "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]},
+        });
+        let written = text(register(&view(&[]).0, "n1", node).expect("allowed"));
+        assert_eq!(api::cloud::has_taint(&written, taint_nodes_by_condition::KEY), is_tainted);
+    }
+}

@@ -371,6 +371,10 @@ impl PodNetwork for Bridge {
         })
     }
 
+    fn uses_pod_cidr(&self) -> bool {
+        true
+    }
+
     fn can_check_sources(&self) -> bool {
         true
     }

@@ -2,6 +2,7 @@
 use super::{TestCluster, simulate, sleep};
 use crate::faults::{PlannedFault, TAKEN_PORT};
 use crate::harness::convergence::check_addresses;
+use node::network::address::Cidr;
 use serde_json::json;
 
 pub(super) fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {
@@ -74,5 +75,35 @@ fn addresses_that_a_failing_plug_in_has_taken_are_released() {
         assert_eq!(check_addresses(&cluster.harness), Ok(()));
         assert!(cluster.is_running("new") && cluster.get("pods", "default", "deleted").is_null());
         assert_eq!(cluster.get("pods", "default", "late")["status"]["phase"], "Failed");
+    });
+}
+
+#[test]
+fn pods_get_addresses_from_the_new_pod_cidr_of_a_node_that_registers_again() {
+    simulate(|mut cluster| async move {
+        let range = |cluster: &TestCluster| {
+            let cidr = cluster.get("nodes", "", "n1")["spec"]["podCIDR"].clone();
+            Cidr::parse(cidr.as_str().unwrap_or_default()).expect("n1 has a podCIDR")
+        };
+        cluster.create_pod("old").await;
+        sleep(2).await;
+        let first = range(&cluster);
+
+        // The Node returns with another range, before its pods are collected.
+        let mut node = cluster.get("nodes", "", "n1");
+        node["metadata"] = json!({"name": "n1", "annotations": node["metadata"]["annotations"]});
+        node["spec"] = json!({"podCIDR": "172.30.0.0/24"});
+        cluster.client.ask("DELETE", "/api/v1/nodes/n1", json!({})).await;
+        cluster.client.ask("POST", "/api/v1/nodes", node).await;
+        cluster.create_pod("new").await;
+        sleep(90).await;
+
+        assert_ne!(range(&cluster), first);
+        for pod in ["old", "new"] {
+            let address = cluster.get("pods", "default", pod)["status"]["podIP"].clone();
+            let address = address.as_str().and_then(|text| text.parse().ok());
+            assert!(address.is_some_and(|ip| range(&cluster).holds(ip)), "{pod}: {address:?}");
+            assert!(cluster.is_running(pod));
+        }
     });
 }
