@@ -224,7 +224,14 @@ async fn connection(socket: TcpStream, mut client: Client, acceptor: TlsAcceptor
     let peer = client.peer;
     // Nagle's algorithm would delay small responses. A failure here only costs latency.
     let _ = socket.set_nodelay(true);
-    let stream = match rt::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await {
+    let mut pace = api.state().turns.pace(Holder::of(None, Some(peer.ip())));
+    let handshake = async {
+        // The answer to the client's first message takes as long as a turn of a list.
+        socket.readable().await?;
+        pace.step().await;
+        acceptor.accept(socket).await
+    };
+    let stream = match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Some(Ok(stream)) => stream,
         Some(Err(error)) => return tracing::debug!(%peer, %error, "TLS handshake failed"),
         None => return tracing::debug!(%peer, "TLS handshake timed out"),

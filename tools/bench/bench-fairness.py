@@ -10,12 +10,14 @@ import json
 import multiprocessing
 import os
 import resource
+import select
 import signal
+import socket
+import ssl
 import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
 
@@ -26,6 +28,7 @@ import servers  # noqa: E402
 RUTTER = os.path.abspath(sys.argv[1])
 ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 3
 PORT, SECONDS, WARM_UP_SECONDS, PAUSE_SECONDS = 8543, 3.5, 1, 0.001
+LISTS_PER_CONNECTION = 40
 OBJECTS = {"flood": 10_000, "user": 20}
 TLS = servers.unverified()
 PROTOBUF = "Accept: application/vnd.kubernetes.protobuf\r\nAccept-Encoding: gzip\r\n"
@@ -93,57 +96,80 @@ def request(token, method, path, headers="", body=""):
 
 
 def flood(address, token, kind, started, received):
-    """Repeats the flood's request on each connection, and ignores Retry-After."""
+    """A real flood comes from another machine, so this client takes as little of the server's
+    cores as it can. It ignores Retry-After."""
     connections, method, headers = FLOODS[kind]
-    sockets, ready = [connect(address) for _ in range(connections)], threading.Event()
-
-    def repeat(socket):
-        buffer = bytearray(64 * 1024)
-        ready.wait()
-        # A real flood comes from another machine, so its client must not take the server's cores.
-        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-        while True:
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                socket = socket or connect(address)
-                socket.sendall(request(token, method, config_maps("flood"), headers))
-                response = http.client.HTTPResponse(socket)
-                response.begin()
-                while length := response.readinto(buffer):
-                    received.value += length
-                if method == "GET":
-                    continue
-            socket = None
-
-    for socket in sockets:
-        threading.Thread(target=repeat, args=(socket,)).start()
+    data = request(token, method, config_maps("flood"), headers)
+    sockets = [connect(address) for _ in range(connections)]
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     started.set()
-    ready.set()
-    signal.pause()
+    if method == "POST":
+        stall(address, sockets, data)
+    else:
+        discard_lists(sockets, data, received)
 
 
-def exchange(socket, data):
+def discard_lists(sockets, data, received):
+    """Sends all requests at once, and lets the kernel discard the encrypted responses."""
+    poll, buffer, plain = select.epoll(), bytearray(1 << 24), {}
+    for encrypted in sockets:
+        encrypted.sendall(data * LISTS_PER_CONNECTION)
+        poll.register(encrypted, select.EPOLLIN)
+        plain[encrypted.fileno()] = socket.socket(fileno=os.dup(encrypted.fileno()))
+    while True:
+        for descriptor, _ in poll.poll():
+            received.value += plain[descriptor].recv_into(buffer, 0, socket.MSG_TRUNC)
+            os.sched_yield()
+        time.sleep(PAUSE_SECONDS)
+
+
+def stall(address, sockets, data):
+    """Replaces each connection as soon as the server answers its request."""
+    poll, waiting = select.epoll(), {}
+
+    def send(connection):
+        connection.sendall(data)
+        connection.setblocking(False)
+        poll.register(connection, select.EPOLLIN)
+        waiting[connection.fileno()] = connection
+
+    for connection in sockets:
+        send(connection)
+    while True:
+        for descriptor, _ in poll.poll():
+            try:
+                waiting[descriptor].recv(1)
+            except ssl.SSLWantReadError:
+                continue
+            except OSError:
+                pass
+            waiting.pop(descriptor).close()
+            send(connect(address))
+
+
+def exchange(connection, data):
     """The milliseconds of one request. http.client would take longer than the server."""
     began = time.perf_counter()
-    socket.sendall(data)
-    head, _, body = socket.recv(65536).partition(b"\r\n\r\n")
+    connection.sendall(data)
+    head, _, body = connection.recv(65536).partition(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 200"), (head, body)
     missing = int(head.partition(b"content-length: ")[2].partition(b"\r")[0]) - len(body)
     while missing:
-        missing -= len(socket.recv(missing))
+        missing -= len(connection.recv(missing))
     return (time.perf_counter() - began) * 1000
 
 
 def user(address, token):
     """The latencies of a get, a list and an update, which alternate for SECONDS."""
     path, latencies, end = config_maps("user"), [], time.monotonic() + SECONDS
-    with connect(address) as socket:
+    with connect(address) as connection:
         while time.monotonic() < end:
             update = request(token, "PUT", f"{path}/c0", body=config_map("c0", time.time_ns()))
             requests = [request(token, "GET", f"{path}/c1"), request(token, "GET", path), update]
             latencies.append([])
             for data in requests:
                 time.sleep(PAUSE_SECONDS)
-                latencies[-1].append(exchange(socket, data))
+                latencies[-1].append(exchange(connection, data))
     return zip(*latencies)
 
 

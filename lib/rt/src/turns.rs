@@ -2,8 +2,9 @@
 //!
 //! Such a request calls `Pace::step` often, and waits there for a new turn when its turn is over.
 //! Clients get turns in rotation, however many requests they have. A task grants one turn, and then
-//! yields until its thread has nothing else to run. So other work waits for at most one turn, and a
-//! request that is no longer polled, because its client does not read, delays nobody.
+//! yields until its thread has nothing else to run, and then to the other threads of its core. So
+//! other work waits for at most one turn, and a request that is no longer polled, because its client
+//! does not read, delays nobody.
 //!
 //! In a simulation computing takes no time, so nothing waits.
 use crate::runtime::{Instant, now, simulated, spawn};
@@ -11,6 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// A thread that keeps a core for this long computes, and does not just serve a request.
+const LONG_ABSENCE: Duration = Duration::from_millis(1);
 
 /// The turns of holders of type `K`. Clones share the turns.
 #[derive(Clone)]
@@ -26,6 +30,8 @@ struct Rotation<K> {
     /// Each holder that has a waiting request, once. The first gets the next turn.
     order: VecDeque<K>,
     waiting: BTreeMap<K, VecDeque<oneshot::Sender<()>>>,
+    /// The holder of the latest turn.
+    latest: Option<K>,
     /// The number of waiting requests.
     requests: usize,
     /// Each task that grants turns has a clone.
@@ -42,46 +48,77 @@ impl<K: Ord + Clone + Send + 'static> Turns<K> {
         let rotation = Rotation {
             order: VecDeque::new(),
             waiting: BTreeMap::new(),
+            latest: None,
             requests: 0,
             tasks: Arc::default(),
         };
         Self(Arc::new(Shared { length, threads: threads.max(1), rotation: Mutex::new(rotation) }))
     }
 
-    /// The pace of one request. Its first step waits for a turn.
+    /// The pace of one request. Its first step asks for a turn.
     #[must_use]
     pub fn pace(&self, holder: K) -> Pace<K> {
-        Pace { turns: self.clone(), holder, turn_ends: Instant(0) }
+        Pace { turns: self.clone(), holder, turn_ends: None }
     }
 
-    fn enqueue(&self, holder: &K) -> oneshot::Receiver<()> {
-        let (send, receive) = oneshot::channel();
+    /// Returns `None` if the turn begins at once.
+    fn enqueue(&self, holder: &K, is_first: bool) -> Option<oneshot::Receiver<()>> {
         let mut rotation = self.rotation();
+        // An occasional request does not wait for the many requests of another holder.
+        if is_first
+            && rotation.latest.as_ref() != Some(holder)
+            && !rotation.waiting.contains_key(holder)
+        {
+            rotation.latest = Some(holder.clone());
+            return None;
+        }
+
+        let (send, receive) = oneshot::channel();
         rotation.push(holder, send);
         let tasks = Arc::strong_count(&rotation.tasks) - 1;
         if tasks < self.0.threads.min(rotation.requests) {
             drop(spawn("turns", self.clone().grant(rotation.tasks.clone())));
         }
-        receive
+        Some(receive)
     }
 
     /// Grants turns until nobody waits. Tokio runs a task on the thread that has woken it.
     async fn grant(self, running: Arc<()>) {
+        let mut next_yield = Instant(0);
         loop {
             tokio::task::yield_now().await;
-            let mut rotation = self.rotation();
-            let Some(next) = rotation.pop() else {
-                // Under the lock, so that the next request starts a new task.
-                return drop(running);
-            };
-            // The request may have ended.
-            let _ = next.send(());
+            {
+                let mut rotation = self.rotation();
+                if rotation.requests == 0 {
+                    // Under the lock, so that the next request starts a new task.
+                    return drop(running);
+                }
+                // The request may have ended.
+                let _ = rotation.pop().map(|next| next.send(()));
+            }
+            next_yield = yield_core(next_yield);
         }
     }
 
     fn rotation(&self) -> MutexGuard<'_, Rotation<K>> {
         self.0.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Lets other threads use this core, unless it is before `not_before`. Linux would make a thread
+/// that wakes up here wait for the end of a time slice, which takes milliseconds.
+///
+/// Returns the next `not_before`. Turns keep the core for as long as they have given it away, so
+/// that they go on beside processes that compute all the time.
+fn yield_core(not_before: Instant) -> Instant {
+    let began = now();
+    if began < not_before {
+        return not_before;
+    }
+    std::thread::yield_now();
+    let ended = now();
+    let absence = ended.since(began);
+    if absence < LONG_ABSENCE { ended } else { ended.after(absence) }
 }
 
 impl<K: Ord + Clone> Rotation<K> {
@@ -99,6 +136,7 @@ impl<K: Ord + Clone> Rotation<K> {
         let holder = self.order.pop_front()?;
         let requests = self.waiting.get_mut(&holder)?;
         let next = requests.pop_front();
+        self.latest = Some(holder.clone());
         if requests.is_empty() {
             self.waiting.remove(&holder);
         } else {
@@ -113,18 +151,21 @@ impl<K: Ord + Clone> Rotation<K> {
 pub struct Pace<K> {
     turns: Turns<K>,
     holder: K,
-    turn_ends: Instant,
+    /// `None` before the first turn.
+    turn_ends: Option<Instant>,
 }
 
 impl<K: Ord + Clone + Send + 'static> Pace<K> {
     /// Returns at once during a turn, and otherwise when the next turn begins.
     pub async fn step(&mut self) {
-        if now() < self.turn_ends || simulated() {
+        if self.turn_ends.is_some_and(|end| now() < end) || simulated() {
             return;
         }
-        // The sender is only dropped unused when the runtime stops.
-        let _ = self.turns.enqueue(&self.holder).await;
-        self.turn_ends = now().after(self.turns.0.length);
+        if let Some(granted) = self.turns.enqueue(&self.holder, self.turn_ends.is_none()) {
+            // The sender is only dropped unused when the runtime stops.
+            let _ = granted.await;
+        }
+        self.turn_ends = Some(now().after(self.turns.0.length));
     }
 }
 
@@ -160,11 +201,22 @@ mod tests {
     async fn a_request_that_is_not_polled_delays_nobody() {
         let turns = Turns::new(Duration::ZERO);
         let mut stalled = turns.pace('a');
+        stalled.step().await;
         let mut stalled = std::pin::pin!(stalled.step());
         crate::race(stalled.as_mut(), std::future::ready(())).await;
         assert_eq!(turns.rotation().requests, 1);
 
-        turns.pace('b').step().await;
+        let mut other = turns.pace('b');
+        other.step().await;
+        assert_eq!(turns.rotation().requests, 1, "the first turn of `b` begins at once");
+        other.step().await;
         assert_eq!(turns.rotation().requests, 0);
+    }
+
+    #[tokio::test]
+    async fn only_the_first_of_many_short_requests_begins_at_once() {
+        let turns = Turns::new(Duration::ZERO);
+        let waits = ['a', 'a', 'b', 'a', 'b'].map(|holder| turns.enqueue(&holder, true).is_some());
+        assert_eq!(waits, [false, true, false, true, true]);
     }
 }
