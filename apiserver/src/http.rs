@@ -27,6 +27,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::limits::REQUEST_BYTES_MAX;
 use rt::fair::{Busy, Slot, Slots};
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
@@ -122,7 +123,7 @@ fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
             CertificateDer::pem_slice_iter(pem).collect();
         list.map_err(|error| bad(what, &error))
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let mut roots = RootCertStore::empty();
     for certificate in certificates(&identity.client_authority, "client authority")? {
         roots.add(certificate).map_err(|error| bad("client authority", &error))?;
@@ -140,6 +141,13 @@ fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
         .map_err(|error| bad("chain and key", &error))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
+}
+
+/// The client chooses the key exchange, and one with P-384 would occupy a thread for more than ten
+/// turns. Every client has P-256 (RFC 8446, section 9.1), which the certificates use too.
+fn crypto_provider() -> CryptoProvider {
+    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
+    CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
 /// Runs hyper's tasks on `rt`.

@@ -218,6 +218,8 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
     with cluster() as (admin, leader):
         tokens = {name: tenant(admin, leader["api"], name) for name in reversed(OBJECTS)}
+        # The members are still busy with the new objects, which would flatter the ratios.
+        measure(leader, tokens, "nothing")
         rounds = [[measure(leader, tokens, kind) for kind in FLOODS] for _ in range(ROUNDS)]
     medians = [[statistics.median(one) for one in zip(*kind)] for kind in zip(*rounds)]
 
