@@ -190,6 +190,7 @@ def measure(leader, tokens, kind):
         cpu, before = cpu_seconds(leader["pid"]), received.value
         p99 = [statistics.quantiles(one, n=100)[98] for one in user(leader["api"], tokens["user"])]
         cores = (cpu_seconds(leader["pid"]) - cpu) / SECONDS
+        assert process.is_alive(), "the flood has ended early"
         return [*p99, cores, (received.value - before) / SECONDS / 1e6]
     finally:
         process.kill()
