@@ -3,8 +3,8 @@
 //! Such a request calls `Pace::step` often, and waits there for a new turn when its turn is over.
 //! Clients get turns in rotation, however many requests they have. A task grants one turn, and then
 //! yields until its thread has nothing else to run, and then to the other threads of its core. So
-//! other work waits for at most one turn, and a request that is no longer polled, because its client
-//! does not read, delays nobody.
+//! other work waits for at most one turn, and a request that is no longer polled, because its
+//! client does not read, delays nobody.
 //!
 //! In a simulation computing takes no time, so nothing waits.
 use crate::runtime::{Instant, now, simulated, spawn};
