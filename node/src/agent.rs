@@ -37,6 +37,7 @@ mod save_schedule;
 mod saved_state;
 mod session;
 mod shutdown;
+mod signal;
 mod state_file_sync;
 mod status_manager;
 mod sync_loop;

@@ -1,7 +1,7 @@
 //! Measures how much each pod uses of a resource that is low.
 use super::actions::{self, PodInterfaces};
 use super::health::with_timeout;
-use super::pressure::{ResourceMeter, Signal};
+use super::pressure::{ResourceMeter, Shortage, Signal};
 use crate::pod::spec::Pod;
 use crate::runtime::RuntimeError;
 use crate::volume::driver;
@@ -22,6 +22,18 @@ pub(crate) struct Consumption {
     /// The content of its claims on the node's disk, and the part of it beyond their sizes.
     pub(super) claims: u64,
     pub(super) claims_excess: u64,
+}
+
+/// The result of a task of the eviction manager.
+pub(crate) enum EvictionEvent {
+    /// The ids of the removed images.
+    Collected(Vec<String>),
+    Searched {
+        signal: Signal,
+        removed_images: Vec<String>,
+        /// `None` if the shortage has ended, or the pods could not be measured.
+        found: Option<(Shortage, BTreeMap<String, Consumption>)>,
+    },
 }
 
 /// Returns the usage by uid. It may include pods that are not among `pods`. May block.

@@ -1,6 +1,6 @@
 //! Frees a resource that is low: removes unused images and the data of ended pods, and evicts one
 //! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a leader nor a free disk.
-use super::consumption::{self, Consumption, MeasuredPod};
+use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod};
 use super::context::NodeContext;
 use super::events::Event;
 use super::image_collection::{ImageCollection, images_of};
@@ -45,18 +45,6 @@ struct Reclaim {
     victim: Option<(String, Millis)>,
     /// The content of each pod's claims at its first search.
     claims_before: BTreeMap<(Signal, String), u64>,
-}
-
-/// The result of a task.
-pub(crate) enum EvictionEvent {
-    /// The ids of the removed images.
-    Collected(Vec<String>),
-    Searched {
-        signal: Signal,
-        removed_images: Vec<String>,
-        /// `None` if the shortage has ended, or the pods could not be measured.
-        found: Option<(Shortage, BTreeMap<String, Consumption>)>,
-    },
 }
 
 impl EvictionManager {

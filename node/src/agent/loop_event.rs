@@ -1,7 +1,7 @@
 //! The events of the sync loop, and the tasks whose results they carry.
 use super::actions::{ActionResult, RemoveError};
+use super::consumption::EvictionEvent;
 use super::events::Event;
-use super::eviction_manager::EvictionEvent;
 use super::health::HealthUpdate;
 use super::network_sync::{Applied, NetworkPart};
 use super::node_address::NodeAddress;

@@ -6,7 +6,7 @@ use super::object_cache::ObjectKey;
 use super::pod_state::PodState;
 use super::policy_sync::PolicySync;
 use super::volume_requests::{self, Unavailable, VolumeRequests};
-use super::{claims, clock, pod_worker, shutdown};
+use super::{claims, clock, pod_worker};
 use crate::limits::ATTACH_WAIT_SILENT;
 use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{self, Rejection, Requests};
@@ -100,7 +100,7 @@ impl PodManager {
             let (Some(node), Some(pod)) = (context.node(), pod) else { continue };
             let sysctls = &context.machine.allowed_unsafe_sysctls;
             let admission = match context.shutting_down_since {
-                Some(_) => Err(shutdown::rejection()),
+                Some(_) => Err(shutdown_rejection()),
                 None => admission::check(pod, node, &self.allocated_to_others(&uid), sysctls),
             };
 
@@ -243,4 +243,9 @@ impl PodManager {
         });
         requests.collect()
     }
+}
+
+fn shutdown_rejection() -> Rejection {
+    let message = "Pod was rejected: Pod was rejected as the node is shutting down.";
+    Rejection { reason: "NodeShutdown".into(), message: message.into() }
 }

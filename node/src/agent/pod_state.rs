@@ -128,6 +128,12 @@ impl PodState {
         if self.deleted {
             return false;
         }
+        // The state file can be older than the eviction.
+        if self.observed.evicted.is_none()
+            && let Some(eviction) = Eviction::reported(object.status())
+        {
+            self.evict(eviction);
+        }
         let was_waiting = self.pending_resize.take().is_some();
         let (mut pod, requests) = (Pod::read(object.json()).map(Arc::new), Requests::of(object));
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)

@@ -1,6 +1,6 @@
 //! The operator's settings for eviction, the collection of images, reserved resources and the
 //! machine's shutdown, with the meaning that they have for a kubelet. Pure.
-use super::pressure::Signal;
+use super::signal::Signal;
 use crate::limits;
 use api::quantity::Quantity;
 use std::collections::BTreeMap;

@@ -5,7 +5,6 @@ use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::pod_worker;
 use crate::limits::{SHUTDOWN_GROUP_SLACK, SHUTDOWN_PROXIES_WAIT, SHUTDOWN_UNREADY_WAIT};
-use crate::pod::admission::Rejection;
 use crate::pod::eviction::{Eviction, EvictionCause};
 use crate::pod::plan::terminal_phase;
 use api::kinds::core::pod::conditions::POD_READY;
@@ -14,11 +13,6 @@ use model::revision::Millis;
 /// The message of the Node's `Ready` condition.
 pub(super) const NOT_READY: &str = "node is shutting down";
 const TERMINATED: &str = "Pod was terminated in response to imminent node shutdown.";
-
-pub(super) fn rejection() -> Rejection {
-    let message = "Pod was rejected: Pod was rejected as the node is shutting down.";
-    Rejection { reason: "NodeShutdown".into(), message: message.into() }
-}
 
 /// Stops the pods whose turn has come in a shutdown that started at `began`. Returns true once all
 /// have stopped, or their time is over.

@@ -7,9 +7,10 @@
 //! the pod that needs it.
 use super::actions::{self, ActionResult, PodInterfaces};
 use super::clock;
+use super::consumption::EvictionEvent;
 use super::context::NodeContext;
 use super::events::Event;
-use super::eviction_manager::{EvictionEvent, EvictionManager};
+use super::eviction_manager::EvictionManager;
 use super::health::HealthUpdate;
 use super::known_members::KnownMembers;
 use super::loop_event::{LoopEvent, Tasks};

@@ -2,6 +2,7 @@
 //! operations fail and containers crash.
 //!
 //! Containers survive a restart of the agent, as they do under real shims, but not a reboot.
+mod hog;
 pub(crate) mod resources;
 
 use super::host_faults::HostFaults;
@@ -10,6 +11,7 @@ use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
+use hog::{Hog, Resource};
 use model::revision::Millis;
 use node::agent::pressure::{FreeResources, ResourceMeter};
 use node::pod::resources::Limits;
@@ -17,7 +19,6 @@ use node::runtime::{
     ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError,
     SandboxSpec, SandboxView,
 };
-use resources::{Hog, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -2,9 +2,9 @@
 //!
 //! The commands `fill MILLISECONDS` and `allocate MILLISECONDS` take the whole disk or the whole
 //! memory within that time. Files stay until their container is removed.
+use super::hog::{Hog, Resource};
 use super::{Container, Machine, MachineState};
 use crate::scenario::size::{NODE_DISK_BYTES, NODE_MEMORY_BYTES};
-use crate::world::clock::Nanos;
 use node::agent::pressure::{Availability, FreeResources};
 use node::agent::resource_settings::{ResourceSettings, Threshold};
 use node::pod::storage::{DiskUsage, FileUsage};
@@ -12,32 +12,6 @@ use std::time::Duration;
 
 /// The size of each image, and of each container's writable layer.
 pub(crate) const LAYER_BYTES: u64 = 1 << 20;
-
-/// A container that uses a resource up.
-#[derive(Clone, Copy)]
-pub(super) struct Hog {
-    resource: Resource,
-    from: Nanos,
-    within: Duration,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Resource {
-    Disk,
-    Memory,
-}
-
-impl Hog {
-    pub(super) fn read(command: &[String], from: Nanos) -> Option<Self> {
-        let [program, millis] = command else { return None };
-        let resource = match program.as_str() {
-            "fill" => Resource::Disk,
-            "allocate" => Resource::Memory,
-            _ => return None,
-        };
-        Some(Self { resource, from, within: Duration::from_millis(millis.parse().ok()?) })
-    }
-}
 
 /// The settings of simulated agents. A run converges sooner with a short transition period. Images
 /// are collected only just before evictions, because a converged cluster must not change.
