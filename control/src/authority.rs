@@ -4,6 +4,7 @@
 //! operator writes each step of a rotation in one command (`rotation`), and each member follows
 //! (`keeper`).
 pub(crate) mod admin_kubeconfig;
+pub(crate) mod csr_signer;
 pub(crate) mod keeper;
 mod record;
 pub(crate) mod rotation;

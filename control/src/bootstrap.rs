@@ -1,6 +1,8 @@
 //! The leader's bootstrap task: creates missing default objects and roles, publishes the CA
 //! certificate, and keeps the endpoints of the Service `kubernetes` in line with the members.
 mod api_addresses;
+pub(crate) mod network;
+pub(crate) mod parts;
 
 use crate::authority::CurrentAuthority;
 use crate::controller_manager::MEMBER_ACTOR;
@@ -52,7 +54,7 @@ impl ClusterBootstrap {
         while !stop.stopping() {
             if let Some(term) = self.member.leading() {
                 // The next round repeats a failed write.
-                crate::parts::ensure(&self.member, &self.member.view(), &[]).await;
+                parts::ensure(&self.member, &self.member.view(), &[]).await;
                 if completed != Some(term) {
                     match apiserver::bootstrap::ensure_default_policy(&self.api).await {
                         Ok(()) => completed = Some(term),

@@ -78,9 +78,9 @@ impl ControlError {
     pub fn next(&self, name: &str) -> String {
         match self {
             Self::Lost(_) => format!(
-                "replace this member: run `rutter member replace {name}` at another member, and keep \
-                 this directory for diagnosis; without a majority of other members, run `rutter \
-                 recover`"
+                "replace this member: run `rutter member replace {name}` at another member, and \
+                 keep this directory for diagnosis; without a majority of other members, run \
+                 `rutter recover`"
             ),
             Self::Ahead { .. } => format!(
                 "to keep those writes, stop the other members and run `rutter recover --dir` here; \

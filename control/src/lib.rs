@@ -1,21 +1,15 @@
 //! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
 //! is in the other crates.
-mod addresses;
-mod audit;
 mod authentication;
 pub mod authority;
 pub mod backup;
 mod bootstrap;
-mod checkpoints;
-mod clocks;
 pub mod cloud;
 pub mod config;
 pub mod controller_manager;
-mod csr_signer;
 pub mod directory;
 pub mod encryption;
 pub mod error;
-mod format;
 pub mod kubeconfig;
 pub mod limits;
 pub mod link_server;
@@ -24,10 +18,8 @@ pub mod member_protocol;
 mod metrics;
 pub mod nodes;
 pub mod operator;
-mod parts;
 pub mod peers;
 pub mod recovery;
 pub mod stop;
 mod submit;
-mod wait_for_release;
 pub mod wiring;

@@ -1,15 +1,15 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
-use crate::addresses;
 use crate::authority::CurrentAuthority;
 use crate::encryption::Encryption;
-use crate::format;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
 use crate::nodes::{Nodes, admit_machine};
 use crate::operator::join_tokens;
+use crate::peers::addresses;
+use crate::peers::format;
 use crate::peers::{CONSENSUS, Peers};
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};

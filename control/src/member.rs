@@ -1,12 +1,15 @@
 //! A member as a process: opens the data directory, the log, the link port and the API listener,
 //! and passes them to `wiring`.
-use crate::addresses::{self, network};
+mod audit;
+
 use crate::authority::admin_kubeconfig::AdminKubeconfig;
 use crate::authority::serving::{CertificateRenewal, ServingCertificate};
-use crate::checkpoints::Checkpoints;
+use crate::bootstrap::network;
 use crate::cloud::grpc::GrpcCloud;
 use crate::cloud::provider::CloudProvider;
 use crate::config::{Config, StartMode};
+use crate::directory::checkpoints::Checkpoints;
+use crate::directory::wait_for_release;
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::encryption::key_store::KeyStore;
 use crate::error::ControlError;
@@ -15,7 +18,7 @@ use crate::limits::{
     SEGMENT_BYTES_MIN, STOP_CHECKPOINT_TIMEOUT, TRANSFER_TIMEOUT,
 };
 use crate::operator::Operator;
-use crate::wait_for_release;
+use crate::peers::addresses;
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::cluster_network::ClusterNetwork;
 use apiserver::http::HttpServer;
@@ -102,7 +105,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             tuning: tuning(config),
             addresses: config.addresses.clone(),
             cloud: open_cloud(config)?,
-            audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
+            audit: config.audit.as_ref().map(audit::open).transpose()?,
             others,
             extensions: None,
             load_generator: config.load_generator,
@@ -123,7 +126,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             identity.entered = true;
             directory.save(&identity, &Credentials::Authority(authority.clone()))?;
         }
-        let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
+        let marking = crate::peers::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
         wired.operator.backups.open(&directory, wired.authority.clone());
         let server = serve_api(config, &directory, &info, &network, &mut wired).await?;

@@ -134,7 +134,7 @@ impl Operator {
         let answers: Vec<_> = membership.iter().zip(&response).collect();
         let leader = health::leader(&answers).map(|leader| leader.name.clone());
         let (problems, mut notices) = (health::problems(&answers), health::notices(&answers));
-        notices.extend(crate::format::notice(&self.link_server.member, &answers));
+        notices.extend(crate::peers::format::notice(&self.link_server.member, &answers));
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
         let sessions = self.sessions(&membership).await;

@@ -1,6 +1,9 @@
 //! Sessions to the other members, one for each address, opened on demand and reopened after a
 //! failure. They carry Raft messages (`Transport`) and `MemberRequest`s.
+pub(crate) mod addresses;
 mod announcements;
+pub(crate) mod clocks;
+pub(crate) mod format;
 
 use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};

@@ -1,8 +1,8 @@
 //! Assembles a member from identity, log, disk and sessions: consensus, link server, API server,
 //! controllers and node sessions. Production and simulation both use this code. It opens no files
 //! or sockets.
-use crate::addresses::OwnAddresses;
 use crate::authentication;
+use crate::authority::csr_signer::CsrSigner;
 use crate::authority::keeper::Keeper;
 use crate::authority::{AuthorityStore, CurrentAuthority};
 use crate::bootstrap::ClusterBootstrap;
@@ -12,7 +12,6 @@ use crate::config::AddressSettings;
 use crate::controller_manager;
 use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
 use crate::controller_manager::reconciler::Reconciler;
-use crate::csr_signer::CsrSigner;
 use crate::directory::MemberIdentity;
 use crate::encryption::Encryption;
 use crate::encryption::key_store::KeyStore;
@@ -24,6 +23,7 @@ use crate::nodes::Nodes;
 use crate::operator::Operator;
 use crate::operator::why::Explainer;
 use crate::peers::Peers;
+use crate::peers::addresses::OwnAddresses;
 use crate::stop::Stop;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
@@ -124,7 +124,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
                 join_cluster(&member, &peers, &identity, &info, &addresses, authority).await?
             }
         };
-        tasks.push(crate::clocks::start(&member, &peers, &stop));
+        tasks.push(crate::peers::clocks::start(&member, &peers, &stop));
         tasks.push(rt::spawn("addresses", own.run(stop.clone())));
         let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
@@ -156,7 +156,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         nodes.review_with(NodeAccess::new(&api));
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
-            vec![crate::format::register(&member), crate::clocks::register(&member)];
+            vec![crate::peers::format::register(&member), crate::peers::clocks::register(&member)];
         Ok(WiredMember {
             member,
             api,
@@ -205,7 +205,7 @@ impl WiredMember {
                 (member.clone(), self.operator.timings.clone(), stop.clone());
             let api = self.api.clone();
             async move {
-                stop.unless(crate::parts::disable(&member, &disable)).await;
+                stop.unless(crate::bootstrap::parts::disable(&member, &disable)).await;
                 if let Some(cloud) = cloud {
                     stop.unless(cloud.announce()).await;
                 }
@@ -250,11 +250,11 @@ async fn found_cluster(
     addresses: &AddressSettings,
 ) -> Result<(), ControlError> {
     member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
-    crate::format::found(member).await?;
+    crate::peers::format::found(member).await?;
     if identity.entered {
         return Ok(());
     }
-    crate::addresses::network::found(member, &addresses.network).await
+    crate::bootstrap::network::found(member, &addresses.network).await
 }
 
 /// Asks the cluster to add this member, unless it is a voter already. A new member receives the CA

@@ -22,6 +22,7 @@ mod node_settings;
 mod object_cache;
 mod observe;
 mod offline;
+mod orphan_worker;
 mod orphans;
 mod outbox;
 mod pod_manager;

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
 pub(crate) mod backup;
+mod certificate_files;
 mod certificates;
 mod cloud;
 pub(crate) mod convergence;
@@ -13,6 +14,7 @@ mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod migration;
+mod operator_state;
 mod recovery;
 mod shutdown;
 mod storage;
@@ -95,7 +97,7 @@ pub(crate) struct Harness {
     webhooks: SimulatedWebhooks,
     scenario: Arc<Scenario>,
     authority: Arc<Authority>,
-    certificates: certificates::Certificates,
+    certificates: certificate_files::Certificates,
     quic: Arc<Quic>,
     devices: Arc<BTreeMap<Node, Device>>,
     hosts: Arc<BTreeMap<Node, NodeHost>>,
@@ -140,10 +142,10 @@ struct HarnessState {
     /// For each member, the term in which it was leading when last observed.
     led: BTreeMap<Node, Option<u64>>,
     versions: Versions,
-    recovery: recovery::RecoveryState,
+    recovery: operator_state::RecoveryState,
     /// The encryption keys of each member, as of its last start.
     keys: BTreeMap<Node, control::encryption::key_store::KeyStore>,
-    migrations: migration::Migrations,
+    migrations: operator_state::Migrations,
 }
 
 struct RunningProcess {
@@ -226,7 +228,7 @@ impl Harness {
             webhooks: SimulatedWebhooks::new(world.stream("webhooks")),
             scenario: Arc::new(scenario.clone()),
             authority,
-            certificates: certificates::Certificates::default(),
+            certificates: certificate_files::Certificates::default(),
             devices: Arc::new(devices),
             hosts: Arc::new(hosts),
             inner: Arc::new(Mutex::new(HarnessState {

@@ -17,6 +17,7 @@ use crate::adapters::disk::Files;
 use crate::evidence::log::{LogEvidence, Recovery, Violation};
 use crate::world::clock::Nanos;
 use crate::world::log_capture::{self, CaptureMode};
+use crate::world::polling::{POLL_INTERVAL, until};
 use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
@@ -37,7 +38,6 @@ const CONVERGE_MAX: Duration = Duration::from_secs(900);
 /// Without nodes: the time limit for an election after the last fault, and then for all members to
 /// catch up.
 const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The client that writes before and after the workloads.
 const SETUP_CLIENT: Node = Node(299);
@@ -363,21 +363,6 @@ pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> 
         None => Err("no member leads".into()),
     })
     .await
-}
-
-/// Polls until the check passes. Returns its last error after `limit`.
-pub(crate) async fn until(
-    limit: Duration,
-    check: impl Fn() -> Result<(), String>,
-) -> Result<(), String> {
-    let end = rt::now().after(limit);
-    loop {
-        match check() {
-            Err(error) if rt::now() >= end => return Err(error),
-            Err(_) => rt::sleep(POLL_INTERVAL).await,
-            Ok(()) => return Ok(()),
-        }
-    }
 }
 
 fn observe_recovery(harness: &Harness, wrote: bool) -> Recovery {

@@ -4,6 +4,7 @@ pub mod clock;
 pub mod log_capture;
 pub(crate) mod panics;
 pub mod poll_hook;
+pub(crate) mod polling;
 pub mod random;
 pub mod trace;
 pub(crate) mod watchdog;

@@ -238,8 +238,8 @@ struct Printer {
 }
 
 impl Printer {
-    /// `behind` bounds the age of the oldest write that a complete backup lacks. With --follow, JSON
-    /// has a line for each change.
+    /// `behind` bounds the age of the oldest write that a complete backup lacks. With --follow,
+    /// JSON has a line for each change.
     fn print(&mut self, progress: Option<Progress>, behind: Option<Duration>, follow: bool) {
         let (Some(progress), complete) = (progress, behind.is_some()) else { return };
         let every = match (complete, self.output) {

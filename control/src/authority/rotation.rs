@@ -34,7 +34,7 @@ pub(crate) struct Rotation<'a> {
 }
 
 /// The cluster at one moment.
-struct Progress {
+struct RotationState {
     view: Arc<View>,
     record: Record,
     authority: Arc<Authority>,
@@ -65,7 +65,7 @@ impl Rotation<'_> {
             if progress.is_rotating() {
                 return self.status().await;
             }
-            let Progress { view, mut record, authority, membership, .. } = progress;
+            let RotationState { view, mut record, authority, membership, .. } = progress;
             if view.cluster().format < Format::V2 {
                 return Err(conflict(
                     "members of an earlier version may still return: run `rutter member upgrade` \
@@ -103,7 +103,7 @@ impl Rotation<'_> {
             let shut_out = progress.check_stragglers(stragglers)?;
 
             let proxy = authentication::front_proxy(old).map_err(internal)?.authority_pem;
-            let Progress { view, mut record, authority, fingerprint, .. } = progress;
+            let RotationState { view, mut record, authority, fingerprint, .. } = progress;
             record.describe(&authority, authority.finished_lineage(proxy));
             record.sealed.clear();
             let note = "end the trust in the old certificate authority";
@@ -116,7 +116,7 @@ impl Rotation<'_> {
         Err(busy())
     }
 
-    async fn progress(&self) -> Result<Progress, Status> {
+    async fn progress(&self) -> Result<RotationState, Status> {
         let view =
             self.member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
         let record = Record::read(&view);
@@ -126,7 +126,13 @@ impl Rotation<'_> {
 
         let authority = self.authority.get();
         let fingerprint = fingerprint(&authority.pin().map_err(internal)?);
-        Ok(Progress { view, record, authority, fingerprint, membership: self.member.members() })
+        Ok(RotationState {
+            view,
+            record,
+            authority,
+            fingerprint,
+            membership: self.member.members(),
+        })
     }
 
     fn key_of(&self, entry: &MembershipEntry, record: &Record) -> Result<String, Status> {
@@ -146,7 +152,7 @@ impl Rotation<'_> {
     }
 }
 
-impl Progress {
+impl RotationState {
     fn is_rotating(&self) -> bool {
         let step = self.record.lineage.step;
         let has_new = |entry: &MembershipEntry| self.step_of(entry) == Some(step);

@@ -1,6 +1,6 @@
 //! Turns the members' advertised API addresses into the IP addresses that endpoints need.
-use crate::addresses::{host, is_unspecified};
 use crate::limits::{RESOLVE_EVERY, RESOLVE_WAIT};
+use crate::peers::addresses::{host, is_unspecified};
 use consensus::MemberInfo;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

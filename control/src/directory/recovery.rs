@@ -31,8 +31,8 @@ pub(crate) fn authority_of(files: &KeyFiles) -> Result<Authority, ControlError> 
     Ok(Authority::open(text(AUTHORITY), text(AUTHORITY_KEY))?)
 }
 
-/// A member withholds the CA while it is rotated. Takes it from `earlier` then, or returns `None` if
-/// that has none either.
+/// A member withholds the CA while it is rotated. Takes it from `earlier` then, or returns `None`
+/// if that has none either.
 pub(crate) fn with_authority_of(earlier: &KeyFiles, mut files: KeyFiles) -> Option<KeyFiles> {
     if !files.contains_key(AUTHORITY_KEY) {
         let mut authority = earlier.clone();

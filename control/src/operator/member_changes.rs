@@ -1,8 +1,8 @@
 //! Operator requests to remove or replace a member, to transfer leadership and to raise the
 //! cluster's format. Removal and replacement first check that a healthy quorum remains.
-use crate::format;
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
+use crate::peers::format;
 use crate::submit::{Actor, record_membership_change};
 use api::status::Status;
 use consensus::{ChangeError, MemberInfo};

@@ -5,10 +5,10 @@
 use super::{Plan, Report};
 use crate::backup::{BackupError, Stored};
 use crate::directory::recovery::{KeyFiles, authority_of, log_options};
+use crate::directory::wait_for_release::retry_while_in_use;
 use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::error::ControlError;
 use crate::limits::PEER_ANSWER_WAIT;
-use crate::wait_for_release::retry_while_in_use;
 use consensus::{Checkpoint, Extent, MemberInfo, Recovery, RecoveryError};
 use futures::future::join_all;
 use link::authority::{Authority, CertificateSubject};

@@ -1,7 +1,7 @@
 //! The facts, cached objects and channels that all parts of the sync loop share.
 use super::actions::PodInterfaces;
 use super::events::Event;
-use super::loop_event::Tasks;
+use super::loop_event::{LoopEvent, Tasks};
 use super::machine::Machine;
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::outbox::Outbox;
@@ -12,9 +12,10 @@ use crate::network::address::Cidr;
 use crate::pod::env::Sources;
 use crate::runtime::RuntimeInfo;
 use api::typed::core_v1::{Node, Service};
+use link::message::FromNode;
 use model::revision::Millis;
 use std::sync::Arc;
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::mpsc::{Sender, UnboundedSender};
 
 pub(super) struct NodeContext {
     pub(super) interfaces: Arc<PodInterfaces>,
@@ -35,6 +36,32 @@ pub(super) struct NodeContext {
 }
 
 impl NodeContext {
+    pub(super) fn new(
+        interfaces: Arc<PodInterfaces>,
+        machine: Machine,
+        outbox: Sender<FromNode>,
+        events: UnboundedSender<LoopEvent>,
+        pod_events: UnboundedSender<(String, Event)>,
+    ) -> Self {
+        Self {
+            runtime: interfaces.runtime.info(),
+            defaults: PodDefaults {
+                resolver: machine.resolver.clone(),
+                memory_bytes: machine.memory_bytes,
+                ..PodDefaults::default()
+            },
+            cache: ObjectCache::default(),
+            cache_synced: false,
+            shutting_down_since: None,
+            volumes_in_use: VolumesInUse::new(interfaces.plugins.in_use()),
+            tasks: Tasks(events),
+            outbox: Outbox::new(&interfaces.node, outbox),
+            pod_events,
+            interfaces,
+            machine,
+        }
+    }
+
     /// The Node object; `None` if the node is not registered.
     pub(super) fn node(&self) -> Option<Node<'_>> {
         self.cache.node(&self.interfaces.node)

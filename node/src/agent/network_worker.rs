@@ -3,14 +3,40 @@
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
-use super::network_sync::{NetworkPart, NetworkSync};
+use super::network_sync::{NetworkPart, NetworkSync, dns_config_key};
 use super::node_address::NodeAddress;
+use super::object_cache::{ObjectKey, POLICY_RESOURCES, ROUTES};
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::registration::Registration;
 use super::{clock, pod_worker, policy_sync};
 use crate::runtime::{RuntimeError, SandboxView};
+use api::typed::core_v1::{ConfigMap, Node, Pod, Service};
+use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::ServiceCIDR;
 use model::revision::Millis;
+
+/// Schedules the updates that a changed object requires.
+pub(super) fn handle_change(
+    key: &ObjectKey,
+    network: &mut NetworkSync,
+    context: &NodeContext,
+    now: Millis,
+) {
+    let parts: &[NetworkPart] = match key.resource.as_str() {
+        Pod::RESOURCE => return network.schedule_for_pod(&context.cache, now),
+        ROUTES => return network.schedule_routes(&context.cache, now),
+        Service::RESOURCE | EndpointSlice::RESOURCE => &[NetworkPart::Services, NetworkPart::Dns],
+        ServiceCIDR::RESOURCE => &NetworkPart::ALL,
+        Node::RESOURCE if key.name == context.interfaces.node => &NetworkPart::ALL,
+        ConfigMap::RESOURCE if *key == dns_config_key() || *key == ObjectKey::parts() => {
+            &NetworkPart::ALL
+        }
+        resource if POLICY_RESOURCES.contains(&resource) => &[NetworkPart::Policies],
+        _ => return,
+    };
+    network.schedule(parts, now);
+}
 
 /// Runs each update that is due in its own task.
 pub(super) fn start_updates(

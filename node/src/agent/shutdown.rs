@@ -14,15 +14,20 @@ use model::revision::Millis;
 pub(super) const NOT_READY: &str = "node is shutting down";
 const TERMINATED: &str = "Pod was terminated in response to imminent node shutdown.";
 
-/// Stops the pods whose turn has come in a shutdown that started at `began`. Returns true once all
-/// have stopped, or their time is over.
+/// During a shutdown, stops the pods whose turn has come. Returns true once all have stopped, or
+/// their time is over.
 pub(super) fn advance(
-    began: Millis,
+    knows_pods: bool,
     pods: &mut PodManager,
     context: &NodeContext,
     now: Millis,
 ) -> bool {
+    let Some(began) = context.shutting_down_since else { return false };
     let settings = &context.machine.resources;
+    if settings.shutdown_grace.is_zero() || !knows_pods {
+        return now >= began + settings.shutdown_grace;
+    }
+
     let ordinary = settings.shutdown_grace.saturating_sub(settings.shutdown_grace_critical);
     let mut give_up_at = began;
     for (is_critical, grace) in [(false, ordinary), (true, settings.shutdown_grace_critical)] {

@@ -5,7 +5,7 @@
 //! The loop never waits for the runtime, the network or a disk: its handlers are not `async`. Each
 //! such call runs in its own task and returns as a [`LoopEvent`], so a call that hangs delays only
 //! the pod that needs it.
-use super::actions::{self, ActionResult, PodInterfaces};
+use super::actions::{ActionResult, PodInterfaces};
 use super::clock;
 use super::consumption::EvictionEvent;
 use super::context::NodeContext;
@@ -13,33 +13,27 @@ use super::events::Event;
 use super::eviction_manager::EvictionManager;
 use super::health::HealthUpdate;
 use super::known_members::KnownMembers;
-use super::loop_event::{LoopEvent, Tasks};
+use super::loop_event::LoopEvent;
 use super::machine::Machine;
-use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync, dns_config_key};
-use super::object_cache::{ObjectCache, ObjectKey, POLICY_RESOURCES, ROUTES};
+use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync};
+use super::object_cache::ObjectKey;
 use super::orphans::Orphans;
-use super::outbox::Outbox;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::pressure::ResourceMeter;
 use super::registration::Registration;
-use super::resolver::PodDefaults;
 use super::saved_state::SavedState;
 use super::state_file_sync::{FollowUp, StateFileSync};
 use super::status_manager::StatusManager;
 use super::usage::UsageReporter;
 use super::volume_manager::{self, VolumeManager};
-use super::volumes_in_use::VolumesInUse;
-use super::{health, network_worker, pod_worker, shutdown};
+use super::{health, network_worker, orphan_worker, pod_worker, shutdown};
 use crate::limits::{RELIST_EVERY, SHUTDOWN_CHECK_EVERY};
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::state_file::StateFile;
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
-use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, Pod, Secret, Service};
-use api::typed::discovery_v1::EndpointSlice;
-use api::typed::networking_v1::ServiceCIDR;
-use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
+use api::typed::core_v1::{Node, PersistentVolume, Pod};
 use link::message::{FromNode, IssuedToken, ToNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -92,23 +86,7 @@ impl SyncLoop {
             health::start_checks(&interfaces.runtime, meter, machine.resources.clone(), send);
 
         let (pod_event_sender, pod_events) = mpsc::unbounded_channel();
-        let context = NodeContext {
-            runtime: interfaces.runtime.info(),
-            defaults: PodDefaults {
-                resolver: machine.resolver.clone(),
-                memory_bytes: machine.memory_bytes,
-                ..PodDefaults::default()
-            },
-            cache: ObjectCache::default(),
-            cache_synced: false,
-            shutting_down_since: None,
-            volumes_in_use: VolumesInUse::new(interfaces.plugins.in_use()),
-            tasks: Tasks(events),
-            outbox: Outbox::new(&interfaces.node, outbox),
-            pod_events: pod_event_sender,
-            interfaces,
-            machine,
-        };
+        let context = NodeContext::new(interfaces, machine, outbox, events, pod_event_sender);
         Self {
             pods: PodManager::default(),
             statuses: StatusManager::new(&context),
@@ -161,7 +139,7 @@ impl SyncLoop {
 
             let now = clock::now();
             self.run_timers(now);
-            if self.advance_shutdown(now) {
+            if shutdown::advance(self.has_objects(), &mut self.pods, &self.context, now) {
                 return tracing::info!("the shutdown of the pods has ended; exiting");
             }
             timer.reset(rt::now().after(self.next_timer(now).since(now)));
@@ -171,16 +149,6 @@ impl SyncLoop {
     /// Whether the cache is complete, though perhaps outdated.
     fn has_objects(&self) -> bool {
         self.context.cache_synced || self.restored
-    }
-
-    /// Returns true once the agent may exit.
-    fn advance_shutdown(&mut self, now: Millis) -> bool {
-        let Some(began) = self.context.shutting_down_since else { return false };
-        let grace = self.context.machine.resources.shutdown_grace;
-        if grace.is_zero() || !self.has_objects() {
-            return now >= began + grace;
-        }
-        shutdown::advance(began, &mut self.pods, &self.context, now)
     }
 
     /// The time of the next timer. Work that cannot start yet is left out, because the loop would
@@ -210,7 +178,7 @@ impl SyncLoop {
             && self.orphans.begin_search(now)
             && !injected(Bug::OrphansNotRemoved)
         {
-            self.list_orphans();
+            orphan_worker::list(&self.pods, &self.context);
         }
         for state in self.pods.iter_mut().filter(|state| state.sync_at <= now) {
             pod_worker::request_sync(state, &self.context);
@@ -221,7 +189,11 @@ impl SyncLoop {
         match event {
             LoopEvent::Panicked(payload) => resume_unwind(payload),
             LoopEvent::Connected => self.context.outbox.connected = true,
-            LoopEvent::Disconnected => self.handle_disconnect(),
+            LoopEvent::Disconnected => {
+                self.context.outbox.connected = false;
+                self.volumes.set_cache_current(false);
+                self.registration.stop();
+            }
             LoopEvent::Moved(address) => {
                 self.statuses.set_host_ip(&address.ip);
                 self.registration.update_now();
@@ -270,7 +242,9 @@ impl SyncLoop {
                 self.context.shutting_down_since = Some(clock::now());
                 self.registration.update_now();
             }
-            LoopEvent::OrphansListed(listing) => self.remove_orphans(listing),
+            LoopEvent::OrphansListed(listing) => {
+                orphan_worker::remove(&mut self.orphans, listing, &self.pods, &self.context);
+            }
             LoopEvent::OrphanRemoved(uid, result) => {
                 self.orphans.finish_removal(&uid, result, clock::now());
             }
@@ -285,9 +259,7 @@ impl SyncLoop {
     }
 
     fn handle_health(&mut self, update: HealthUpdate) {
-        if let HealthUpdate::Resources(reading) = &update
-            && self.has_objects()
-        {
+        if let (HealthUpdate::Resources(reading), true) = (&update, self.has_objects()) {
             self.evictions.handle_reading(reading, &mut self.pods, &mut self.context, clock::now());
         }
         self.registration.handle_health(update);
@@ -298,12 +270,6 @@ impl SyncLoop {
             // A full channel means that a listing is already requested.
             let _ = self.relist_images.try_send(());
         }
-    }
-
-    fn handle_disconnect(&mut self) {
-        self.context.outbox.connected = false;
-        self.volumes.set_cache_current(false);
-        self.registration.stop();
     }
 
     fn handle_message(&mut self, message: ToNode) {
@@ -374,46 +340,20 @@ impl SyncLoop {
 
     /// An object in the cache was added, changed or removed.
     fn handle_change(&mut self, key: &ObjectKey) {
-        const SERVICES_AND_DNS: &[NetworkPart] = &[NetworkPart::Services, NetworkPart::Dns];
-
         self.state_file.saves.record_change();
-        let (context, now) = (&self.context, clock::now());
-        match key.resource.as_str() {
-            Pod::RESOURCE => {
-                self.network.schedule_for_pod(&context.cache, now);
-                let Some((state, outdated)) = self.pods.apply_change(key, context) else { return };
-                if outdated {
-                    volume_manager::invalidate(state, context);
-                }
-                pod_worker::request_sync(state, context);
+        let context = &self.context;
+        network_worker::handle_change(key, &mut self.network, context, clock::now());
+        if key.resource == Pod::RESOURCE {
+            let Some((state, outdated)) = self.pods.apply_change(key, context) else { return };
+            if outdated {
+                volume_manager::invalidate(state, context);
             }
-            Service::RESOURCE | EndpointSlice::RESOURCE => {
-                self.network.schedule(SERVICES_AND_DNS, now);
-            }
-            ServiceCIDR::RESOURCE => self.network.schedule(&NetworkPart::ALL, now),
-            ROUTES => self.network.schedule_routes(&context.cache, now),
-            Node::RESOURCE if key.name == context.interfaces.node => {
-                self.network.schedule(&NetworkPart::ALL, now);
-                self.registration.handle_node_change(context);
-                volume_manager::handle_node_change(&mut self.pods, &mut self.context);
-            }
-            CSIDriver::RESOURCE | VolumeAttachment::RESOURCE => {
-                volume_manager::retry_waiting(&mut self.pods, context);
-            }
-            PersistentVolume::RESOURCE => {
-                volume_manager::handle_volume_change(key, &mut self.pods, context);
-            }
-            ConfigMap::RESOURCE | Secret::RESOURCE => {
-                if *key == dns_config_key() || *key == ObjectKey::parts() {
-                    self.network.schedule(&NetworkPart::ALL, now);
-                }
-                volume_manager::handle_source_change(key, &mut self.pods, context);
-            }
-            resource if POLICY_RESOURCES.contains(&resource) => {
-                self.network.schedule(&[NetworkPart::Policies], now);
-            }
-            _ => {}
+            return pod_worker::request_sync(state, context);
         }
+        if key.resource == Node::RESOURCE && key.name == context.interfaces.node {
+            self.registration.handle_node_change(context);
+        }
+        volume_manager::handle_change(key, &mut self.pods, &mut self.context);
     }
 
     fn handle_token(&mut self, id: u64, response: Result<IssuedToken, String>) {
@@ -517,24 +457,6 @@ impl SyncLoop {
         }
         if part == NetworkPart::Policies {
             network_worker::sync_waiting_pods(&mut self.network, &mut self.pods, &mut self.context);
-        }
-    }
-
-    fn list_orphans(&self) {
-        let (interfaces, known) = (self.context.interfaces.clone(), self.pods.select(|_| true));
-        self.context.tasks.spawn("orphan listing", async move {
-            LoopEvent::OrphansListed(interfaces.unknown_pods(&known).await)
-        });
-    }
-
-    fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, RuntimeError>) {
-        let is_bound = |uid: &str| self.pods.get(uid).is_some();
-        for uid in self.orphans.finish_search(listing, is_bound, clock::now()) {
-            let interfaces = self.context.interfaces.clone();
-            self.context.tasks.spawn("orphan removal", async move {
-                let result = actions::remove(&interfaces, &uid, None).await;
-                LoopEvent::OrphanRemoved(uid, result)
-            });
         }
     }
 

@@ -19,7 +19,8 @@ use crate::pod::storage::{self, DiskUsage};
 use crate::volume::driver;
 use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
-use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
+use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Secret};
+use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use link::message::FromNode;
 use model::backoff::doubling;
 use model::revision::Millis;
@@ -101,8 +102,19 @@ impl VolumeManager {
     }
 }
 
+/// Passes a changed object to the pods whose volumes depend on it.
+pub(super) fn handle_change(key: &ObjectKey, pods: &mut PodManager, context: &mut NodeContext) {
+    match key.resource.as_str() {
+        Node::RESOURCE if key.name == context.interfaces.node => handle_node_change(pods, context),
+        CSIDriver::RESOURCE | VolumeAttachment::RESOURCE => retry_waiting(pods, context),
+        PersistentVolume::RESOURCE => handle_volume_change(key, pods, context),
+        ConfigMap::RESOURCE | Secret::RESOURCE => handle_source_change(key, pods, context),
+        _ => {}
+    }
+}
+
 /// Ends the back-off of the pods that wait for the PersistentVolume `key`.
-pub(super) fn handle_volume_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
+fn handle_volume_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
     let Some(volume) = context.cache.get(key) else { return };
     let claim = claims::of_volume(PersistentVolume::new(volume));
     for state in pods.iter_mut().filter(|state| state.uses_claim(&claim)) {
@@ -124,7 +136,7 @@ pub(super) fn retry_waiting(pods: &mut PodManager, context: &NodeContext) {
 }
 
 /// Syncs the pods that wait for a change of the Node: an attachment, or their volumes in use.
-pub(super) fn handle_node_change(pods: &mut PodManager, context: &mut NodeContext) {
+fn handle_node_change(pods: &mut PodManager, context: &mut NodeContext) {
     if let Some(node) = context.cache.node(&context.interfaces.node) {
         context.volumes_in_use.confirm(node);
     }
@@ -146,7 +158,7 @@ fn has_published_volumes(state: &PodState) -> bool {
 }
 
 /// Refreshes the volumes of the pods that refer to the ConfigMap or Secret `key`.
-pub(super) fn handle_source_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
+fn handle_source_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
     for state in pods.iter_mut().filter(|state| state.namespace == key.namespace) {
         let Some(pod) = context.cache.get(&state.key()) else { continue };
         if references::config_maps(pod).chain(references::secrets(pod)).any(|name| name == key.name)

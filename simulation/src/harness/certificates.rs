@@ -1,25 +1,23 @@
-//! The keys and certificates on the simulated machines, and the operator who rotates the CA.
+//! Issues the certificates of the simulated machines, and acts as the operator who rotates the CA.
 use super::Harness;
 use super::addresses::{CLIENTS, CLUSTER, name};
 use super::api_client::{ApiClient, ApiRequest};
+use super::certificate_files::MachineFiles;
 use crate::faults::{FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use api::kinds::core::service_account::ROOT_CA;
 use apiserver::authentication::agent::AgentCertificate;
-use control::authority::{AuthorityStore, MemberKeys};
-use control::error::ControlError;
 use link::authority::{Authority, CertificateSubject, Key};
 use link::error::LinkError;
 use link::peer::Peer;
 use link::renewal::{is_signed_by, validity};
 use link::sessions::Sessions;
-use node::agent::{IdentityError, IdentityStore, NodeIdentity, Renewal};
+use node::agent::{NodeIdentity, Renewal};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 
@@ -31,70 +29,6 @@ const REJOIN_INTERVAL: Nanos = 20_000_000_000;
 const JOIN: &str = "simulated@0";
 
 type OpenedMember = (Option<Arc<Authority>>, Arc<dyn Sessions>);
-
-/// The files of all machines. A write is atomic and durable.
-#[derive(Clone, Default)]
-pub(super) struct Certificates(Arc<Mutex<Files>>);
-
-#[derive(Default)]
-struct Files {
-    authorities: BTreeMap<Node, Arc<Authority>>,
-    member_keys: BTreeMap<Node, MemberKeys>,
-    identities: BTreeMap<Node, NodeIdentity>,
-    /// The rotations that faults have asked for, and those that have ended.
-    rotations: (u64, u64),
-    /// A power-off has let all certificates expire.
-    have_expired: bool,
-}
-
-/// The files of one machine.
-struct MachineFiles(Certificates, Node);
-
-impl Certificates {
-    fn lock(&self) -> MutexGuard<'_, Files> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn of_member(&self, member: Node) -> Arc<dyn AuthorityStore> {
-        Arc::new(MachineFiles(self.clone(), member))
-    }
-
-    /// Makes the agent start as if it had joined with a new token.
-    pub(super) fn forget_identity(&self, agent: Node) {
-        self.lock().identities.remove(&agent);
-    }
-
-    pub(super) fn record_expiry(&self) {
-        self.lock().have_expired = true;
-    }
-}
-
-impl AuthorityStore for MachineFiles {
-    fn save_authority(&self, authority: &Authority) -> Result<(), ControlError> {
-        self.0.lock().authorities.insert(self.1, Arc::new(authority.clone()));
-        Ok(())
-    }
-
-    fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError> {
-        Ok(self.0.lock().member_keys.get(&self.1).cloned())
-    }
-
-    fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError> {
-        self.0.lock().member_keys.insert(self.1, keys.clone());
-        Ok(())
-    }
-}
-
-impl IdentityStore for MachineFiles {
-    fn save(&self, identity: &NodeIdentity) -> Result<(), IdentityError> {
-        self.0.lock().identities.insert(self.1, identity.clone());
-        Ok(())
-    }
-
-    fn joining_key(&self) -> Result<Key, IdentityError> {
-        Err(LinkError::Token("simulated agents have none".into()).into())
-    }
-}
 
 impl Harness {
     fn newest_authority(&self) -> Arc<Authority> {

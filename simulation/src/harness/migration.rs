@@ -17,23 +17,6 @@ const AGENTS_REDIRECTED: &str = "agents given --join";
 /// The second byte of a machine's address stays below the Service range.
 const NETWORKS: u64 = 90;
 
-#[derive(Default)]
-pub(super) struct Migrations {
-    /// How often each machine has moved.
-    moves: BTreeMap<Node, u64>,
-    agents: BTreeMap<Node, AgentAddresses>,
-}
-
-#[derive(Default)]
-struct AgentAddresses {
-    /// The members that the agent was given.
-    configured: Vec<String>,
-    /// Holds the members that it has learned.
-    file: SimulatedStateFile,
-    /// Tells the running agent of a new address.
-    moves: Option<UnboundedSender<NodeAddress>>,
-}
-
 impl Harness {
     fn moves(&self, node: Node) -> u64 {
         self.lock().migrations.moves.get(&node).copied().unwrap_or(0)

@@ -3,6 +3,7 @@
 //! removal, its machine is emptied and joins as a new member.
 use super::Harness;
 use super::addresses::{FOUNDER, name};
+use super::operator_state::Role;
 use crate::adapters::disk::Files;
 use crate::adapters::network::Network;
 use crate::evidence::RecoveryEvidence;
@@ -25,31 +26,6 @@ use store::state::State;
 const RESERVE_BYTES: u64 = 256 << 10;
 /// How long the former members cannot reach the recovered one, and a node stays paused.
 const OLD_MAJORITY_LASTS: Duration = Duration::from_secs(4);
-
-/// What runs on a member's machine after a recovery.
-#[derive(Clone)]
-enum Role {
-    /// The member from before the recovery, and its newest process.
-    Former(Option<(u32, Member)>),
-    /// The machine is empty, and waits for its turn to join.
-    Empty,
-    Joined {
-        id: u64,
-        founder: bool,
-    },
-}
-
-#[derive(Default)]
-pub(super) struct RecoveryState {
-    backup: MemoryDisk,
-    /// The revision to which the backup is restored.
-    moment: Option<Revision>,
-    roles: BTreeMap<Node, Role>,
-    /// The state after the recovery's entry.
-    pub(super) begun: Option<State>,
-    evidence: RecoveryEvidence,
-    saved_generations: BTreeMap<Node, Vec<u64>>,
-}
 
 impl Harness {
     /// `None` in a run without a recovery.

@@ -3,7 +3,7 @@ use super::Harness;
 use crate::evidence::storage::{MemberHistory, StorageEvidence};
 use crate::faults::{DAMAGED_HISTORY, FaultTarget as _};
 use crate::invariants::history_kept;
-use crate::run::until;
+use crate::world::polling::until;
 use crate::world::trace::Node;
 use consensus::{Health, Member, Tuning};
 use std::time::Duration;

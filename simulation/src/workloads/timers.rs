@@ -1,7 +1,7 @@
 //! Objects with timers that exist while the clocks are wrong, and are observed afterwards.
 use super::worker::WorkloadClient;
 use crate::harness::Harness;
-use crate::run::until;
+use crate::world::polling::until;
 use api::typed::batch_v1::CronJob;
 use api::typed::core_v1::Secret;
 use model::revision::Millis;

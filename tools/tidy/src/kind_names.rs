@@ -118,7 +118,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         space is short"),
     ("control/src/cloud/observer.rs", "Node Service", "follows the changes of these kinds"),
     ("control/src/cloud/scaling.rs", "Node Pod", "follows the changes of these kinds"),
-    ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
+    ("control/src/authority/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
     ("control/src/nodes/leases.rs", "Lease Node", "follows the changes of Nodes and their Leases"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),
@@ -191,9 +191,11 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
     ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
         "lists the resources of each feature"),
-    ("node/src/agent/sync_loop.rs", "CSIDriver ConfigMap EndpointSlice Node PersistentVolume Pod \
-        Secret Service ServiceCIDR VolumeAttachment",
-        "dispatches the objects that the node receives"),
+    ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),
+    ("node/src/agent/network_worker.rs", "ConfigMap EndpointSlice Node Pod Service ServiceCIDR",
+        WATCHES),
+    ("node/src/agent/volume_manager.rs", "CSIDriver ConfigMap Node PersistentVolume Secret \
+        VolumeAttachment", WATCHES),
     ("node/src/agent/machine.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("node/src/agent/object_cache.rs", "NetworkPolicy", "lists the resources that each session \
         sends again"),

@@ -1,6 +1,5 @@
 //! Lets a member change its addresses (etcd: `member update`). The member finds the others, which
 //! then reach it at the address that it announces, and asks the leader to record the change.
-pub(crate) mod network;
 
 use crate::error::ControlError;
 use crate::limits::{COPY_WAIT, MOVE_RETRY_PAUSES, REQUEST_TIMEOUT, SEARCH_WAIT};

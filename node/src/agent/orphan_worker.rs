@@ -1,0 +1,31 @@
+//! Lists and removes orphans, each in its own task.
+use super::context::NodeContext;
+use super::loop_event::LoopEvent;
+use super::orphans::Orphans;
+use super::pod_manager::PodManager;
+use super::{actions, clock};
+use crate::runtime::RuntimeError;
+use std::collections::BTreeSet;
+
+pub(super) fn list(pods: &PodManager, context: &NodeContext) {
+    let (interfaces, known) = (context.interfaces.clone(), pods.select(|_| true));
+    context.tasks.spawn("orphan listing", async move {
+        LoopEvent::OrphansListed(interfaces.unknown_pods(&known).await)
+    });
+}
+
+/// Removes the listed pods that have not been bound to this node meanwhile.
+pub(super) fn remove(
+    orphans: &mut Orphans,
+    listing: Result<BTreeSet<String>, RuntimeError>,
+    pods: &PodManager,
+    context: &NodeContext,
+) {
+    for uid in orphans.finish_search(listing, |uid| pods.get(uid).is_some(), clock::now()) {
+        let interfaces = context.interfaces.clone();
+        context.tasks.spawn("orphan removal", async move {
+            let result = actions::remove(&interfaces, &uid, None).await;
+            LoopEvent::OrphanRemoved(uid, result)
+        });
+    }
+}

@@ -1,0 +1,53 @@
+//! What the simulated operator remembers about recoveries and moved machines.
+use crate::adapters::state_file::SimulatedStateFile;
+use crate::evidence::RecoveryEvidence;
+use crate::world::trace::Node;
+use consensus::Member;
+use model::revision::Revision;
+use node::agent::NodeAddress;
+use std::collections::BTreeMap;
+use store::disk::memory::MemoryDisk;
+use store::state::State;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// What runs on a member's machine after a recovery.
+#[derive(Clone)]
+pub(super) enum Role {
+    /// The member from before the recovery, and its newest process.
+    Former(Option<(u32, Member)>),
+    /// The machine is empty, and waits for its turn to join.
+    Empty,
+    Joined {
+        id: u64,
+        founder: bool,
+    },
+}
+
+#[derive(Default)]
+pub(super) struct RecoveryState {
+    pub(super) backup: MemoryDisk,
+    /// The revision to which the backup is restored.
+    pub(super) moment: Option<Revision>,
+    pub(super) roles: BTreeMap<Node, Role>,
+    /// The state after the recovery's entry.
+    pub(super) begun: Option<State>,
+    pub(super) evidence: RecoveryEvidence,
+    pub(super) saved_generations: BTreeMap<Node, Vec<u64>>,
+}
+
+#[derive(Default)]
+pub(super) struct Migrations {
+    /// How often each machine has moved.
+    pub(super) moves: BTreeMap<Node, u64>,
+    pub(super) agents: BTreeMap<Node, AgentAddresses>,
+}
+
+#[derive(Default)]
+pub(super) struct AgentAddresses {
+    /// The members that the agent was given.
+    pub(super) configured: Vec<String>,
+    /// Holds the members that it has learned.
+    pub(super) file: SimulatedStateFile,
+    /// Tells the running agent of a new address.
+    pub(super) moves: Option<UnboundedSender<NodeAddress>>,
+}
