@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     /// A request for `CN=system:node:n9, O=system:nodes` over a P-256 key.
-    const NODE: &str = include_str!("../tests/node.csr");
+    const NODE: &str = include_str!("../../tests/node.csr");
 
     fn object(
         signer: &str,

@@ -2,15 +2,14 @@
 //! processes that cannot find a member otherwise.
 use super::Harness;
 use super::addresses::{api, info, link};
-use crate::adapters::state_file::SimulatedStateFile;
+use super::operator_state::AgentAddresses;
 use crate::faults::{AGENTS, FaultTarget as _};
 use crate::world::trace::Node;
 use consensus::MemberInfo;
 use control::config::AddressSettings;
 use node::agent::{KnownMembers, NodeAddress};
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 /// The counter of the agents that the operator has restarted because they knew no member.
 const AGENTS_REDIRECTED: &str = "agents given --join";

@@ -3,7 +3,7 @@
 //! removal, its machine is emptied and joins as a new member.
 use super::Harness;
 use super::addresses::{FOUNDER, name};
-use super::operator_state::Role;
+use super::operator_state::{RecoveryState, Role};
 use crate::adapters::disk::Files;
 use crate::adapters::network::Network;
 use crate::evidence::RecoveryEvidence;
@@ -13,7 +13,6 @@ use crate::faults::{
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
 use control::recovery::Plan;
-use model::revision::Revision;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
