@@ -93,6 +93,11 @@ impl Backup {
         &self.0.begun
     }
 
+    /// The state after the log's last entry.
+    pub(crate) fn view(&self) -> &View {
+        &self.0.view
+    }
+
     /// Returns a node by its number, counted from 1.
     pub(crate) fn backup_node(&self, number: u16) -> Option<&BackupNode> {
         self.0.nodes.get(usize::from(number).checked_sub(1)?)

@@ -76,8 +76,8 @@ impl Harness {
         let authority = self.newest_authority();
         let key = Key::generate_like(authority.key_pem())?;
         // The Node of a real cluster's backup stays with its join.
-        let backup = self.scenario.from.as_ref().map(|backup| backup.initial_state().view());
-        let known = backup.and_then(|view| view.get("nodes", "", &node).cloned());
+        let backup = self.scenario.from.as_ref();
+ let known = backup.and_then(|backup| backup.view().get("nodes", "", &node).cloned());
         let join = known.and_then(|known| AgentCertificate::for_node(&known).join);
         let binding = AgentCertificate { join: join.or(Some(JOIN.into())), ..Default::default() };
 

@@ -31,7 +31,8 @@ pub(crate) fn ended_by_nodes(evidence: &Evidence) -> impl Iterator<Item = (&Obje
     let objects = reports.flat_map(|command| &command.changes).map(|change| &*change.object);
     let pods = objects.filter(|object| &*object.key.resource == "pods");
     let is_ended = |pod: &&Object| {
-        pod.has_text(b"The node was low") || pod.has_text(b"imminent node shutdown")
+        let says = |text| pod.mentions(&["status", "message"], text);
+says("The node was low") || says("imminent node shutdown")
     };
     pods.filter(is_ended).map(|pod| (pod, pod.value()))
 }

@@ -77,6 +77,7 @@ mod tests {
     #[test]
     fn an_outdated_internal_ip_and_a_foreign_range_are_found() {
         let node = json!({
+            "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": "n1"},
             "spec": {"podCIDR": "10.244.0.0/24"},
             "status": {"addresses": [{"type": "InternalIP", "address": "10.0.1.2"}]},
