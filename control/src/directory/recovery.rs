@@ -4,6 +4,7 @@ use crate::error::ControlError;
 use link::authority::Authority;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
 /// Exists while a recovery changes the directory, and names its command.
@@ -50,6 +51,24 @@ pub(crate) fn has_key_of(files: &KeyFiles, authority: &Authority) -> bool {
 
 pub(crate) fn is_of_authority(file: &str) -> bool {
     file.starts_with("authority.")
+}
+
+/// Gives the files of root below `folder` to `user` and `group`. It leaves out symbolic and hard
+/// links, whose targets may be outside the folder.
+fn chown_from_root(folder: &Path, user: u32, group: u32) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        let is_folder = metadata.is_dir() && entry.file_name() != "lost+found";
+        if is_folder {
+            chown_from_root(&entry.path(), user, group)?;
+        }
+        let is_file = metadata.is_file() && metadata.nlink() == 1;
+        if metadata.uid() == 0 && (is_folder || is_file) {
+            lchown(entry.path(), Some(user), Some(group))?;
+        }
+    }
+    Ok(())
 }
 
 impl Directory {
@@ -127,6 +146,19 @@ impl Directory {
 
     pub(crate) fn begin_recovery(&self, command: &str) -> Result<(), ControlError> {
         self.write(RECOVERING, command)
+    }
+
+    /// Gives the files that root has written to the directory's owner, as which the member runs.
+    pub(crate) fn restore_owner(&self) -> Result<(), ControlError> {
+        let owner = std::fs::metadata(&self.path).map_err(|error| self.io_error("", &error))?;
+        if owner.uid() == 0 {
+            return Ok(());
+        }
+        match chown_from_root(&self.path, owner.uid(), owner.gid()) {
+            // A process that is not root has written no file of root.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+            changed => changed.map_err(|error| self.io_error("", &error)),
+        }
     }
 
     pub(crate) fn end_recovery(&self) -> Result<(), ControlError> {

@@ -245,6 +245,7 @@ impl Prepared {
         };
         directory.save(&identity, &Credentials::Authority(authority))?;
         directory.require_format(model::cluster::Format::V2)?;
+        directory.restore_owner()?;
         directory.end_recovery()?;
         Ok(plan)
     }
