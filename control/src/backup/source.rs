@@ -5,8 +5,11 @@ use crate::authority::CurrentAuthority;
 use crate::directory::Directory;
 use crate::directory::recovery::KeyFiles;
 use crate::directory::recovery::{has_key_of, is_of_authority};
+use crate::encryption::key_store::KEY_FILE;
 use crate::limits::{BACKUP_QUORUM_WAIT_MAX, BACKUP_WAIT_MAX};
 use api::status::Status;
+use apiserver::encryption::config;
+use apiserver::encryption::state::EncryptionState;
 use apiserver::state::operator::{Operation, OperationOutput};
 use bytes::Bytes;
 use consensus::{ExportError, LogEnd, Member, MemberInfo};
@@ -103,10 +106,11 @@ impl BackupSource {
         let (member, applied) = (self.member.clone(), self.member.view().index());
         match blocking(move || member.export_entries(end, applied)).await? {
             Ok(entries) => {
+                let response = self.respond(applied, current, &entries).await?;
                 if current {
                     self.served.set(rt::wall().0 / 1_000);
                 }
-                self.respond(applied, current, &entries).await
+                Ok(response)
             }
             Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {
                 Err(Status::new(410, "Expired", error.to_string()))
@@ -135,11 +139,17 @@ impl BackupSource {
         Ok(OperationOutput::Bytes(Bytes::from([header.as_bytes(), body].concat())))
     }
 
+    /// Fails while the files lack a key that the log names, because a backup could not open the
+    /// Secrets then. Each response has the digest of these files, so each one fails.
     async fn keys(&self) -> Result<KeyFiles, Status> {
         let directory = self.directory.get().cloned();
         let (directory, authority) =
             directory.ok_or_else(|| unavailable("this member has no directory"))?;
         let mut files = blocking(move || directory.key_files()).await?.map_err(unavailable)?;
+        if let Some(id) = missing_key(&EncryptionState::of(&self.member.view()), &files) {
+            return Err(unavailable(format!("this member lacks the encryption key {id}")));
+        }
+
         // A new CA is saved before it is used.
         let exportable = authority.exportable().ok();
         if !exportable.is_some_and(|exportable| has_key_of(&files, &exportable)) {
@@ -147,6 +157,14 @@ impl BackupSource {
         }
         Ok(files)
     }
+}
+
+/// The id of a key that `state` names and `files` lack. Provided keys are in no backup.
+fn missing_key(state: &EncryptionState, files: &KeyFiles) -> Option<String> {
+    // An invalid file has no key.
+    let held = files.get(KEY_FILE).and_then(|text| config::parse(text).ok()).unwrap_or_default();
+    let mut needed = state.keys.iter().filter(|key| !key.provided);
+    needed.find(|key| held.iter().all(|own| own.id() != key.id)).map(|key| key.id.clone())
 }
 
 /// A member that listens on all its addresses is reached at the host of its link address.
@@ -165,4 +183,20 @@ async fn blocking<T: Send + 'static>(
 
 fn unavailable(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use apiserver::encryption::state::KeyRecord;
+
+    #[test]
+    fn a_backup_needs_each_key_that_is_not_provided() {
+        let missing = |provided| {
+            let keys = vec![KeyRecord { id: "a".into(), since: 0, provided }];
+            missing_key(&EncryptionState { keys, ..EncryptionState::default() }, &KeyFiles::new())
+        };
+        assert_eq!(missing(false).as_deref(), Some("a"));
+        assert_eq!(missing(true), None);
+    }
 }
