@@ -64,7 +64,8 @@ impl TimeJumps {
 
     /// Returns the newest range that contains `time`, or else the one that ended last before it.
     /// The present range lasts until `until`.
-    pub(crate) fn range_at(&self, time: Millis, until: Millis) -> u64 {
+    #[must_use]
+    pub fn range_at(&self, time: Millis, until: Millis) -> u64 {
         let starts = self.jumps.iter().rev().map(|jump| jump.to).chain([Millis::EPOCH]);
         let ends = [until].into_iter().chain(self.jumps.iter().rev().map(|jump| jump.from));
         let ranges = (0..=self.count).rev().zip(starts.zip(ends));
@@ -74,7 +75,8 @@ impl TimeJumps {
 }
 
 /// Returns the range of the newest entry in `view`.
-pub(crate) fn range_of(view: &View) -> u64 {
+#[must_use]
+pub fn range_of(view: &View) -> u64 {
     view.cluster_object(NAME).and_then(|object| object.value_at(&["count"]).as_u64()).unwrap_or(0)
 }
 

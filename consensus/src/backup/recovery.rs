@@ -23,6 +23,7 @@ use store::log::error::LogError;
 use store::log::frame::{ChainHash, Frame, Kind, Position};
 use store::log::{Log, Options, salvage};
 use store::log_replay::HistoryError;
+use store::time_jumps::{self, TimeJumps, range_of};
 use store::view::View;
 
 /// The last moment whose changes a recovery keeps.
@@ -30,7 +31,8 @@ use store::view::View;
 pub enum Moment {
     /// An entry that also made a later revision is left out as a whole.
     Revision(Revision),
-    /// Compared with the timestamps of the entries.
+    /// Compared with the timestamps of the entries. If the clock was set back, a time that occurred
+    /// twice means its later occurrence.
     Time(Millis),
 }
 
@@ -190,9 +192,13 @@ impl Recovery {
         if matches!(extent.until, Some(Moment::Revision(wanted)) if wanted > revision) {
             return Err(RecoveryError::TooLate(revision));
         }
+        let newest = recovery.newest();
+        let jumps = TimeJumps::of(newest.cluster_object(time_jumps::NAME));
         let fits = |view: &View| match extent.until {
             Some(Moment::Revision(revision)) => view.revision() <= revision,
-            Some(Moment::Time(time)) => view.time() <= time,
+            Some(Moment::Time(time)) => {
+                (range_of(view), view.time()) <= (jumps.range_at(time, Millis(u64::MAX)), time)
+            }
             None => true,
         };
         let nearest = if extent.all_history { None } else { source.nearest(next, &fits)? };
