@@ -30,8 +30,8 @@ pub(crate) fn skip_damage(
     Ok(Some(snapshot))
 }
 
-/// Rebuilds the state at the last purged entry. Returns `None` if `newest` already covers that
-/// entry.
+/// Rebuilds the state at the last purged entry, or else takes a later base snapshot. Returns `None`
+/// if `newest` already covers that entry.
 ///
 /// # Errors
 /// If the log lacks the required entries or cannot be read.
@@ -48,7 +48,20 @@ pub(crate) fn rebuild(
         to = purged.index,
         "the checkpoint is missing or too old; rebuilding the state from the log"
     );
-    state_at(log, history, newest, purged.index).map(Some)
+    let rebuilt = state_at(log, history, newest, purged.index);
+    rebuilt.or_else(|error| later_base(log, history, purged.index).ok_or(error)).map(Some)
+}
+
+/// Returns a base snapshot after `index` whose last entry is in the log. It has only committed
+/// entries, so Raft continues from it as from a checkpoint.
+fn later_base(log: &Log, history: &History, index: u64) -> Option<StateSnapshot> {
+    // The caller reports why the rebuild has failed, so these errors are dropped.
+    let base = history.base_after(index + 1).ok()??;
+    let snapshot = StateSnapshot::of(base.state, base.chain, &base.note).ok()?;
+    let last = last_index(&snapshot)?;
+    let entries = log.reader().entries(last, last + 1, READ_BYTES_MAX).ok()?;
+    let (_, chain) = entries.first()?;
+    (*chain == snapshot.chain).then_some(snapshot)
 }
 
 fn last_index(snapshot: &StateSnapshot) -> Option<u64> {

@@ -19,14 +19,22 @@ impl Checkpoints {
         let opened = Checkpoint::open_or_recreate(&path);
         let inner = opened.inspect_err(|error| tracing::warn!(
             %error,
-            "cannot open the checkpoint database; rebuilding the state from the log, will retry at \
-             the next checkpoint"
+            "cannot open the checkpoint database for writing; will retry at the next checkpoint"
         )).ok();
         Self { path, inner: Mutex::new(inner) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Checkpoint>> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// On a full disk the database cannot be opened for writing, but its checkpoint is intact.
+    fn load_read_only(&self) -> Option<CheckpointData> {
+        let loaded = Checkpoint::open_read_only(&self.path).and_then(|mut opened| opened.load());
+        let loaded = loaded.inspect_err(|error| {
+            tracing::warn!(%error, "cannot read the checkpoint; rebuilding the state from the log");
+        });
+        loaded.ok().flatten().map(|(state, chain, note)| CheckpointData { state, chain, note })
     }
 
     /// Replaces a failed database with an empty one.
@@ -40,7 +48,7 @@ impl Checkpoints {
 impl CheckpointStore for Checkpoints {
     fn newest(&self) -> io::Result<Option<CheckpointData>> {
         let mut inner = self.lock();
-        let Some(checkpoint) = inner.as_mut() else { return Ok(None) };
+        let Some(checkpoint) = inner.as_mut() else { return Ok(self.load_read_only()) };
         match checkpoint.load() {
             Ok(found) => {
                 Ok(found.map(|(state, chain, note)| CheckpointData { state, chain, note }))
@@ -95,5 +103,17 @@ mod tests {
         drop(checkpoints);
         let again = Checkpoints::open(path).newest().expect("reads").expect("it was saved");
         assert_eq!(again.note, b"two");
+    }
+
+    #[test]
+    fn a_checkpoint_is_read_if_its_directory_takes_no_writes() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("state");
+        Checkpoints::open(path.clone()).save(&kept(b"one")).expect("saves");
+        // The check for free space writes a file of this name.
+        std::fs::create_dir(path.join("probe")).expect("creates");
+        let checkpoints = Checkpoints::open(path);
+        assert!(checkpoints.lock().is_none());
+        assert_eq!(checkpoints.newest().expect("reads").expect("it was saved").note, b"one");
     }
 }
