@@ -1,7 +1,6 @@
 //! A recovery in the directory of `rutter up`. The other members' directories are moved aside, so
 //! that `rutter up` starts none of them, and adds new members instead.
 use crate::commands::up::lock::is_locked;
-use crate::commands::up::replace::move_dir_aside;
 use crate::failure::Failure;
 use control::directory::Directory;
 use control::recovery::directory::check_target;
@@ -59,18 +58,28 @@ impl LocalCluster {
         ))
     }
 
-    /// Renames each member's directory to `NAME.old`. `target` stays, unless it must make way for a
-    /// backup.
+    /// Renames each member's directory to `NAME.old-N`. `target` stays, unless it must make way for
+    /// a backup.
     pub(super) fn move_members_aside(&self, target: &Path, is_backup: bool) -> Result<(), Failure> {
+        // The target of a backup need not exist.
+        let target = target.canonicalize().ok();
         for member in self.members() {
-            let is_target =
-                member.file_name() == target.canonicalize().unwrap_or_default().file_name();
+            let is_target = target.is_some() && member.canonicalize().ok() == target;
             if !is_target || is_backup && check_target(&member).is_err() {
-                move_dir_aside(&member)?;
+                move_aside(&member)?;
             }
         }
         Ok(())
     }
+}
+
+/// Replaces no earlier directory, which may be the only copy of a member from before a recovery.
+fn move_aside(member: &Path) -> Result<(), Failure> {
+    let mut names = (1..=u32::MAX).map(|number| member.with_extension(format!("old-{number}")));
+    let aside = names.find(|name| name.symlink_metadata().is_err()).expect("a name is free");
+    std::fs::rename(member, &aside).map_err(|error| {
+        Failure::new(format!("{}: {error}", member.display()), "move that directory away by hand")
+    })
 }
 
 /// Sorted by name. A missing directory has none.
@@ -80,4 +89,28 @@ fn folders(dir: &Path) -> Vec<PathBuf> {
     folders.retain(|path| path.is_dir());
     folders.sort();
     folders
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recoveries_keep_earlier_members_and_a_linked_target() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let members = dir.path().join("members");
+        std::fs::create_dir(&members).expect("creates");
+        std::fs::create_dir(dir.path().join("disk")).expect("creates");
+        std::os::unix::fs::symlink(dir.path().join("disk"), members.join("m2")).expect("links");
+
+        let cluster = LocalCluster::new(dir.path());
+        for _ in 0..2 {
+            std::fs::create_dir(members.join("m1")).expect("creates");
+            assert!(cluster.move_members_aside(&members.join("m2"), false).is_ok());
+        }
+        assert_eq!(
+            folders(&members),
+            ["m1.old-1", "m1.old-2", "m2"].map(|name| members.join(name))
+        );
+    }
 }

@@ -66,18 +66,14 @@ pub(crate) async fn replace(
 
 /// Renames the member's directory to `NAME.old` for inspection, replacing an earlier one.
 pub(crate) fn move_aside(layout: &Layout, number: u16) -> Result<(), Failure> {
-    move_dir_aside(&layout.member_dir(number))
-}
-
-/// As `move_aside`, for the member in `home`.
-pub(crate) fn move_dir_aside(home: &Path) -> Result<(), Failure> {
+    let home = layout.member_dir(number);
     if !home.exists() {
         return Ok(());
     }
     let aside = home.with_extension("old");
     let moved = match std::fs::remove_dir_all(&aside) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => std::fs::rename(home, &aside),
+        _ => std::fs::rename(&home, &aside),
     };
     moved.map_err(|error| {
         Failure::new(format!("{}: {error}", aside.display()), "move the old directory away by hand")
