@@ -3,6 +3,7 @@
 mod local_cluster;
 
 use crate::commands::asof::parse_moment;
+use crate::commands::up::layout::is_member_of_up;
 use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::passphrase::PassphraseFlag;
 use crate::output;
@@ -158,8 +159,8 @@ fn read_backup(
     progress(output, from);
     let extent = Extent { until, all_history: flags.all_history, ..Extent::default() };
     let prepared = Prepared::of_backup(from, &passphrase, extent)?;
-    let is_local = |link: &str| link.starts_with("127.0.0.1:");
-    let was_local = prepared.members().iter().all(|member| is_local(&member.link));
+    let members = prepared.members();
+    let was_local = members.iter().all(|one| is_member_of_up(&one.name, &one.api, &one.link));
     if local.is_none() && was_local && flags.name.is_none() && !to.join("recovering").exists() {
         local = Some(LocalCluster::new(to));
     }

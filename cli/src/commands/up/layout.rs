@@ -15,6 +15,8 @@ use std::time::Duration;
 pub(crate) const POLL: Duration = Duration::from_millis(100);
 /// Offset of the link ports from the API ports.
 const LINK_OFFSET: u16 = 100;
+/// The default link address of `rutter control`.
+const STANDALONE_LINK: &str = "127.0.0.1:6543";
 /// The highest member number of a local cluster.
 const MEMBERS_MAX: u16 = 5;
 
@@ -43,6 +45,15 @@ pub(crate) fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
 
 pub(crate) fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
+}
+
+/// Whether a member has a name and addresses that `rutter up` gives. A standalone `m1` with the
+/// default addresses does not count, although `--api-port 6442` gives the same.
+pub(crate) fn is_member_of_up(name: &str, api: &str, link: &str) -> bool {
+    let port = |text: &str| text.strip_prefix("127.0.0.1:")?.parse::<u16>().ok();
+    let offset = port(link).zip(port(api)).and_then(|(link, api)| link.checked_sub(api));
+    let is_named = (1..=MEMBERS_MAX).any(|number| name == format!("m{number}"));
+    is_named && offset == Some(LINK_OFFSET) && link != STANDALONE_LINK
 }
 
 impl Layout {
@@ -142,4 +153,17 @@ pub(crate) fn targets(layout: &Layout) -> Result<Vec<ApiClient>, Failure> {
         ApiClient::new(&config)
     });
     each.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standalone_member_is_not_taken_for_one_of_up() {
+        assert!(is_member_of_up("m1", "127.0.0.1:6444", "127.0.0.1:6544"));
+        assert!(!is_member_of_up("m1", "127.0.0.1:6443", "127.0.0.1:6543"));
+        assert!(!is_member_of_up("m1", "0.0.0.0:6444", "127.0.0.1:6544"));
+        assert!(!is_member_of_up("host", "127.0.0.1:6444", "127.0.0.1:6544"));
+    }
 }
