@@ -7,7 +7,9 @@
 pub mod directory;
 pub(crate) mod former_members;
 
-use crate::limits::{FLOOR_REVISIONS_A_SECOND, FLOOR_STEP_MIN, UNKNOWN_MEMBER_IDS_MAX};
+use crate::limits::{
+    FLOOR_REVISIONS_A_SECOND, FLOOR_STEP_MIN, FORMER_MEMBERS_TOLD_FOR, UNKNOWN_MEMBER_IDS_MAX,
+};
 use api::typed::core_v1::Node;
 pub use consensus::{Extent, Moment};
 use consensus::{MemberInfo, Recovery};
@@ -21,12 +23,31 @@ use store::view::View;
 const FORMER_MEMBERS: &str = "recovery";
 
 /// The members before the last recovery.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct FormerMembers {
     /// When the cluster was recovered, in milliseconds since the epoch.
     time: u64,
     /// Their link addresses.
     links: Vec<String>,
+}
+
+impl FormerMembers {
+    /// `None` if the cluster was never recovered.
+    fn of(view: &View) -> Option<Self> {
+        serde_json::from_slice(&view.cluster_object(FORMER_MEMBERS)?.bytes).ok()
+    }
+
+    /// The record of a recovery at `time`. It keeps the members of this one while they are called.
+    fn followed_by(self, time: Millis, links: impl Iterator<Item = String>) -> Self {
+        let is_recent = time.since(Millis(self.time)) <= FORMER_MEMBERS_TOLD_FOR;
+        let mut next = Self { time: time.0, ..if is_recent { self } else { Self::default() } };
+        for link in links {
+            if !next.links.contains(&link) {
+                next.links.push(link);
+            }
+        }
+        next
+    }
 }
 
 /// What a recovery writes.
@@ -52,8 +73,9 @@ impl Plan {
 
         let format = newest.cluster().format.max(Format::V2);
         let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
-        let links = members.into_iter().map(|member| member.link).collect();
-        let former = serde_json::json!(FormerMembers { time: time.0, links });
+        let links = members.into_iter().map(|member| member.link);
+        let former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);
+        let former = serde_json::json!(former);
         let former = cluster::write(FORMER_MEMBERS, former, view.cluster_object(FORMER_MEMBERS));
         let mut writes = vec![own, former.expect("a few addresses are a valid object")];
         writes.extend(newest_cluster_state(&view, &newest));
@@ -165,5 +187,19 @@ impl LeftOut {
             }
         }
         left_out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_recovery_keeps_recent_former_members() {
+        let links = |names: [&str; 2]| names.map(str::to_owned).into_iter();
+        let first = || FormerMembers::default().followed_by(Millis(1), links(["a", "b"]));
+        assert_eq!(first().followed_by(Millis(2), links(["a", "c"])).links, ["a", "b", "c"]);
+        let late = Millis(2) + FORMER_MEMBERS_TOLD_FOR;
+        assert_eq!(first().followed_by(late, links(["a", "c"])).links, ["a", "c"]);
     }
 }

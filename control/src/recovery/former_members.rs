@@ -1,7 +1,7 @@
 //! Tells the members from before a recovery that they are removed. They could otherwise form a
 //! majority, and serve the clients and nodes that do not know the recovered cluster. They learn it
 //! by themselves only if that has one of the old addresses.
-use super::{FORMER_MEMBERS, FormerMembers};
+use super::FormerMembers;
 use crate::limits::{
     FORMER_MEMBER_PAUSES, FORMER_MEMBER_ROUNDS_MIN, FORMER_MEMBERS_TOLD_FOR, REQUEST_TIMEOUT,
 };
@@ -23,10 +23,7 @@ const GENERATION: Metric = Metric::gauge(
 pub(crate) async fn tell(member: Member, peers: Peers) {
     let generation = member.view().cluster().generation;
     member.monitor().series(&GENERATION, &[]).set(generation);
-    let former = member.view().cluster_object(FORMER_MEMBERS).map(|object| object.bytes.clone());
-    let Some(Ok(FormerMembers { time, mut links })) =
-        former.map(|json| serde_json::from_slice(&json))
-    else {
+    let Some(FormerMembers { time, mut links }) = FormerMembers::of(&member.view()) else {
         return;
     };
     let request = MemberRequest::Recovered { generation };
