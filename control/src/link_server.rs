@@ -223,8 +223,8 @@ impl LinkServer {
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
             MemberRequest::Clock => MemberResponse::Clock(rt::wall()),
-            MemberRequest::Recovered { generation } => {
-                crate::recovery::former_members::hear(&self.member, from, generation);
+            MemberRequest::Recovered { generation, survivors } => {
+                crate::recovery::former_members::hear(&self.member, from, generation, &survivors);
                 MemberResponse::Status(Box::new(self.status()))
             }
             MemberRequest::Keys(request) => self.encryption.serve(from, request).await,

@@ -47,7 +47,12 @@ pub enum MemberRequest {
     Usage(Vec<UsageSubject>),
     /// The cluster was recovered, so members of earlier generations are removed. Answered by
     /// `MemberResponse::Status`.
-    Recovered { generation: u64 },
+    Recovered {
+        generation: u64,
+        /// The IDs of the members from whose directories it was recovered, oldest first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        survivors: Vec<u64>,
+    },
     /// Exchanges encryption keys. Answered by `MemberResponse::Keys`.
     Keys(KeyRequest),
 }

@@ -29,6 +29,10 @@ struct FormerMembers {
     time: u64,
     /// Their link addresses.
     links: Vec<String>,
+    /// The ids of the members from whose directories the recent recoveries were made, oldest first.
+    /// Empty after a recovery from a backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    survivors: Vec<u64>,
 }
 
 impl FormerMembers {
@@ -59,8 +63,9 @@ pub struct Plan {
 
 impl Plan {
     /// The member `name` keeps the addresses of its predecessor, until it starts at others.
+    /// `survivor` is the id of the member whose log was read, or `None` for a backup.
     #[must_use]
-    pub fn new(recovery: &Recovery, name: &str, now: Millis) -> Self {
+    pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
         let (view, newest, members) = (recovery.view(), recovery.newest(), recovery.members());
         let time = now.max(newest.time());
         let unused_id = recovery.highest_member() + UNKNOWN_MEMBER_IDS_MAX;
@@ -74,7 +79,11 @@ impl Plan {
         let format = newest.cluster().format.max(Format::V2);
         let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
         let links = members.into_iter().map(|member| member.link);
-        let former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);
+        let mut former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);
+        match survivor {
+            Some(id) => former.survivors.push(id),
+            None => former.survivors.clear(),
+        }
         let former = serde_json::json!(former);
         let former = cluster::write(FORMER_MEMBERS, former, view.cluster_object(FORMER_MEMBERS));
         let mut writes = vec![own, former.expect("a few addresses are a valid object")];

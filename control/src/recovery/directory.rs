@@ -196,7 +196,11 @@ impl Prepared {
     /// If a disk fails. The recovery can be repeated.
     pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
         let Self { recovery, cluster, authority, origin, disk } = self;
-        let plan = Plan::new(&recovery, name, rt::wall());
+        let survivor = match &origin {
+            Origin::Member(identity) => Some(identity.id),
+            Origin::Backup(_) => None,
+        };
+        let plan = Plan::new(&recovery, name, survivor, rt::wall());
         let (directory, options) = (Directory::open(path)?, log_options(&cluster));
         let open = |name: &str| RealDisk::open(&path.join(name));
         let open_log = |disk: Result<RealDisk, DiskError>| {

@@ -23,10 +23,11 @@ const GENERATION: Metric = Metric::gauge(
 pub(crate) async fn tell(member: Member, peers: Peers) {
     let generation = member.view().cluster().generation;
     member.monitor().series(&GENERATION, &[]).set(generation);
-    let Some(FormerMembers { time, mut links }) = FormerMembers::of(&member.view()) else {
+    let Some(FormerMembers { time, mut links, survivors }) = FormerMembers::of(&member.view())
+    else {
         return;
     };
-    let request = MemberRequest::Recovered { generation };
+    let request = MemberRequest::Recovered { generation, survivors };
 
     for round in 0.. {
         // A member may still record another address than the one that it has inherited.
@@ -51,9 +52,33 @@ pub(crate) async fn tell(member: Member, peers: Peers) {
 
 /// Handles `MemberRequest::Recovered`. The ids of a generation begin at its number, so a member
 /// with a lower id is a former one.
-pub(crate) fn hear(member: &Member, from: &str, generation: u64) {
-    if member.id() < generation {
-        tracing::error!(by = from, generation, "the cluster was recovered without this member");
-        member.mark_removed();
+pub(crate) fn hear(member: &Member, from: &str, generation: u64, survivors: &[u64]) {
+    if member.id() >= generation {
+        return;
+    }
+    let survivor = survivor_of(member.view().cluster().generation, survivors);
+    if survivor.is_some_and(|id| member.was_removed(id)) {
+        tracing::warn!(by = from, generation, "a removed member was recovered; ignoring it");
+        return;
+    }
+    tracing::error!(by = from, generation, "the cluster was recovered without this member");
+    member.mark_removed();
+}
+
+/// The member with which the recoveries left `generation`, or the last one if all are older.
+fn survivor_of(generation: u64, survivors: &[u64]) -> Option<u64> {
+    survivors.iter().find(|id| **id >= generation).or(survivors.last()).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_checks_the_survivor_of_its_own_generation() {
+        assert_eq!(survivor_of(0, &[3, 101]), Some(3));
+        assert_eq!(survivor_of(100, &[3, 101]), Some(101));
+        assert_eq!(survivor_of(100, &[3]), Some(3));
+        assert_eq!(survivor_of(0, &[]), None);
     }
 }

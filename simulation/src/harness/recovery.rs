@@ -185,7 +185,8 @@ impl Harness {
             }
         };
 
-        let (plan, state) = (Plan::new(&recovery, &name(survivor), rt::wall()), recovery.state());
+        let plan = Plan::new(&recovery, &name(survivor), None, rt::wall());
+        let state = recovery.state();
         let log = Log::open(Arc::new(target.clone()), self.log_options())?;
         if log.reader().last().is_some() {
             recovery.in_place(plan.founder.clone(), plan.entry.clone())(&log)?;
