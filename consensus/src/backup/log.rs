@@ -25,7 +25,8 @@ pub struct BackupLog {
     newest: StateSnapshot,
     /// The revision of the newest checkpoint or base snapshot.
     saved: Revision,
-    /// The log's size when the newest base snapshot was written, or when the log was opened.
+    /// The log's size when the newest base snapshot was written. After `open` it may be up to one
+    /// segment too high.
     based_bytes: u64,
 }
 
@@ -56,7 +57,9 @@ impl BackupLog {
         let source = Source::of(Log::open(disk, options)?, checkpoints.newest()?)?;
         let (start, newest) = source.newest(source.log.reader().next())?;
         let Source { log, history, .. } = source;
-        let (saved, based_bytes) = (start.state.view().revision(), log.bytes());
+        let saved = start.state.view().revision();
+        let after_base = history.base_indexes().pop().map_or(0, |base| base + 1);
+        let based_bytes = log.bytes().saturating_sub(log.bytes_from(after_base));
         Ok(Self { log, history, checkpoints, newest, saved, based_bytes })
     }
 
