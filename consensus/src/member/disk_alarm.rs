@@ -1,7 +1,7 @@
 //! Decides which writes the cluster still takes when disks are full (etcd: the `NOSPACE` alarm).
 //!
 //! A member with a full disk asks the others for their space once a second. If a majority has
-//! space, nothing is refused: the member only transfers its leadership. Otherwise its requests tell
+//! space, it transfers its leadership. While it leads, or no majority has space, its requests tell
 //! all members to refuse writes, so that its reserve lasts for deletions. An alarm ends when it is
 //! no longer repeated.
 use crate::limits::{ALARM_INTERVAL, FULL_TRANSFER_PAUSE};
