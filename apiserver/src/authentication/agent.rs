@@ -6,7 +6,7 @@ use api::status::Status;
 use api::typed::core_v1::Node;
 use api::user::{AGENT, UserInfo};
 use consensus::Member;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use model::object::Object;
 use model::reserved_names::AGENT_PURPOSE;
 use model::revision::Millis;
@@ -181,16 +181,22 @@ impl Agent {
         })
     }
 
-    /// Makes a streaming response end when the certificate no longer counts.
+    /// Ends a streaming response or an upgraded connection when the certificate no longer counts.
     pub(crate) fn limit(self, member: Member, response: Response) -> Response {
-        let Content::Chunks(chunks) = response.content else { return response };
         let refused = async move {
             let (resource, name) = (Some(Node::RESOURCE.into()), Some(self.node.as_str().into()));
             let filter = WatchFilter { resource, name, ..WatchFilter::default() };
             let Ok(mut watch) = member.watch(filter, member.view().revision()) else { return };
             while self.check_in(&member, &member.view()).is_ok() && watch.next().await.is_ok() {}
         };
-        Response { content: Content::Chunks(Box::pin(chunks.take_until(refused))), ..response }
+        let content = match response.content {
+            Content::Chunks(chunks) => Content::Chunks(Box::pin(chunks.take_until(refused))),
+            Content::Upgrade(run) => {
+                Content::Upgrade(Box::new(|client| rt::race(refused, run(client)).boxed()))
+            }
+            whole @ Content::Whole(_) => whole,
+        };
+        Response { content, ..response }
     }
 }
 
@@ -198,6 +204,7 @@ impl Agent {
 mod tests {
     use super::NodeRefusal::{Deleting, Outdated, Replaced};
     use super::*;
+    use crate::http::request::TEXT;
     use model::object::Uid;
     use model::object::key::Key;
     use model::revision::Revision;
@@ -212,6 +219,17 @@ mod tests {
         let value = json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata});
         let body = api::kinds::body("nodes", &value).expect("a body");
         body.join(Key::new("nodes", "", "n"), Uid(uid), day(created), Revision(1))
+    }
+
+    #[tokio::test]
+    async fn an_upgraded_connection_ends_if_the_node_is_deleted() {
+        let agent = Agent { node: "n".into(), certificate: AgentCertificate::default() };
+        let endless = Content::Upgrade(Box::new(|_| std::future::pending::<()>().boxed()));
+        let response = agent.limit(Member::standalone(), Response::new(101, TEXT, endless));
+        let Content::Upgrade(run) = response.content else { panic!("the upgrade is lost") };
+
+        let (client, _peer) = tokio::io::duplex(1);
+        assert!(rt::timeout(Duration::from_secs(5), run(Box::new(client))).await.is_some());
     }
 
     #[test]
