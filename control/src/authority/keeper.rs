@@ -75,6 +75,14 @@ impl Keeper {
                     let text = format!("cannot follow the certificate authority: {error}");
                     tracing::warn!(%error, "cannot follow the certificate authority, will retry");
                     monitor.set_problem(PROBLEM, text, remedy);
+
+                    // After a recovery, only a new rotation helps, and it needs this member's key.
+                    let public = keys.as_ref().map(|own| own.public.clone());
+                    if let Some(public) = public
+                        && let Err(error) = self.record(public).await
+                    {
+                        tracing::debug!(%error, "cannot record the member's key, will retry");
+                    }
                     Err(error)
                 }
             };

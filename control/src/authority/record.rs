@@ -122,5 +122,12 @@ mod tests {
         assert_eq!(follow(&ended, &new, &ours), Ok(Some(finished.to_json())));
         assert_eq!(follow(&ended, &old, &ours), Err(MissingKey));
         assert_eq!(follow(&record, &finished, &ours), Ok(None));
+
+        // A member that was recovered with the old key skips the rotation that it has missed.
+        let third = old.successor(3, Millis(0)).expect("a CA");
+        record.describe(&third, third.lineage().clone());
+        let sealed = seal(third.key_pem(), &theirs.public().expect("a key"));
+        record.sealed.insert(1, sealed.expect("seals"));
+        assert_eq!(follow(&record, &old, &theirs), Ok(Some(third.to_json())));
     }
 }
