@@ -289,6 +289,12 @@ impl LinkServer {
     }
 
     async fn add_member(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
+        // The membership refuses this id too, but only after the encryption keys were sent.
+        if self.member.was_removed(info.id) {
+            let free = self.member.free_id();
+            let why = format!("id {} was used before; the next free one is {free}", info.id);
+            return MemberResponse::Refused { why };
+        }
         let authority = match self.node_services() {
             Ok(node_services) => &node_services.authority,
             Err(why) => return MemberResponse::Retry { why: why.to_string() },
