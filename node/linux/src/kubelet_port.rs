@@ -80,6 +80,8 @@ struct Client {
     address: IpAddr,
     /// The verified certificate (DER).
     certificate: Option<Vec<u8>>,
+    /// The CAs (PEM) that the handshake trusted.
+    authority: Option<String>,
     slot: Slot<Holder>,
 }
 
@@ -119,7 +121,7 @@ impl Server {
             };
             let address = address_holder(peer.ip());
             let Some(slot) = slots.acquire_provisional(Holder::Address(address)) else { continue };
-            let client = Client { address, certificate: None, slot: slot.clone() };
+            let client = Client { address, certificate: None, authority: None, slot: slot.clone() };
             let (server, certificate) = (self.clone(), certificate.clone());
             rt::spawn("kubelet connection", async move {
                 if let Some(Err(error)) = slot.run(server.serve(socket, client, &certificate)).await
@@ -139,7 +141,9 @@ impl Server {
         let handshake = async {
             let acceptor = certificate.acceptor(&self.leader, socket.local_addr()?.ip()).await;
             let missing = || std::io::Error::other("the port has no certificate yet");
-            acceptor.ok_or_else(missing)?.accept(socket).await
+            let (acceptor, authority) = acceptor.ok_or_else(missing)?;
+            client.authority = Some(authority);
+            acceptor.accept(socket).await
         };
         let stream = rt::timeout(KUBELET_HANDSHAKE_WAIT, handshake).await;
         let stream = stream.ok_or(std::io::ErrorKind::TimedOut)??;
@@ -165,7 +169,10 @@ impl Server {
             _ => Subresource::Proxy,
         };
         let certificate = client.certificate.clone().map(Credential::Certificate);
+        let is_retired =
+            client.authority.as_deref().is_some_and(|trusted| self.leader.has_retired(trusted));
         let checked = match certificate.or_else(|| bearer_token(&request)) {
+            Some(Credential::Certificate(_)) if is_retired => Err(Refusal::Unauthenticated),
             Some(credential) => {
                 self.reviews.check(&self.leader, client.address, credential, subresource).await
             }

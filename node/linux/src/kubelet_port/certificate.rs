@@ -41,8 +41,13 @@ impl ServingCertificate {
         }
     }
 
-    /// Returns `None` until the leader has signed a first certificate.
-    pub(super) async fn acceptor(&self, leader: &Leader, address: IpAddr) -> Option<TlsAcceptor> {
+    /// Returns the acceptor and the CAs (PEM) that it trusts; `None` until the leader has signed a
+    /// first certificate.
+    pub(super) async fn acceptor(
+        &self,
+        leader: &Leader,
+        address: IpAddr,
+    ) -> Option<(TlsAcceptor, String)> {
         let mut state = self.state.lock().await;
         if let Some(authority) = leader.authority().filter(|new| *new != state.authority) {
             *state =
@@ -67,7 +72,7 @@ impl ServingCertificate {
             };
             state.renew_at = rt::now().after(pause);
         }
-        state.acceptor.clone()
+        Some((state.acceptor.clone()?, state.authority.clone()))
     }
 
     async fn request(

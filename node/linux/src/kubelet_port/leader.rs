@@ -1,5 +1,6 @@
 //! Sends the requests of the kubelet port over the agent's newest session.
 use crate::limits::KUBELET_LEADER_WAIT;
+use link::authority::pins;
 use link::error::LinkError;
 use link::message::{PortRequest, PortResponse};
 use link::session::Session;
@@ -25,6 +26,13 @@ impl Leader {
         self.authority.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Whether a rotation has ended the trust in one of these CAs (PEM).
+    pub(super) fn has_retired(&self, authority: &str) -> bool {
+        let Some(current) = self.authority() else { return false };
+        let trusted = pins(&current);
+        !pins(authority).iter().all(|pin| trusted.contains(pin))
+    }
+
     /// # Errors
     /// If there is no session, or the leader refuses the request or does not answer in time.
     pub(super) async fn ask(&self, request: &PortRequest) -> Result<PortResponse, LinkError> {
@@ -41,5 +49,29 @@ impl Leader {
             Some(response) => Ok(response),
             None => Err(LinkError::Closed("the leader did not answer".into())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use link::authority::Authority;
+    use model::revision::Millis;
+
+    #[test]
+    fn an_authority_is_retired_only_when_its_rotation_ends() {
+        let old = Authority::generate("c", Millis(0)).expect("a CA");
+        let both = old.successor(1, Millis(0)).expect("a CA");
+        let new = both.with_lineage(both.finished_lineage(String::new()));
+        let leader = Leader::default();
+        assert!(!leader.has_retired(&old.bundle_pem()));
+
+        leader.set_authority(both.bundle_pem());
+        assert!(!leader.has_retired(&old.bundle_pem()));
+
+        leader.set_authority(new.bundle_pem());
+        assert!(leader.has_retired(&old.bundle_pem()));
+        assert!(leader.has_retired(&both.bundle_pem()));
+        assert!(!leader.has_retired(&new.bundle_pem()));
     }
 }
