@@ -393,7 +393,7 @@ async fn serve_api(
 ) -> Result<HttpServer, ControlError> {
     let names = addresses::certificate_names(config, info, network);
     let authority = wired.authority.clone();
-    let certificate = ServingCertificate::issue(authority.get(), names)?;
+    let certificate = ServingCertificate::issue(authority.get(), names, wired.member.now())?;
     let server = HttpServer::start(config.api, &certificate.identity, wired.api.clone()).await;
     let server = server.map_err(|error| ControlError::Api(error.to_string()))?;
     wired.begin(server.address(), config.disable.clone());
@@ -401,8 +401,8 @@ async fn serve_api(
     let cluster = &wired.operator.link_server.cluster;
     let administrator = AdminKubeconfig::new(directory, cluster, info, server.address());
     administrator.begin(&wired.member, &authority.get()).await?;
-    let (listener, monitor) = (server.listener(), wired.member.monitor().clone());
-    let renewal = CertificateRenewal { authority, certificate, listener, administrator, monitor };
+    let (listener, member) = (server.listener(), wired.member.clone());
+    let renewal = CertificateRenewal { authority, certificate, listener, administrator, member };
     wired.tasks.push(rt::spawn("certificate renewal", renewal.run(wired.stop.clone())));
     Ok(server)
 }

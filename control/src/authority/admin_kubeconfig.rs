@@ -84,13 +84,13 @@ impl AdminKubeconfig {
         authority: &Authority,
     ) -> Result<(), ControlError> {
         let began = rt::now();
-        while self.usable(authority, rt::wall())?.is_none()
+        while self.usable(authority, member.now())?.is_none()
             && !has_administrators(&member.view())
             && rt::now().since(began) < ADMINISTRATORS_MAX
         {
             rt::sleep(SETUP_RETRY_PAUSE / 10).await;
         }
-        self.ensure(authority, rt::wall()).map(drop)
+        self.ensure(authority, member.now()).map(drop)
     }
 }
 

@@ -51,7 +51,7 @@ impl CsrSigner {
     /// Advances each open request by one step. Returns true if there was nothing to do.
     async fn reconcile(&self, term: u64, view: &View) -> bool {
         let mut settled = true;
-        let now = rt::wall();
+        let now = self.member.now();
         for request in view.list(REQUESTS, None) {
             let Some((next, note)) = self.advance(view, request, now) else { continue };
             settled = false;

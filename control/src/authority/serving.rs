@@ -1,15 +1,17 @@
 //! Keeps the API's certificate and the administrator's kubeconfig valid while the member runs. Both
-//! are issued again when they end soon, when the clock is before their start, and when the CA has
-//! changed.
+//! are issued again when they end soon, when the cluster's time is before their start, and when the
+//! CA has changed.
 use crate::authority::CurrentAuthority;
 use crate::authority::admin_kubeconfig::AdminKubeconfig;
 use crate::error::ControlError;
 use crate::limits::{CERTIFICATE_POLL, OLD_CONNECTIONS_GRACE, SERVING_LEFT_MIN};
 use crate::stop::Stop;
 use apiserver::http::{Listener, ServerIdentity};
+use consensus::Member;
 use link::authority::{Authority, CertificateSubject, pins};
 use link::renewal::{Validity, validity};
-use rt::monitor::{Metric, Monitor};
+use model::revision::Millis;
+use rt::monitor::Metric;
 use std::sync::Arc;
 
 pub(crate) const EXPIRATION: Metric = Metric::gauge(
@@ -31,9 +33,10 @@ impl ServingCertificate {
     pub(crate) fn issue(
         authority: Arc<Authority>,
         names: Vec<String>,
+        now: Millis,
     ) -> Result<Self, ControlError> {
         let subject = CertificateSubject::ApiServer { names: names.clone() };
-        let own = authority.established().issue(&subject, rt::wall())?;
+        let own = authority.established().issue(&subject, now)?;
         let validity = validity(&own.certificate_pem).expect("an issued certificate can be read");
         let identity = ServerIdentity {
             chain: own.certificate_pem.into_bytes(),
@@ -49,7 +52,7 @@ pub(crate) struct CertificateRenewal {
     pub(crate) certificate: ServingCertificate,
     pub(crate) listener: Listener,
     pub(crate) administrator: AdminKubeconfig,
-    pub(crate) monitor: Monitor,
+    pub(crate) member: Member,
 }
 
 impl CertificateRenewal {
@@ -59,11 +62,15 @@ impl CertificateRenewal {
             let (before, authority) = (self.certificate.authority.clone(), self.authority.get());
             let serving = self.renew_serving(&authority);
             match serving.and(self.renew_administrator(&authority)) {
-                Ok(()) => self.monitor.clear_problem(PROBLEM),
+                Ok(()) => self.member.monitor().clear_problem(PROBLEM),
                 Err(error) => {
                     tracing::warn!(%error, "cannot renew a certificate, will retry");
                     let text = format!("cannot renew a certificate: {error}");
-                    self.monitor.set_problem(PROBLEM, text, "check its directory and disk");
+                    self.member.monitor().set_problem(
+                        PROBLEM,
+                        text,
+                        "check its directory and disk",
+                    );
                 }
             }
 
@@ -79,10 +86,9 @@ impl CertificateRenewal {
 
     fn renew_serving(&mut self, authority: &Arc<Authority>) -> Result<(), ControlError> {
         let old = &self.certificate;
-        if !Arc::ptr_eq(authority, &old.authority)
-            || !old.validity.lasts(rt::wall(), SERVING_LEFT_MIN)
-        {
-            let new = ServingCertificate::issue(authority.clone(), old.names.clone())?;
+        let now = self.member.now();
+        if !Arc::ptr_eq(authority, &old.authority) || !old.validity.lasts(now, SERVING_LEFT_MIN) {
+            let new = ServingCertificate::issue(authority.clone(), old.names.clone(), now)?;
             let replaced = self.listener.replace_identity(&new.identity);
             replaced.map_err(|error| ControlError::Api(error.to_string()))?;
             tracing::info!(expires = new.validity.ends.rfc3339(), "renewed the API's certificate");
@@ -93,12 +99,12 @@ impl CertificateRenewal {
     }
 
     fn renew_administrator(&self, authority: &Authority) -> Result<(), ControlError> {
-        self.report("admin", self.administrator.ensure(authority, rt::wall())?);
+        self.report("admin", self.administrator.ensure(authority, self.member.now())?);
         Ok(())
     }
 
     fn report(&self, certificate: &str, validity: Validity) {
-        let series = self.monitor.series(&EXPIRATION, &[("certificate", certificate)]);
+        let series = self.member.monitor().series(&EXPIRATION, &[("certificate", certificate)]);
         series.set(validity.ends.0 / 1_000);
     }
 }

@@ -145,7 +145,7 @@ impl NodeRequests {
                 }
                 let (name, address) = (self.node.clone(), is_own.then_some(address));
                 let subject = CertificateSubject::KubeletPort { name, address };
-                match self.authority.sign(&subject, &public_key, rt::wall()) {
+                match self.authority.sign(&subject, &public_key, self.member.now()) {
                     Ok(certificate) => PortResponse::Certificate(certificate),
                     Err(error) => PortResponse::Refused(error.to_string()),
                 }
