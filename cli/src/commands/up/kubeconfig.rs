@@ -2,8 +2,7 @@
 //! it works while any member is down. It is rewritten when the member renews its certificate.
 use super::layout::{Layout, address};
 use crate::failure::Failure;
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::path::PathBuf;
 
 fn path(layout: &Layout) -> PathBuf {
     layout.dir.join("kubeconfig")
@@ -30,13 +29,33 @@ pub(crate) fn write(layout: &Layout) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Rewrites the kubeconfig if the member's is newer.
+/// Rewrites the kubeconfig if the member's has other certificates.
 pub(crate) fn refresh(layout: &Layout) -> Result<(), Failure> {
-    let changed =
-        |path: &Path| -> Option<SystemTime> { std::fs::metadata(path).ok()?.modified().ok() };
-    if changed(&layout.kubeconfig()) > changed(&path(layout)) {
-        write(layout).map(drop)
-    } else {
-        Ok(())
+    // A member that is being replaced has no kubeconfig yet.
+    let Ok(original) = std::fs::read_to_string(layout.kubeconfig()) else { return Ok(()) };
+    let copy = std::fs::read_to_string(path(layout));
+    if copy.is_ok_and(|copy| has_credentials_of(&copy, &original)) {
+        return Ok(());
+    }
+    write(layout).map(drop)
+}
+
+/// Compares only certificates and keys, so that an edit with `kubectl config` is not undone.
+fn has_credentials_of(copy: &str, original: &str) -> bool {
+    let mut fields = original.lines().filter_map(|line| line.split_once("-data:"));
+    fields.all(|(_, value)| copy.split_whitespace().any(|word| word == value.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_outdated_by_another_certificate_but_not_by_an_edit() {
+        let original = "server: a\nclient-certificate-data: QUJD\n";
+        let edited = "server: b\nnamespace: c\n  client-certificate-data: QUJD\n";
+        assert!(has_credentials_of(edited, original));
+        assert!(!has_credentials_of("server: a\nclient-certificate-data: QUJDREVG\n", original));
+        assert!(!has_credentials_of("", original));
     }
 }
