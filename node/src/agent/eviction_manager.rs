@@ -22,6 +22,7 @@ use crate::pod::storage::format_bytes;
 use model::backoff::doubling;
 use model::revision::Millis;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 pub(super) struct EvictionManager {
@@ -41,10 +42,14 @@ struct Reclaim {
     /// Consecutive searches that have found no pod, and the earliest time of the next one.
     misses: u32,
     search_at: Millis,
+    /// The last search could not decide yet, so the next one repeats it.
+    is_postponed: bool,
     /// The uid of the pod that is being removed, and until when the next search waits for that.
     victim: Option<(String, Millis)>,
     /// The content of each pod's claims at its first search.
     claims_before: BTreeMap<(Signal, String), u64>,
+    /// The shares of evicted pods that stay in their claims. Other pods must not pay for them.
+    claims_left: Vec<(Signal, Consumer)>,
 }
 
 impl EvictionManager {
@@ -90,7 +95,7 @@ impl EvictionManager {
             }
 
             reclaim.searching = true;
-            if reclaim.misses == 0 && context.outbox.connected {
+            if reclaim.misses == 0 && !reclaim.is_postponed && context.outbox.connected {
                 let message = format!("Attempting to reclaim {}", shortage.signal.resource());
                 let event = Event::warning("EvictionThresholdMet", "", message);
                 context.outbox.record_node_event(&event);
@@ -115,16 +120,19 @@ impl EvictionManager {
             EvictionEvent::Searched { signal, removed_images, found } => {
                 let reclaim = self.reclaims.entry(signal.pressure()).or_default();
                 reclaim.searching = false;
-                let remedy = found.and_then(|(shortage, usage)| {
-                    reclaim.free(&shortage, &usage, pods, context, now)
-                });
-                if remedy == Some(Remedy::Evict) {
-                    self.meter.record(Activity::Eviction(signal));
+                reclaim.is_postponed =
+                    found.as_ref().is_some_and(|(_, usage)| reclaim.record_claims(signal, usage));
+                if reclaim.is_postponed {
+                    reclaim.search_at = now + PRESSURE_CHECK_EVERY;
+                } else {
+                    let remedy = found.and_then(|(shortage, usage)| {
+                        reclaim.free(&shortage, &usage, pods, context, now)
+                    });
+                    if remedy == Some(Remedy::Evict) {
+                        self.meter.record(Activity::Eviction(signal));
+                    }
+                    reclaim.plan_search(remedy, now);
                 }
-                reclaim.misses =
-                    if remedy.is_some() { 0 } else { reclaim.misses.saturating_add(1) };
-                let wait = doubling(PRESSURE_CHECK_EVERY, reclaim.misses, EVICTION_SEARCH_WAIT_MAX);
-                reclaim.search_at = now + (wait - PRESSURE_CHECK_EVERY);
                 removed_images
             }
         };
@@ -184,6 +192,24 @@ impl EvictionManager {
 }
 
 impl Reclaim {
+    fn plan_search(&mut self, remedy: Option<Remedy>, now: Millis) {
+        self.misses = if remedy.is_some() { 0 } else { self.misses.saturating_add(1) };
+        let wait = doubling(PRESSURE_CHECK_EVERY, self.misses, EVICTION_SEARCH_WAIT_MAX);
+        self.search_at = now + (wait - PRESSURE_CHECK_EVERY);
+    }
+
+    /// Returns whether a claim with content is new, so that only the next search sees its growth.
+    fn record_claims(&mut self, signal: Signal, usage: &BTreeMap<String, Consumption>) -> bool {
+        let mut has_new = false;
+        for (uid, used) in usage {
+            if let Entry::Vacant(entry) = self.claims_before.entry((signal, uid.clone())) {
+                entry.insert(used.claims);
+                has_new |= used.claims > 0;
+            }
+        }
+        has_new
+    }
+
     /// Whether the last victim may still free the resource. A hard threshold ends its grace period.
     fn awaits_victim(
         &self,
@@ -213,8 +239,10 @@ impl Reclaim {
     ) -> Option<Remedy> {
         let signal = shortage.signal;
         let consumers = usage.iter().map(|(uid, used)| self.consumer(signal, uid, used, pods));
-        let consumers: Vec<Consumer> = consumers.collect();
-        let Some(Consumer { uid, remedy, .. }) = choose(&consumers, shortage.threshold) else {
+        let left = self.claims_left.iter().filter(|(other, _)| *other == signal);
+        let consumers: Vec<Consumer> = consumers.chain(left.map(|(_, one)| one.clone())).collect();
+        let Some(Consumer { uid, remedy, used, .. }) = choose(&consumers, shortage.threshold)
+        else {
             if self.misses == 0 {
                 let signal = signal.name();
                 tracing::warn!(signal, "evicting a pod would not end the shortage; will retry");
@@ -231,6 +259,16 @@ impl Reclaim {
             context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));
             let eviction = Eviction::immediate(EvictionCause::Pressure, message, now);
             state.evict(Eviction { kill_at, ..eviction });
+
+            let used = used.saturating_sub(usage[uid].own);
+            let left = Consumer {
+                uid: uid.clone(),
+                used,
+                requested: 0,
+                priority: 0,
+                remedy: Remedy::None,
+            };
+            self.claims_left.push((signal, left));
         } else {
             let (pod, signal) = (state.full_name(), signal.name());
             tracing::info!(pod, signal, "a resource is low; removing the data of an ended pod");
@@ -244,13 +282,14 @@ impl Reclaim {
     /// An eviction frees nothing of a claim, but stops its growth. So a claim counts with what
     /// exceeds its size, or with what it has gained during the shortage.
     fn consumer(
-        &mut self,
+        &self,
         signal: Signal,
         uid: &str,
         used: &Consumption,
         pods: &PodManager,
     ) -> Consumer {
-        let before = *self.claims_before.entry((signal, uid.to_owned())).or_insert(used.claims);
+        let before =
+            self.claims_before.get(&(signal, uid.to_owned())).copied().unwrap_or(used.claims);
         let claims = used.claims.saturating_sub(before).max(used.claims_excess);
         let state = pods.get(uid);
         let pod = state.filter(|state| state.holds_resources()).and_then(|s| s.pod.as_ref().ok());
@@ -296,4 +335,20 @@ fn message(shortage: &Shortage, pod: &Pod, used: &Consumption) -> String {
         }
     }
     message
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_measurement_of_a_claim_postpones_an_eviction() {
+        let mut reclaim = Reclaim::default();
+        for (uid, claims, is_new) in [("a", 0, false), ("b", 5, true), ("b", 9, false)] {
+            let used = Consumption { claims, ..Consumption::default() };
+            let usage = BTreeMap::from([(uid.to_owned(), used)]);
+            assert_eq!(reclaim.record_claims(Signal::NodeBytes, &usage), is_new, "{uid}");
+        }
+        assert_eq!(reclaim.claims_before[&(Signal::NodeBytes, "b".to_owned())], 5);
+    }
 }
