@@ -411,6 +411,10 @@ pub trait Runtime: Send + Sync {
     fn remove_unused_layers(&self) -> RuntimeFuture<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// Whether removing an image would free nothing now, for example during a pull. May block.
+    fn is_image_store_busy(&self) -> bool {
+        false
+    }
     /// Creates and starts a sandbox, and returns its ID.
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String>;
     /// Stops all containers and releases the addresses. Their exit status stays readable.

@@ -1,6 +1,7 @@
 //! Measures how much each pod uses of a resource that is low.
 use super::actions::{self, PodInterfaces};
 use super::health::with_timeout;
+use super::image_collection::CollectedImages;
 use super::pressure::{ResourceMeter, Shortage, Signal};
 use crate::pod::spec::Pod;
 use crate::runtime::RuntimeError;
@@ -26,11 +27,10 @@ pub(crate) struct Consumption {
 
 /// The result of a task of the eviction manager.
 pub(crate) enum EvictionEvent {
-    /// The ids of the removed images.
-    Collected(Vec<String>),
+    Collected(CollectedImages),
     Searched {
         signal: Signal,
-        removed_images: Vec<String>,
+        images: CollectedImages,
         /// `None` if the shortage has ended, or the pods could not be measured.
         found: Option<(Shortage, BTreeMap<String, Consumption>)>,
     },

@@ -3,7 +3,7 @@
 use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod};
 use super::context::NodeContext;
 use super::events::Event;
-use super::image_collection::{ImageCollection, images_of};
+use super::image_collection::{CollectedImages, ImageCollection, images_of};
 use super::loop_event::LoopEvent;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
@@ -44,6 +44,8 @@ struct Reclaim {
     search_at: Millis,
     /// The last search could not decide yet, so the next one repeats it.
     is_postponed: bool,
+    /// Until when evictions wait for a busy image store. It is set once in a shortage.
+    images_awaited_until: Option<Millis>,
     /// The uid of the pod that is being removed, and until when the next search waits for that.
     victim: Option<(String, Millis)>,
     /// The content of each pod's claims at its first search.
@@ -75,8 +77,8 @@ impl EvictionManager {
             let collection = self.collection(target, pods, context, now);
             let (runtime, meter) = (context.interfaces.runtime.clone(), self.meter.clone());
             context.tasks.spawn("image collection", async move {
-                let removed = collection.run(&*runtime, &*meter).await;
-                LoopEvent::Eviction(EvictionEvent::Collected(removed))
+                let images = collection.run(&*runtime, &*meter).await;
+                LoopEvent::Eviction(EvictionEvent::Collected(images))
             });
         }
 
@@ -113,15 +115,18 @@ impl EvictionManager {
         now: Millis,
     ) -> bool {
         let removed_images = match event {
-            EvictionEvent::Collected(removed) => {
-                self.collect_at = Some(now + IMAGE_COLLECTION_EVERY);
-                removed
+            EvictionEvent::Collected(images) => {
+                let wait =
+                    if images.is_blocked { PRESSURE_CHECK_EVERY } else { IMAGE_COLLECTION_EVERY };
+                self.collect_at = Some(now + wait);
+                images.removed
             }
-            EvictionEvent::Searched { signal, removed_images, found } => {
+            EvictionEvent::Searched { signal, images, found } => {
                 let reclaim = self.reclaims.entry(signal.pressure()).or_default();
                 reclaim.searching = false;
-                reclaim.is_postponed =
+                let has_new_claims =
                     found.as_ref().is_some_and(|(_, usage)| reclaim.record_claims(signal, usage));
+                reclaim.is_postponed = reclaim.awaits_images(&images, now) || has_new_claims;
                 if reclaim.is_postponed {
                     reclaim.search_at = now + PRESSURE_CHECK_EVERY;
                 } else {
@@ -133,7 +138,7 @@ impl EvictionManager {
                     }
                     reclaim.plan_search(remedy, now);
                 }
-                removed_images
+                images.removed
             }
         };
         self.image_uses.retain(|id, _| !removed_images.contains(id));
@@ -173,9 +178,9 @@ impl EvictionManager {
         let (interfaces, meter) = (context.interfaces.clone(), self.meter.clone());
         context.tasks.spawn("eviction search", async move {
             let has_images = signal.is_of_images() || meter.measure().image_bytes.is_none();
-            let removed_images = match collection {
+            let images = match collection {
                 Some(images) if has_images => images.run(&*interfaces.runtime, &*meter).await,
-                _ => Vec::new(),
+                _ => CollectedImages::default(),
             };
             let search = async {
                 shortage.confirm(&meter.measure())?;
@@ -186,7 +191,7 @@ impl EvictionManager {
                 Some((shortage.confirm(&meter.measure())?, usage.ok()?))
             };
             let found = search.await;
-            LoopEvent::Eviction(EvictionEvent::Searched { signal, removed_images, found })
+            LoopEvent::Eviction(EvictionEvent::Searched { signal, images, found })
         });
     }
 }
@@ -196,6 +201,14 @@ impl Reclaim {
         self.misses = if remedy.is_some() { 0 } else { self.misses.saturating_add(1) };
         let wait = doubling(PRESSURE_CHECK_EVERY, self.misses, EVICTION_SEARCH_WAIT_MAX);
         self.search_at = now + (wait - PRESSURE_CHECK_EVERY);
+    }
+
+    /// Whether a later collection of images may make the eviction unnecessary.
+    fn awaits_images(&mut self, images: &CollectedImages, now: Millis) -> bool {
+        if !images.is_blocked {
+            return false;
+        }
+        now < *self.images_awaited_until.get_or_insert(now + EVICTION_CLEANUP_WAIT)
     }
 
     /// Returns whether a claim with content is new, so that only the next search sees its growth.
@@ -340,6 +353,15 @@ fn message(shortage: &Shortage, pod: &Pod, used: &Consumption) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_image_store_postpones_evictions_for_a_limited_time() {
+        let mut reclaim = Reclaim::default();
+        let blocked = CollectedImages { removed: Vec::new(), is_blocked: true };
+        assert!(!reclaim.awaits_images(&CollectedImages::default(), Millis::EPOCH));
+        assert!(reclaim.awaits_images(&blocked, Millis::EPOCH));
+        assert!(!reclaim.awaits_images(&blocked, Millis::EPOCH + EVICTION_CLEANUP_WAIT));
+    }
 
     #[test]
     fn only_the_first_measurement_of_a_claim_postpones_an_eviction() {

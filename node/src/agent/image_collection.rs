@@ -22,9 +22,22 @@ pub(super) struct ImageCollection {
     pub(super) target: Option<Threshold>,
 }
 
+/// The result of one collection.
+#[derive(Default)]
+pub(crate) struct CollectedImages {
+    /// The ids of the removed images.
+    pub(super) removed: Vec<String>,
+    /// Further images can be removed once the store is no longer busy.
+    pub(super) is_blocked: bool,
+}
+
 impl ImageCollection {
-    /// Returns the ids of the removed images. May block.
-    pub(super) async fn run(self, runtime: &dyn Runtime, meter: &dyn ResourceMeter) -> Vec<String> {
+    /// May block.
+    pub(super) async fn run(
+        self,
+        runtime: &dyn Runtime,
+        meter: &dyn ResourceMeter,
+    ) -> CollectedImages {
         if let Err(error) = runtime.remove_unused_layers().await {
             tracing::warn!(%error, "cannot remove unused image layers; will retry");
         }
@@ -39,6 +52,9 @@ impl ImageCollection {
             if self.target.zip(space).is_some_and(|(goal, disk)| disk.free >= goal.of(disk.total)) {
                 break;
             }
+            if runtime.is_image_store_busy() {
+                return CollectedImages { removed, is_blocked: true };
+            }
             match remove(runtime, &image).await {
                 Ok(()) => {
                     tracing::info!(image = image.id, "the disk is low; removed an unused image");
@@ -50,7 +66,7 @@ impl ImageCollection {
                 }
             }
         }
-        removed
+        CollectedImages { removed, is_blocked: false }
     }
 
     async fn unused(&self, runtime: &dyn Runtime) -> Result<Vec<ImageInfo>, RuntimeError> {

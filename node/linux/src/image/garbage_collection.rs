@@ -23,6 +23,11 @@ impl ImageStore {
         Ok(file)
     }
 
+    /// Whether garbage collection is blocked now. The collection reports I/O errors.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.lock_file().is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
+    }
+
     fn lock_file(&self) -> Result<File, SystemError> {
         let opened = File::options().create(true).append(true).open(self.dir.join("lock"));
         opened.cannot("lock the image store")
@@ -142,6 +147,7 @@ mod tests {
         let used = BTreeSet::from([layer(&in_use)]);
         let temporary = images.hold().expect("holds");
         assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(0), "an image is being added");
+        assert!(images.is_locked());
         drop(temporary);
         assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(2), "a layer and a blob");
         assert!(

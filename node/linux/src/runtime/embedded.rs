@@ -651,6 +651,10 @@ impl Runtime for Embedded {
         Box::pin(async { removal.await.map(drop).map_err(RuntimeError::ImageStore) })
     }
 
+    fn is_image_store_busy(&self) -> bool {
+        self.images.is_locked()
+    }
+
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
         Box::pin(self.create_sandbox(spec))
     }
