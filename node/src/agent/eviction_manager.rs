@@ -31,7 +31,6 @@ pub(super) struct EvictionManager {
     reclaims: BTreeMap<Pressure, Reclaim>,
     /// By image id: the last start of a container.
     image_uses: BTreeMap<String, Millis>,
-    started: Millis,
     /// The earliest time of the next collection of images; `None` while one runs.
     collect_at: Option<Millis>,
 }
@@ -57,7 +56,7 @@ struct Reclaim {
 impl EvictionManager {
     pub(super) fn new(meter: Arc<dyn ResourceMeter>, now: Millis) -> Self {
         let (reclaims, image_uses) = Default::default();
-        Self { meter, reclaims, image_uses, started: now, collect_at: Some(now) }
+        Self { meter, reclaims, image_uses, collect_at: Some(now) }
     }
 
     pub(super) fn record_image_use(&mut self, id: &str, now: Millis) {
@@ -157,7 +156,6 @@ impl EvictionManager {
         ImageCollection {
             needed: active.flat_map(images_of).collect(),
             last_used: self.image_uses.clone(),
-            unknown_use: self.started,
             used_before: now - context.machine.resources.image_age_min,
             target,
         }

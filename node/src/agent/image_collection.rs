@@ -13,9 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct ImageCollection {
     /// The images that the node's pods name.
     pub(super) needed: BTreeSet<String>,
-    /// By image id: the last start of a container. Other images count as used at `unknown_use`.
+    /// By image id: the last start of a container. Other images count as the oldest.
     pub(super) last_used: BTreeMap<String, Millis>,
-    pub(super) unknown_use: Millis,
     /// Images that were used after this time stay.
     pub(super) used_before: Millis,
     /// The free space at which the collection stops; `None` removes all unused images.
@@ -78,7 +77,7 @@ impl ImageCollection {
         let used: BTreeSet<_> = of_containers.chain(&self.needed).map(|n| normalized(n)).collect();
 
         let last_use =
-            |image: &ImageInfo| self.last_used.get(&image.id).copied().unwrap_or(self.unknown_use);
+            |image: &ImageInfo| self.last_used.get(&image.id).copied().unwrap_or(Millis::EPOCH);
         images.retain(|image| {
             let mut names = image.names.iter().chain([&image.id]);
             let is_used = names.any(|name| used.contains(&normalized(name)));
