@@ -83,25 +83,29 @@ impl EvictionManager {
 
         for pressure in Pressure::ALL {
             let of_pressure = reading.shortages.iter().filter(|s| s.signal.pressure() == pressure);
-            let Some(shortage) = of_pressure.min_by_key(|shortage| shortage.is_soft) else {
+            let mut shortages: Vec<Shortage> = of_pressure.copied().collect();
+            shortages.sort_by_key(|shortage| shortage.is_soft);
+            let Some(hardest) = shortages.first() else {
                 self.reclaims.retain(|other, reclaim| *other != pressure || reclaim.searching);
                 continue;
             };
             let reclaim = self.reclaims.entry(pressure).or_default();
-            if reclaim.awaits_victim(shortage, pods, context, now)
+            if reclaim.awaits_victim(hardest, pods, context, now)
                 || reclaim.searching
                 || now < reclaim.search_at
             {
                 continue;
             }
 
+            // A shortage that no eviction can end must not hide the others.
+            let shortage = shortages[reclaim.misses as usize % shortages.len()];
             reclaim.searching = true;
             if reclaim.misses == 0 && !reclaim.is_postponed && context.outbox.connected {
                 let message = format!("Attempting to reclaim {}", shortage.signal.resource());
                 let event = Event::warning("EvictionThresholdMet", "", message);
                 context.outbox.record_node_event(&event);
             }
-            self.search(*shortage, pods, context, now);
+            self.search(shortage, pods, context, now);
         }
     }
 

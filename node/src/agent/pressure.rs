@@ -136,6 +136,12 @@ impl PressureTracker {
             }
         }
 
+        // With one file system, the signals of imagefs repeat those of nodefs.
+        if free.image_bytes.is_none() {
+            shortages.sort_by_key(|one| (one.is_soft, one.signal.resource(), one.signal));
+            shortages.dedup_by_key(|one| (one.is_soft, one.signal.resource()));
+        }
+
         self.last_met.retain(|pressure, at| {
             let stays = now.since(*at) < settings.transition_period
                 || met.iter().any(|shortage| shortage.signal.pressure() == *pressure);
@@ -198,6 +204,19 @@ mod tests {
             assert_eq!((met(enough), met(low)), (vec![], vec![pressure]), "{low:?}");
         }
         assert!(met(inodes(0, 0)).is_empty(), "btrfs has no fixed number of inodes");
+    }
+
+    #[test]
+    fn one_file_system_has_one_shortage_for_each_resource() {
+        let free = FreeResources {
+            disk_bytes: of(0, 100),
+            inodes: of(0, 100),
+            ..FreeResources::default()
+        };
+        let settings = ResourceSettings::default();
+        let reading = PressureTracker::default().update(&free, &settings, rt::Instant(0));
+        let signals: Vec<Signal> = reading.shortages.iter().map(|one| one.signal).collect();
+        assert_eq!(signals, [Signal::NodeBytes, Signal::NodeInodes]);
     }
 
     #[test]
