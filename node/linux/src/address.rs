@@ -106,7 +106,8 @@ async fn source(interfaces: &Interfaces, members: &KnownMembers) -> Option<IpAdd
         socket.connect(to).ok()?;
         Some(socket.local_addr().ok()?.ip()).filter(|ip| ip.is_loopback() || interfaces.has(*ip))
     };
-    for member in members.addresses() {
+    // A new membership must not change the address that the node has after a restart.
+    for member in members.configured_first() {
         // The agent reports an unknown name when it connects.
         let found = tokio::net::lookup_host(&member).await;
         if let Some(source) = found.into_iter().flatten().find_map(from) {

@@ -43,6 +43,14 @@ impl KnownMembers {
         learned.iter().chain(others).cloned().collect()
     }
 
+    /// The configured addresses, followed by the learned ones that they lack.
+    #[must_use]
+    pub fn configured_first(&self) -> Vec<String> {
+        let mut list = self.0.configured.clone();
+        self.add_to(&mut list);
+        list
+    }
+
     /// Appends the addresses that `list` lacks.
     pub(super) fn add_to(&self, list: &mut Vec<String>) {
         for address in self.addresses() {
