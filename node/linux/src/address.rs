@@ -13,6 +13,16 @@ const OWN_LINKS: [&str; 2] = ["lo:", "rub"];
 /// The names of links whose addresses other machines cannot reach, unless a route says so.
 const LOCAL_LINKS: [&str; 4] = ["lo", "ru", "br-", "docker"];
 
+/// How the node has got its address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// `--node-ip`.
+    Flag,
+    Route,
+    /// The machine had no route to a member.
+    Guess,
+}
+
 /// The addresses of the machine, each with the name of its link.
 pub(crate) struct Interfaces(Vec<(String, IpAddr)>);
 
@@ -54,14 +64,15 @@ impl Interfaces {
 }
 
 /// The address of a node that starts.
-pub(crate) async fn detect(members: &KnownMembers) -> IpAddr {
+pub(crate) async fn detect(members: &KnownMembers) -> (IpAddr, Origin) {
     let interfaces = Interfaces::read();
-    interfaces.choose(source(&interfaces, members).await)
+    let routed = source(&interfaces, members).await;
+    (interfaces.choose(routed), if routed.is_some() { Origin::Route } else { Origin::Guess })
 }
 
 /// Waits until the machine has lost `current` and reaches a member from another address, and
-/// returns that. A node with the loopback address takes any better one.
-pub(crate) async fn next(current: IpAddr, members: &KnownMembers) -> IpAddr {
+/// returns that. A node with the loopback address or a guessed one takes any better one.
+pub(crate) async fn next(current: IpAddr, origin: Origin, members: &KnownMembers) -> IpAddr {
     let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
     let (connection, _handle, mut changes) = match rtnetlink::new_multicast_connection(&groups) {
         Ok(opened) => opened,
@@ -76,13 +87,14 @@ pub(crate) async fn next(current: IpAddr, members: &KnownMembers) -> IpAddr {
     };
     let checking = async {
         let mut retries = 0_u32;
+        let mut is_guess = origin == Origin::Guess;
         loop {
             let interfaces = Interfaces::read();
             let mut wait = ADDRESS_RETRY_MAX;
-            if current.is_loopback() || !interfaces.has(current) {
+            if is_guess || current.is_loopback() || !interfaces.has(current) {
                 match source(&interfaces, members).await.map(|ip| interfaces.choose(Some(ip))) {
                     Some(chosen) if chosen != current => return chosen,
-                    Some(_) => {}
+                    Some(_) => is_guess = false,
                     // A route follows its address, and causes no message here.
                     None => wait = doubling(ADDRESS_SETTLE, retries, ADDRESS_RETRY_MAX),
                 }

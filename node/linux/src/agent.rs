@@ -188,8 +188,8 @@ async fn open_agent(
     let identity = identity::load_or_join(&join_flags(config), dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
     let members = known_members(dir, &identity).await?;
-    let ip = match config.node_ip {
-        Some(ip) => ip,
+    let (ip, origin) = match config.node_ip {
+        Some(ip) => (ip, address::Origin::Flag),
         None => address::detect(&members).await,
     };
     let mut machine = host::detect(ip, dir);
@@ -223,7 +223,7 @@ async fn open_agent(
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let image_dir = runtime.info().image_dir.unwrap_or_else(|| dir.to_owned());
     let meter = Arc::new(HostMeter::new(&layout.pods(), &image_dir));
-    let flags = (config.node_ip, config.kubelet_port);
+    let flags = (origin, config.kubelet_port);
     let served =
         moves::serve(flags, dir, &identity, &members, &mut machine, &runtime, &meter).await;
     let agent = Agent::new(AgentParts {

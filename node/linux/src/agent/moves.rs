@@ -1,7 +1,8 @@
 //! Serves the kubelet port at the node's address, and moves it when that address changes.
+use crate::address::{self, Origin};
+use crate::kubelet_port;
 use crate::meter::HostMeter;
 use crate::metrics::{Metrics, Source};
-use crate::{address, kubelet_port};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use node::agent::machine::Machine;
@@ -23,7 +24,7 @@ pub(super) struct Served {
 
 /// Opens the port, and sets it in `machine`. With `--node-ip`, the address never changes.
 pub(super) async fn serve(
-    (node_ip, wanted_port): (Option<IpAddr>, Option<u16>),
+    (mut origin, wanted_port): (Origin, Option<u16>),
     dir: &Path,
     identity: &NodeIdentity,
     members: &KnownMembers,
@@ -43,8 +44,8 @@ pub(super) async fn serve(
 
     let (sender, moves) = mpsc::unbounded_channel();
     let (server, members, authority) = (port.clone(), members.clone(), identity.authority.clone());
-    let is_fixed = node_ip.is_some();
-    let mut ip = machine.ip.parse().expect("the machine has an IP address");
+    let is_fixed = origin == Origin::Flag;
+    let mut ip: IpAddr = machine.ip.parse().expect("the machine has an IP address");
     let running = async move {
         loop {
             let serving = async {
@@ -54,9 +55,10 @@ pub(super) async fn serve(
                 pending().await
             };
             let moving = async {
-                if is_fixed { pending().await } else { address::next(ip, &members).await }
+                if is_fixed { pending().await } else { address::next(ip, origin, &members).await }
             };
             ip = rt::race(serving, moving).await;
+            origin = Origin::Route;
 
             listener = kubelet_port::listen(&ip.to_string(), wanted_port).await;
             let kubelet_port = port_number(listener.as_ref());
