@@ -7,14 +7,19 @@ use crate::error::ControlError;
 use crate::submit::{self, Actor};
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use consensus::Member;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Checks the flags of a member that is about to found a cluster.
 pub(crate) fn check_new(config: &Config) -> Result<(), ControlError> {
     let choice = &config.addresses.network;
     choice.for_new_cluster().map_err(ControlError::Network)?;
+
+    // A host name is not resolved.
+    let advertised = config.advertise_api.iter().chain(&config.advertise_link);
+    let advertised = advertised.filter_map(|address| address.parse::<SocketAddr>().ok());
+    let own: Vec<SocketAddr> = advertised.chain([config.api, config.link]).collect();
     for (flag, range) in [("--cluster-cidr", choice.pods), ("--service-cidr", choice.services)] {
-        for ip in [config.api.ip(), config.link.ip()] {
+        for ip in own.iter().map(SocketAddr::ip) {
             if let (Some(range), IpAddr::V4(ip)) = (range, ip)
                 && range.contains(&ip)
             {
