@@ -222,7 +222,7 @@ async fn open_agent(
     create_private_dir(&dir.join("pulls"))?;
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let image_dir = runtime.info().image_dir.unwrap_or_else(|| dir.to_owned());
-    let meter = Arc::new(HostMeter::new(&layout.pods(), &image_dir));
+    let meter = Arc::new(HostMeter::new(&layout.pods(), &image_dir, dir));
     let flags = (origin, config.kubelet_port);
     let served =
         moves::serve(flags, dir, &identity, &members, &mut machine, &runtime, &meter).await;

@@ -16,6 +16,7 @@ pub struct HostMeter {
     volume_dir: PathBuf,
     /// `None` if the images are on the file system of the volumes.
     image_dir: Option<PathBuf>,
+    has_claims_with_images: bool,
     activities: Mutex<Activities>,
 }
 
@@ -28,9 +29,9 @@ pub(crate) struct Activities {
 }
 
 impl HostMeter {
-    /// Measures the file systems that hold these directories.
+    /// Measures the file systems that hold these directories. Claims are in `agent_dir`.
     #[must_use]
-    pub fn new(volume_dir: &Path, image_dir: &Path) -> Self {
+    pub fn new(volume_dir: &Path, image_dir: &Path, agent_dir: &Path) -> Self {
         let device = |dir: &Path| std::fs::metadata(dir).ok().map(|meta| meta.dev());
         // The subvolumes of btrfs have different devices, but share their space.
         let size = |dir: &Path| statvfs(dir).ok().map(|disk| disk.blocks());
@@ -39,6 +40,8 @@ impl HostMeter {
         Self {
             volume_dir: volume_dir.to_owned(),
             image_dir: is_separate.then(|| image_dir.to_owned()),
+            has_claims_with_images: device(agent_dir) == device(image_dir)
+                || size(agent_dir) == size(image_dir),
             activities: Mutex::default(),
         }
     }
@@ -71,6 +74,10 @@ impl ResourceMeter for HostMeter {
             image_inodes: images.map(inodes),
             pids: parse_pids(&read("/proc/loadavg"), &limits),
         }
+    }
+
+    fn has_claims_with_images(&self) -> bool {
+        self.has_claims_with_images
     }
 
     fn counters(&self) -> Option<Counters> {
@@ -150,7 +157,7 @@ mod tests {
     #[test]
     fn the_host_is_measured() {
         let dir = std::env::temp_dir();
-        let free = HostMeter::new(&dir, &dir).measure();
+        let free = HostMeter::new(&dir, &dir, &dir).measure();
         for measured in [free.memory_bytes, free.disk_bytes, free.pids] {
             assert!(measured.is_some_and(|one| 0 < one.free && one.free <= one.total), "{free:?}");
         }

@@ -57,7 +57,7 @@ async fn agent(
         sessions: Arc::new(Members(dialled)),
         state_file: Arc::new(DiskStateFile::new(fixture.dir())),
         machine: Machine::default(),
-        meter: Arc::new(HostMeter::new(fixture.dir(), fixture.dir())),
+        meter: Arc::new(HostMeter::new(fixture.dir(), fixture.dir(), fixture.dir())),
         runtime,
         network: None,
         services: Arc::new(Userspace::new()),

@@ -61,7 +61,9 @@ pub(super) async fn measure(
             Signal::Pids => used.own = meter.pod_threads(uid),
             _ => {
                 *used = of_files(signal, pod, interfaces, meter).await;
-                add_claims(used, signal, claims, interfaces);
+                if holds_claims(signal, meter) {
+                    add_claims(used, signal, claims, interfaces);
+                }
             }
         }
     }
@@ -87,6 +89,11 @@ async fn of_files(
     }
     let own = usage.bytes().saturating_add(meter.pod_deleted_file_bytes(&pod.metadata.uid));
     Consumption { own, containers: usage.containers, ..Consumption::default() }
+}
+
+/// Whether the node's claims are on the file system that `signal` measures.
+fn holds_claims(signal: Signal, meter: &dyn ResourceMeter) -> bool {
+    meter.measure().image_bytes.is_none() || signal.is_of_images() == meter.has_claims_with_images()
 }
 
 fn add_claims(used: &mut Consumption, signal: Signal, claims: &[Value], with: &PodInterfaces) {

@@ -23,6 +23,10 @@ pub trait ResourceMeter: Send + Sync {
     fn pod_deleted_file_bytes(&self, _uid: &str) -> u64 {
         0
     }
+    /// With two file systems: whether the node's claims are on that of the images.
+    fn has_claims_with_images(&self) -> bool {
+        false
+    }
     /// Updates the node's metrics. It must not block.
     fn record(&self, _activity: Activity) {}
 }
