@@ -1,6 +1,7 @@
 //! Measures how much each pod uses of a resource that is low.
 use super::actions::{self, PodInterfaces};
 use super::health::with_timeout;
+use super::image_collection::CollectedImages;
 use super::pressure::{ResourceMeter, Shortage, Signal};
 use crate::pod::spec::Pod;
 use crate::runtime::RuntimeError;
@@ -26,11 +27,10 @@ pub(crate) struct Consumption {
 
 /// The result of a task of the eviction manager.
 pub(crate) enum EvictionEvent {
-    /// The ids of the removed images.
-    Collected(Vec<String>),
+    Collected(CollectedImages),
     Searched {
         signal: Signal,
-        removed_images: Vec<String>,
+        images: CollectedImages,
         /// `None` if the shortage has ended, or the pods could not be measured.
         found: Option<(Shortage, BTreeMap<String, Consumption>)>,
     },
@@ -61,7 +61,9 @@ pub(super) async fn measure(
             Signal::Pids => used.own = meter.pod_threads(uid),
             _ => {
                 *used = of_files(signal, pod, interfaces, meter).await;
-                add_claims(used, signal, claims, interfaces);
+                if holds_claims(signal, meter) {
+                    add_claims(used, signal, claims, interfaces);
+                }
             }
         }
     }
@@ -87,6 +89,11 @@ async fn of_files(
     }
     let own = usage.bytes().saturating_add(meter.pod_deleted_file_bytes(&pod.metadata.uid));
     Consumption { own, containers: usage.containers, ..Consumption::default() }
+}
+
+/// Whether the node's claims are on the file system that `signal` measures.
+fn holds_claims(signal: Signal, meter: &dyn ResourceMeter) -> bool {
+    meter.measure().image_bytes.is_none() || signal.is_of_images() == meter.has_claims_with_images()
 }
 
 fn add_claims(used: &mut Consumption, signal: Signal, claims: &[Value], with: &PodInterfaces) {

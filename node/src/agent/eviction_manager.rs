@@ -3,7 +3,7 @@
 use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod};
 use super::context::NodeContext;
 use super::events::Event;
-use super::image_collection::{ImageCollection, images_of};
+use super::image_collection::{CollectedImages, ImageCollection, images_of};
 use super::loop_event::LoopEvent;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
@@ -22,6 +22,7 @@ use crate::pod::storage::format_bytes;
 use model::backoff::doubling;
 use model::revision::Millis;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 pub(super) struct EvictionManager {
@@ -30,7 +31,6 @@ pub(super) struct EvictionManager {
     reclaims: BTreeMap<Pressure, Reclaim>,
     /// By image id: the last start of a container.
     image_uses: BTreeMap<String, Millis>,
-    started: Millis,
     /// The earliest time of the next collection of images; `None` while one runs.
     collect_at: Option<Millis>,
 }
@@ -41,16 +41,22 @@ struct Reclaim {
     /// Consecutive searches that have found no pod, and the earliest time of the next one.
     misses: u32,
     search_at: Millis,
+    /// The last search could not decide yet, so the next one repeats it.
+    is_postponed: bool,
+    /// Until when evictions wait for a busy image store. It is set once in a shortage.
+    images_awaited_until: Option<Millis>,
     /// The uid of the pod that is being removed, and until when the next search waits for that.
     victim: Option<(String, Millis)>,
     /// The content of each pod's claims at its first search.
     claims_before: BTreeMap<(Signal, String), u64>,
+    /// The shares of evicted pods that stay in their claims. Other pods must not pay for them.
+    claims_left: Vec<(Signal, Consumer)>,
 }
 
 impl EvictionManager {
     pub(super) fn new(meter: Arc<dyn ResourceMeter>, now: Millis) -> Self {
         let (reclaims, image_uses) = Default::default();
-        Self { meter, reclaims, image_uses, started: now, collect_at: Some(now) }
+        Self { meter, reclaims, image_uses, collect_at: Some(now) }
     }
 
     pub(super) fn record_image_use(&mut self, id: &str, now: Millis) {
@@ -70,32 +76,36 @@ impl EvictionManager {
             let collection = self.collection(target, pods, context, now);
             let (runtime, meter) = (context.interfaces.runtime.clone(), self.meter.clone());
             context.tasks.spawn("image collection", async move {
-                let removed = collection.run(&*runtime, &*meter).await;
-                LoopEvent::Eviction(EvictionEvent::Collected(removed))
+                let images = collection.run(&*runtime, &*meter).await;
+                LoopEvent::Eviction(EvictionEvent::Collected(images))
             });
         }
 
         for pressure in Pressure::ALL {
             let of_pressure = reading.shortages.iter().filter(|s| s.signal.pressure() == pressure);
-            let Some(shortage) = of_pressure.min_by_key(|shortage| shortage.is_soft) else {
+            let mut shortages: Vec<Shortage> = of_pressure.copied().collect();
+            shortages.sort_by_key(|shortage| shortage.is_soft);
+            let Some(hardest) = shortages.first() else {
                 self.reclaims.retain(|other, reclaim| *other != pressure || reclaim.searching);
                 continue;
             };
             let reclaim = self.reclaims.entry(pressure).or_default();
-            if reclaim.awaits_victim(shortage, pods, context, now)
+            if reclaim.awaits_victim(hardest, pods, context, now)
                 || reclaim.searching
                 || now < reclaim.search_at
             {
                 continue;
             }
 
+            // A shortage that no eviction can end must not hide the others.
+            let shortage = shortages[reclaim.misses as usize % shortages.len()];
             reclaim.searching = true;
-            if reclaim.misses == 0 && context.outbox.connected {
+            if reclaim.misses == 0 && !reclaim.is_postponed && context.outbox.connected {
                 let message = format!("Attempting to reclaim {}", shortage.signal.resource());
                 let event = Event::warning("EvictionThresholdMet", "", message);
                 context.outbox.record_node_event(&event);
             }
-            self.search(*shortage, pods, context, now);
+            self.search(shortage, pods, context, now);
         }
     }
 
@@ -108,24 +118,30 @@ impl EvictionManager {
         now: Millis,
     ) -> bool {
         let removed_images = match event {
-            EvictionEvent::Collected(removed) => {
-                self.collect_at = Some(now + IMAGE_COLLECTION_EVERY);
-                removed
+            EvictionEvent::Collected(images) => {
+                let wait =
+                    if images.is_blocked { PRESSURE_CHECK_EVERY } else { IMAGE_COLLECTION_EVERY };
+                self.collect_at = Some(now + wait);
+                images.removed
             }
-            EvictionEvent::Searched { signal, removed_images, found } => {
+            EvictionEvent::Searched { signal, images, found } => {
                 let reclaim = self.reclaims.entry(signal.pressure()).or_default();
                 reclaim.searching = false;
-                let remedy = found.and_then(|(shortage, usage)| {
-                    reclaim.free(&shortage, &usage, pods, context, now)
-                });
-                if remedy == Some(Remedy::Evict) {
-                    self.meter.record(Activity::Eviction(signal));
+                let has_new_claims =
+                    found.as_ref().is_some_and(|(_, usage)| reclaim.record_claims(signal, usage));
+                reclaim.is_postponed = reclaim.awaits_images(&images, now) || has_new_claims;
+                if reclaim.is_postponed {
+                    reclaim.search_at = now + PRESSURE_CHECK_EVERY;
+                } else {
+                    let remedy = found.and_then(|(shortage, usage)| {
+                        reclaim.free(&shortage, &usage, pods, context, now)
+                    });
+                    if remedy == Some(Remedy::Evict) {
+                        self.meter.record(Activity::Eviction(signal));
+                    }
+                    reclaim.plan_search(remedy, now);
                 }
-                reclaim.misses =
-                    if remedy.is_some() { 0 } else { reclaim.misses.saturating_add(1) };
-                let wait = doubling(PRESSURE_CHECK_EVERY, reclaim.misses, EVICTION_SEARCH_WAIT_MAX);
-                reclaim.search_at = now + (wait - PRESSURE_CHECK_EVERY);
-                removed_images
+                images.removed
             }
         };
         self.image_uses.retain(|id, _| !removed_images.contains(id));
@@ -144,7 +160,6 @@ impl EvictionManager {
         ImageCollection {
             needed: active.flat_map(images_of).collect(),
             last_used: self.image_uses.clone(),
-            unknown_use: self.started,
             used_before: now - context.machine.resources.image_age_min,
             target,
         }
@@ -165,9 +180,9 @@ impl EvictionManager {
         let (interfaces, meter) = (context.interfaces.clone(), self.meter.clone());
         context.tasks.spawn("eviction search", async move {
             let has_images = signal.is_of_images() || meter.measure().image_bytes.is_none();
-            let removed_images = match collection {
+            let images = match collection {
                 Some(images) if has_images => images.run(&*interfaces.runtime, &*meter).await,
-                _ => Vec::new(),
+                _ => CollectedImages::default(),
             };
             let search = async {
                 shortage.confirm(&meter.measure())?;
@@ -178,12 +193,38 @@ impl EvictionManager {
                 Some((shortage.confirm(&meter.measure())?, usage.ok()?))
             };
             let found = search.await;
-            LoopEvent::Eviction(EvictionEvent::Searched { signal, removed_images, found })
+            LoopEvent::Eviction(EvictionEvent::Searched { signal, images, found })
         });
     }
 }
 
 impl Reclaim {
+    fn plan_search(&mut self, remedy: Option<Remedy>, now: Millis) {
+        self.misses = if remedy.is_some() { 0 } else { self.misses.saturating_add(1) };
+        let wait = doubling(PRESSURE_CHECK_EVERY, self.misses, EVICTION_SEARCH_WAIT_MAX);
+        self.search_at = now + (wait - PRESSURE_CHECK_EVERY);
+    }
+
+    /// Whether a later collection of images may make the eviction unnecessary.
+    fn awaits_images(&mut self, images: &CollectedImages, now: Millis) -> bool {
+        if !images.is_blocked {
+            return false;
+        }
+        now < *self.images_awaited_until.get_or_insert(now + EVICTION_CLEANUP_WAIT)
+    }
+
+    /// Returns whether a claim with content is new, so that only the next search sees its growth.
+    fn record_claims(&mut self, signal: Signal, usage: &BTreeMap<String, Consumption>) -> bool {
+        let mut has_new = false;
+        for (uid, used) in usage {
+            if let Entry::Vacant(entry) = self.claims_before.entry((signal, uid.clone())) {
+                entry.insert(used.claims);
+                has_new |= used.claims > 0;
+            }
+        }
+        has_new
+    }
+
     /// Whether the last victim may still free the resource. A hard threshold ends its grace period.
     fn awaits_victim(
         &self,
@@ -213,8 +254,10 @@ impl Reclaim {
     ) -> Option<Remedy> {
         let signal = shortage.signal;
         let consumers = usage.iter().map(|(uid, used)| self.consumer(signal, uid, used, pods));
-        let consumers: Vec<Consumer> = consumers.collect();
-        let Some(Consumer { uid, remedy, .. }) = choose(&consumers, shortage.threshold) else {
+        let left = self.claims_left.iter().filter(|(other, _)| *other == signal);
+        let consumers: Vec<Consumer> = consumers.chain(left.map(|(_, one)| one.clone())).collect();
+        let Some(Consumer { uid, remedy, used, .. }) = choose(&consumers, shortage.threshold)
+        else {
             if self.misses == 0 {
                 let signal = signal.name();
                 tracing::warn!(signal, "evicting a pod would not end the shortage; will retry");
@@ -231,6 +274,16 @@ impl Reclaim {
             context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));
             let eviction = Eviction::immediate(EvictionCause::Pressure, message, now);
             state.evict(Eviction { kill_at, ..eviction });
+
+            let used = used.saturating_sub(usage[uid].own);
+            let left = Consumer {
+                uid: uid.clone(),
+                used,
+                requested: 0,
+                priority: 0,
+                remedy: Remedy::None,
+            };
+            self.claims_left.push((signal, left));
         } else {
             let (pod, signal) = (state.full_name(), signal.name());
             tracing::info!(pod, signal, "a resource is low; removing the data of an ended pod");
@@ -244,13 +297,14 @@ impl Reclaim {
     /// An eviction frees nothing of a claim, but stops its growth. So a claim counts with what
     /// exceeds its size, or with what it has gained during the shortage.
     fn consumer(
-        &mut self,
+        &self,
         signal: Signal,
         uid: &str,
         used: &Consumption,
         pods: &PodManager,
     ) -> Consumer {
-        let before = *self.claims_before.entry((signal, uid.to_owned())).or_insert(used.claims);
+        let before =
+            self.claims_before.get(&(signal, uid.to_owned())).copied().unwrap_or(used.claims);
         let claims = used.claims.saturating_sub(before).max(used.claims_excess);
         let state = pods.get(uid);
         let pod = state.filter(|state| state.holds_resources()).and_then(|s| s.pod.as_ref().ok());
@@ -296,4 +350,29 @@ fn message(shortage: &Shortage, pod: &Pod, used: &Consumption) -> String {
         }
     }
     message
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_image_store_postpones_evictions_for_a_limited_time() {
+        let mut reclaim = Reclaim::default();
+        let blocked = CollectedImages { removed: Vec::new(), is_blocked: true };
+        assert!(!reclaim.awaits_images(&CollectedImages::default(), Millis::EPOCH));
+        assert!(reclaim.awaits_images(&blocked, Millis::EPOCH));
+        assert!(!reclaim.awaits_images(&blocked, Millis::EPOCH + EVICTION_CLEANUP_WAIT));
+    }
+
+    #[test]
+    fn only_the_first_measurement_of_a_claim_postpones_an_eviction() {
+        let mut reclaim = Reclaim::default();
+        for (uid, claims, is_new) in [("a", 0, false), ("b", 5, true), ("b", 9, false)] {
+            let used = Consumption { claims, ..Consumption::default() };
+            let usage = BTreeMap::from([(uid.to_owned(), used)]);
+            assert_eq!(reclaim.record_claims(Signal::NodeBytes, &usage), is_new, "{uid}");
+        }
+        assert_eq!(reclaim.claims_before[&(Signal::NodeBytes, "b".to_owned())], 5);
+    }
 }

@@ -13,18 +13,30 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct ImageCollection {
     /// The images that the node's pods name.
     pub(super) needed: BTreeSet<String>,
-    /// By image id: the last start of a container. Other images count as used at `unknown_use`.
+    /// By image id: the last start of a container. Other images count as the oldest.
     pub(super) last_used: BTreeMap<String, Millis>,
-    pub(super) unknown_use: Millis,
     /// Images that were used after this time stay.
     pub(super) used_before: Millis,
     /// The free space at which the collection stops; `None` removes all unused images.
     pub(super) target: Option<Threshold>,
 }
 
+/// The result of one collection.
+#[derive(Default)]
+pub(crate) struct CollectedImages {
+    /// The ids of the removed images.
+    pub(super) removed: Vec<String>,
+    /// Further images can be removed once the store is no longer busy.
+    pub(super) is_blocked: bool,
+}
+
 impl ImageCollection {
-    /// Returns the ids of the removed images. May block.
-    pub(super) async fn run(self, runtime: &dyn Runtime, meter: &dyn ResourceMeter) -> Vec<String> {
+    /// May block.
+    pub(super) async fn run(
+        self,
+        runtime: &dyn Runtime,
+        meter: &dyn ResourceMeter,
+    ) -> CollectedImages {
         if let Err(error) = runtime.remove_unused_layers().await {
             tracing::warn!(%error, "cannot remove unused image layers; will retry");
         }
@@ -39,6 +51,9 @@ impl ImageCollection {
             if self.target.zip(space).is_some_and(|(goal, disk)| disk.free >= goal.of(disk.total)) {
                 break;
             }
+            if runtime.is_image_store_busy() {
+                return CollectedImages { removed, is_blocked: true };
+            }
             match remove(runtime, &image).await {
                 Ok(()) => {
                     tracing::info!(image = image.id, "the disk is low; removed an unused image");
@@ -50,7 +65,7 @@ impl ImageCollection {
                 }
             }
         }
-        removed
+        CollectedImages { removed, is_blocked: false }
     }
 
     async fn unused(&self, runtime: &dyn Runtime) -> Result<Vec<ImageInfo>, RuntimeError> {
@@ -62,7 +77,7 @@ impl ImageCollection {
         let used: BTreeSet<_> = of_containers.chain(&self.needed).map(|n| normalized(n)).collect();
 
         let last_use =
-            |image: &ImageInfo| self.last_used.get(&image.id).copied().unwrap_or(self.unknown_use);
+            |image: &ImageInfo| self.last_used.get(&image.id).copied().unwrap_or(Millis::EPOCH);
         images.retain(|image| {
             let mut names = image.names.iter().chain([&image.id]);
             let is_used = names.any(|name| used.contains(&normalized(name)));
