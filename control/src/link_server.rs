@@ -39,6 +39,7 @@ pub struct LinkServer {
     pub cluster: Arc<str>,
     pub encryption: Encryption,
     peers: Peers,
+    pid: u32,
     node_services: Arc<OnceLock<NodeServices>>,
     /// The sessions of peers without a certificate, by address.
     joins: Slots<Option<IpAddr>>,
@@ -107,11 +108,18 @@ fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
 
 impl LinkServer {
     #[must_use]
-    pub fn new(member: Member, cluster: &str, encryption: Encryption, peers: Peers) -> Self {
+    pub fn new(
+        member: Member,
+        cluster: &str,
+        encryption: Encryption,
+        peers: Peers,
+        pid: u32,
+    ) -> Self {
         Self {
             member,
             encryption,
             cluster: cluster.into(),
+            pid,
             peers,
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
@@ -379,7 +387,7 @@ impl LinkServer {
             health: describe(status.health),
             version: env!("CARGO_PKG_VERSION").into(),
             format_max: self.member.format_max(),
-            pid: std::process::id(),
+            pid: self.pid,
             nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
                 as u64,
             problems: report.problems.into_iter().map(line).collect(),

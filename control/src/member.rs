@@ -91,6 +91,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         }
         let info = advertised(config, &identity, link);
         let parts = MemberParts {
+            pid: std::process::id(),
             info: info.clone(),
             identity: identity.clone(),
             authority: match credentials {

@@ -69,6 +69,8 @@ pub struct MemberParts {
     pub load_generator: bool,
     /// The keys that encrypt Secrets.
     pub keys: KeyStore,
+    /// The process ID that the status shows.
+    pub pid: u32,
 }
 
 /// A member that has joined the cluster. The caller attaches a listener to its API server.
@@ -107,8 +109,13 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             Nodes::new(member.clone(), &identity.name, Some(peers.clone())).opening(keys.clone());
         let encryption =
             Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
-        let link_server =
-            LinkServer::new(member.clone(), &identity.cluster, encryption, peers.clone());
+        let link_server = LinkServer::new(
+            member.clone(),
+            &identity.cluster,
+            encryption,
+            peers.clone(),
+            parts.pid,
+        );
         if let Some(authority) = &authority {
             link_server.open(&nodes, authority);
         }

@@ -148,11 +148,14 @@ struct HarnessState {
     migrations: operator_state::Migrations,
 }
 
+#[derive(Default)]
 struct RunningProcess {
     life: u32,
     /// `None` for an agent, and for a member that is starting.
     member: Option<Member>,
     operator: Option<control::operator::Operator>,
+    /// Keeps the sources of the member's metrics.
+    registrations: Vec<rt::monitor::Registration>,
 }
 
 impl Harness {
@@ -389,6 +392,7 @@ impl Harness {
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         let parts = MemberParts {
+            pid: node.0.into(),
             info,
             identity,
             authority,
@@ -431,6 +435,7 @@ impl Harness {
         if let Some(running) = inner.running.get_mut(&node).filter(|running| running.life == life) {
             running.member = Some(wired.member);
             running.operator = Some(wired.operator);
+            running.registrations = wired.registrations;
         }
     }
 

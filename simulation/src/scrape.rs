@@ -54,7 +54,8 @@ async fn search(
     let began = rt::now();
     while rt::now().since(began) < Duration::from_millis(scenario.size.fault_phase_millis) {
         let time = rt::now().since(began);
-        let pages: Vec<_> = harness.members().into_iter().map(|node| ask(harness, node)).collect();
+        let targets = harness.members().into_iter().chain(harness.lost_member());
+        let pages: Vec<_> = targets.map(|node| ask(harness, node)).collect();
         rt::sleep(INTERVAL).await;
         harness.restart_failed();
         if pages.iter().any(|page| is_found(&page.lock().unwrap_or_else(PoisonError::into_inner))) {

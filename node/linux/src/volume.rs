@@ -84,7 +84,7 @@ impl Directory {
 
     /// Where an earlier version has written the logs that are now in `logs`.
     fn earlier_logs(&self, logs: &Path) -> Option<PathBuf> {
-        Some(self.layout.earlier_logs().join(logs.file_name()?))
+        Some(self.layout.earlier_logs().join(logs.file_name()?)).filter(|earlier| earlier != logs)
     }
 }
 

@@ -77,7 +77,7 @@ impl Harness {
         let key = Key::generate_like(authority.key_pem())?;
         // The Node of a real cluster's backup stays with its join.
         let backup = self.scenario.from.as_ref();
- let known = backup.and_then(|backup| backup.view().get("nodes", "", &node).cloned());
+        let known = backup.and_then(|backup| backup.view().get("nodes", "", &node).cloned());
         let join = known.and_then(|known| AgentCertificate::for_node(&known).join);
         let binding = AgentCertificate { join: join.or(Some(JOIN.into())), ..Default::default() };
 

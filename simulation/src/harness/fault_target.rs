@@ -108,7 +108,7 @@ impl FaultTarget for Harness {
                 return;
             }
             inner.failed.remove(&node);
-            inner.running.insert(node, RunningProcess { life, member: None, operator: None });
+            inner.running.insert(node, RunningProcess { life, ..RunningProcess::default() });
         }
         self.record_event(node, Transition::Up);
         let harness = self.clone();

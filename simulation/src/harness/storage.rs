@@ -60,6 +60,11 @@ impl Harness {
         self.devices[&node].set_free_bytes(None);
     }
 
+    /// The member whose disk was lost or damaged, so that it was replaced.
+    pub(crate) fn lost_member(&self) -> Option<Node> {
+        self.lock().lost.map(|(member, _)| member)
+    }
+
     /// Records the members whose log has failed for lack of space.
     pub(crate) fn record_full_disks(&self) {
         for node in self.members() {

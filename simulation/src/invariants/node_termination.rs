@@ -32,7 +32,7 @@ pub(crate) fn ended_by_nodes(evidence: &Evidence) -> impl Iterator<Item = (&Obje
     let pods = objects.filter(|object| &*object.key.resource == "pods");
     let is_ended = |pod: &&Object| {
         let says = |text| pod.mentions(&["status", "message"], text);
-says("The node was low") || says("imminent node shutdown")
+        says("The node was low") || says("imminent node shutdown")
     };
     pods.filter(is_ended).map(|pod| (pod, pod.value()))
 }

@@ -28,6 +28,7 @@ const MEMBERS: &str = "members 3\nnodes 1\nfor 12s\nclient-pause 500ms\nclients 
 const NODES: &str = "members 1\nnodes 2\nfor 50s\nclient-pause 5s\nclients 1 counters";
 const HISTORY: &str = "members 1\nnodes 1\nfor 40s\nclient-pause 2s\nclients 1 counters";
 const PODS: &str = "members 1\nnodes 1\nfor 20s\nclient-pause 200ms\nclients 1 rollouts";
+const WATCHES: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 20ms\nclients 3 rollouts";
 const VOLUMES: &str = "members 1\nnodes 1\nfor 30s\nclient-pause 500ms\nclients 1 volumes";
 const PLUGINS: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 500ms\nclients 1 attachments";
 const PORTS: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 200ms\nclients 1 load-balancers";
@@ -49,8 +50,9 @@ const NO_SANDBOX: Signal =
     Above("rutter_node_warnings_total{reason=\"FailedCreatePodSandBox\"}", 0.0);
 const CLOUD_ERRORS: Signal = Above("rutter_cloud_call_errors_total", 0.0);
 const MACHINE_MISSING: Signal = Above("rutter_cloud_machines_missing", 0.0);
-const WEBHOOK_ERRORS: Signal =
-    Above("apiserver_admission_webhook_rejection_count{error_type=\"calling_webhook_error\"", 0.0);
+const WEBHOOK_ERRORS: Signal = Above(SIDECAR_FAILS, 0.0);
+const SIDECAR_FAILS: &str = "apiserver_admission_webhook_rejection_count\
+    {error_type=\"calling_webhook_error\",name=\"sidecar";
 const SIDECAR_DENIES: &str =
     "apiserver_admission_webhook_rejection_count{error_type=\"no_error\",name=\"sidecar";
 
@@ -65,7 +67,7 @@ const TABLE: &[(&str, Row)] = {
         ("power-loss", Moves(MEMBERS, "", NOT_UP)),
         ("pause", Moves(MEMBERS, "m2", PEER_DOWN)),
         ("suspend", Moves(MEMBERS, "m2", PEER_DOWN)),
-        ("stalled-watchers", Moves(PODS, "", Above("rutter_watches_blocked", 0.0))),
+        ("stalled-watchers", Moves(WATCHES, "", Above("rutter_watches_blocked", 0.0))),
         ("clock-jump", Moves(MEMBERS, "m2 60000", CLOCK_WRONG)),
         ("wrong-clocks", Moves(MEMBERS, "m2 1", CLOCK_WRONG)),
         ("rolling-upgrade", Moves(MEMBERS, "m1 1", Below("rutter_cluster_format_max", 2.0))),
@@ -164,6 +166,7 @@ cases! { each_fault_moves_its_metric:
     nodes = NODES,
     history = HISTORY,
     pods = PODS,
+    watches = WATCHES,
     volumes = VOLUMES,
     plugins = PLUGINS,
     ports = PORTS,

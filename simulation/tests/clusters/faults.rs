@@ -56,7 +56,9 @@ fn arguments(kind: &str) -> &'static str {
 fn outcome(kind: Option<&str>) -> String {
     let sessions =
         if kind.is_some_and(|kind| kind != "address-change") { "simulated" } else { "quic" };
-    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", arguments(kind)));
+    // This fault needs a running pod.
+    let at = if kind == Some("shared-disk") { 3 } else { 0 };
+    let fault = kind.map(|kind| format!("at {at}s for 4s {kind} {}", arguments(kind)));
     run(sessions, fault.as_deref().unwrap_or("faults none"))
 }
 
