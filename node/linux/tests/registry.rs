@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// `ann:secret`.
 const WANTED: &str = "authorization: Basic YW5uOnNlY3JldA==";
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// Serves the paths of `content`, if `private` only with the right name and password. Content that
 /// is `slow` gets no answer. Content that starts with `HTTP/1.1 ` is a status and headers.
@@ -59,31 +60,38 @@ async fn answer(
             }
             None => ("404 Not Found", b""),
         };
-        stream
-            .write_all(
-                format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes(),
-            )
-            .await?;
-        stream.write_all(body).await?;
+        let kind = if path.contains("/manifests/") { MANIFEST } else { "application/octet-stream" };
+        let headers = format!("content-type: {kind}\r\ncontent-length: {}", body.len());
+        stream.write_all(format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n").as_bytes()).await?;
+        if !head.starts_with("HEAD ") {
+            stream.write_all(body).await?;
+        }
     }
 }
 
 /// The registry's content for the image `repository:1`.
 pub(crate) fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
     let layer = vec![0_u8; 1_024];
-    let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}})
-        .to_string()
-        .into_bytes();
+    let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    let rootfs = json!({"type": "layers", "diff_ids": [digest_of(&layer)]});
+    let config = json!({"os": "linux", "architecture": architecture, "rootfs": rootfs});
+    let config = config.to_string().into_bytes();
+    let describe = |kind: &str, bytes: &[u8]| {
+        let kind = format!("application/vnd.oci.image.{kind}");
+        json!({"mediaType": kind, "digest": digest_of(bytes), "size": bytes.len()})
+    };
     let manifest = json!({
-        "config": {"digest": digest_of(&config)},
-        "layers": [{"digest": digest_of(&layer)}],
-    })
-    .to_string();
+        "schemaVersion": 2,
+        "config": describe("config.v1+json", &config),
+        "layers": [describe("layer.v1.tar", &layer)],
+    });
+    let manifest = manifest.to_string().into_bytes();
     let blob = |bytes: &[u8]| format!("/v2/{repository}/blobs/{}", digest_of(bytes));
     BTreeMap::from([
         (blob(&layer), layer.clone()),
         (blob(&config), config.clone()),
-        (format!("/v2/{repository}/manifests/1"), manifest.into_bytes()),
+        (format!("/v2/{repository}/manifests/{}", digest_of(&manifest)), manifest.clone()),
+        (format!("/v2/{repository}/manifests/1"), manifest),
     ])
 }
 

@@ -64,7 +64,7 @@ impl Harness {
         let node = self.node_name(agent);
         let saved = self.certificates.lock().identities.get(&agent).cloned();
         let identity = saved.filter(|saved| saved.node == node).unwrap_or_else(|| {
-            self.first_identity(node).expect("the simulated CA signs for every node")
+            self.first_identity(agent, node).expect("the simulated CA signs for every node")
         });
         self.certificates.lock().identities.insert(agent, identity.clone());
         sessions.renew(&identity.identity()).expect("a saved identity is usable");
@@ -72,11 +72,12 @@ impl Harness {
         Renewal::new(files, sessions.clone(), identity, None)
     }
 
-    fn first_identity(&self, node: String) -> Result<NodeIdentity, LinkError> {
+    fn first_identity(&self, agent: Node, node: String) -> Result<NodeIdentity, LinkError> {
         let authority = self.newest_authority();
         let key = Key::generate_like(authority.key_pem())?;
-        // The Node of a real cluster's backup stays with its join.
-        let backup = self.scenario.from.as_ref();
+        // The Node of a real cluster's backup stays with its join, until it is deleted.
+        let has_rejoined = self.lock().rejoined_at.contains_key(&agent);
+        let backup = self.scenario.from.as_ref().filter(|_| !has_rejoined);
         let known = backup.and_then(|backup| backup.view().get("nodes", "", &node).cloned());
         let join = known.and_then(|known| AgentCertificate::for_node(&known).join);
         let binding = AgentCertificate { join: join.or(Some(JOIN.into())), ..Default::default() };

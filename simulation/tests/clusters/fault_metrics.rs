@@ -28,12 +28,14 @@ const MEMBERS: &str = "members 3\nnodes 1\nfor 12s\nclient-pause 500ms\nclients 
 const NODES: &str = "members 1\nnodes 2\nfor 50s\nclient-pause 5s\nclients 1 counters";
 const HISTORY: &str = "members 1\nnodes 1\nfor 40s\nclient-pause 2s\nclients 1 counters";
 const PODS: &str = "members 1\nnodes 1\nfor 20s\nclient-pause 200ms\nclients 1 rollouts";
-const WATCHES: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 20ms\nclients 3 rollouts";
+const WATCHES: &str = "members 1\nnodes 1\nfor 8s\nclient-pause 50ms\nclients 3 rollouts";
 const VOLUMES: &str = "members 1\nnodes 1\nfor 30s\nclient-pause 500ms\nclients 1 volumes";
 const PLUGINS: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 500ms\nclients 1 attachments";
 const PORTS: &str = "members 1\nnodes 1\nfor 15s\nclient-pause 200ms\nclients 1 load-balancers";
 const CLOUD: &str = "members 1\nnodes 2\nfor 30s\nclient-pause 300ms\nclients 1 cloud";
-const WEBHOOKS: &str = "members 1\nnodes 1\nfor 8s\nclient-pause 200ms\nclients 1 webhooks";
+/// The client is too slow to make the autoscaler add machines, which are not ready at first.
+const MACHINES: &str = "members 1\nnodes 2\nfor 50s\nclient-pause 60s\nclients 1 cloud";
+const WEBHOOKS: &str = "members 1\nnodes 1\nfor 40s\nclient-pause 400ms\nclients 1 webhooks";
 
 const PEER_DOWN: Signal = Below("rutter_peer_up", 1.0);
 const NO_LEADER: Signal = Below("rutter_has_leader", 1.0);
@@ -44,6 +46,7 @@ const NOT_SAVED: Signal = Above("rutter_node_warnings_total{reason=\"StateFileNo
 const CLOCK_WRONG: Signal = Above("rutter_clock_offset_seconds", 5.0);
 const HISTORY_DAMAGED: Signal = Above("rutter_history_damaged_entries", 0.0);
 const RECOVERED: Signal = Above("rutter_cluster_generation", 0.0);
+const WATCH_BLOCKED: Signal = Above("rutter_watches_blocked", 0.0);
 const NODE_DOWN: Signal = Above("rutter_nodes{ready=\"false\"}", 0.0);
 const NO_MOUNT: Signal = Above("rutter_node_warnings_total{reason=\"FailedMount\"}", 0.0);
 const NO_SANDBOX: Signal =
@@ -67,7 +70,7 @@ const TABLE: &[(&str, Row)] = {
         ("power-loss", Moves(MEMBERS, "", NOT_UP)),
         ("pause", Moves(MEMBERS, "m2", PEER_DOWN)),
         ("suspend", Moves(MEMBERS, "m2", PEER_DOWN)),
-        ("stalled-watchers", Moves(WATCHES, "", Above("rutter_watches_blocked", 0.0))),
+        ("stalled-watchers", MovesAt(WATCHES, "at 1s for 60s", "", WATCH_BLOCKED)),
         ("clock-jump", Moves(MEMBERS, "m2 60000", CLOCK_WRONG)),
         ("wrong-clocks", Moves(MEMBERS, "m2 1", CLOCK_WRONG)),
         ("rolling-upgrade", Moves(MEMBERS, "m1 1", Below("rutter_cluster_format_max", 2.0))),
@@ -113,9 +116,9 @@ const TABLE: &[(&str, Row)] = {
         ("cloud-late-calls", Moves(CLOUD, "", CLOUD_ERRORS)),
         ("cloud-stale-lists", Moves(CLOUD, "", MACHINE_MISSING)),
         ("unlisted-machine", Moves(CLOUD, "n2", MACHINE_MISSING)),
-        ("replaced-machine", Moves(CLOUD, "n2", NODE_DOWN)),
+        ("replaced-machine", Moves(MACHINES, "n2", NODE_DOWN)),
         ("lost-machine", MovesAt(CLOUD, "at 12s for 1s", "", MACHINE_MISSING)),
-        ("zone-down", Moves(CLOUD, "1", NODE_DOWN)),
+        ("zone-down", Moves(MACHINES, "1", NODE_DOWN)),
         ("webhook-slow", Moves(WEBHOOKS, "", WEBHOOK_ERRORS)),
         ("webhook-down", Moves(WEBHOOKS, "", WEBHOOK_ERRORS)),
         ("webhook-wrong", Moves(WEBHOOKS, "", WEBHOOK_ERRORS)),
@@ -171,6 +174,7 @@ cases! { each_fault_moves_its_metric:
     plugins = PLUGINS,
     ports = PORTS,
     cloud = CLOUD,
+    machines = MACHINES,
     webhooks = WEBHOOKS,
 }
 
