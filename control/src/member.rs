@@ -66,9 +66,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             None => first_start(config, &directory).await?,
         };
         let others = crate::authentication::others(config)?;
-        let now = rt::wall();
         let cluster: Arc<str> = identity.cluster.as_str().into();
-        let (own, secret) = link_identity(&identity.name, &credentials, now)?;
+        let (own, secret) = link_identity(&identity.name, &credentials, rt::wall())?;
         let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
         let endpoint = wait_for_release::retry_while_in_use(taken, || {
             Endpoint::serve(config.link, &own, secret)

@@ -97,7 +97,7 @@ pub struct WiredMember {
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
-        let MemberParts { tuning, addresses, .. } = parts;
+        let MemberParts { tuning, addresses, pid, .. } = parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
@@ -109,13 +109,8 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             Nodes::new(member.clone(), &identity.name, Some(peers.clone())).opening(keys.clone());
         let encryption =
             Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
-        let link_server = LinkServer::new(
-            member.clone(),
-            &identity.cluster,
-            encryption,
-            peers.clone(),
-            parts.pid,
-        );
+        let cluster = &identity.cluster;
+        let link_server = LinkServer::new(member.clone(), cluster, encryption, peers.clone(), pid);
         if let Some(authority) = &authority {
             link_server.open(&nodes, authority);
         }
@@ -141,7 +136,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             timings: Default::default(),
             explainer: Explainer::new(member.clone()),
             serves_load_generator: parts.load_generator,
-            backups: crate::backup::source::BackupSource::new(member.clone(), &identity.cluster),
+            backups: crate::backup::source::BackupSource::new(member.clone(), cluster),
         };
         let (node_streams, operations) =
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
