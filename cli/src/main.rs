@@ -146,13 +146,18 @@ fn main() -> ExitCode {
     let result = runtime.block_on(run(&cli));
     // A system call that hangs, such as a mount, must not prevent the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(5));
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            failure.print(cli.output);
-            ExitCode::from(failure.code)
-        }
+    if let Err(failure) = &result {
+        failure.print(cli.output);
     }
+    exit_without_destructors(result.map_or_else(|failure| failure.code, |()| 0))
+}
+
+/// RocksDB's threads may still use its global objects, whose destructors a normal exit would run.
+fn exit_without_destructors(code: u8) -> ! {
+    // The output may be a closed pipe.
+    let _ = std::io::Write::flush(&mut std::io::stdout());
+    // SAFETY: `_exit` has no preconditions.
+    unsafe { nix::libc::_exit(code.into()) }
 }
 
 /// Reports an invalid command line in one line. `--help` and `--version` exit with success.
