@@ -44,7 +44,9 @@ def write(server):
     return int(made["metadata"]["resourceVersion"])
 
 
-def load(server, **parameters):
+def load(home, **parameters):
+    """Uses a connection of its own, because it runs beside the probes."""
+    server = Measured(servers.cluster(f"{home}/admin.kubeconfig"), {})
     server.send("POST", "/rutter/v1/load", {"size": 1024, "keep": True, **parameters})
 
 
@@ -97,7 +99,7 @@ def main(directory):
             follower.time_of(write(server))
             quiet = lag(server, follower, lambda count: count < PROBES)
             asked = {"clients": 16, "seconds": 600, "objects": OBJECTS}
-            loading = threading.Thread(target=load, args=[server], kwargs=asked)
+            loading = threading.Thread(target=load, args=[home], kwargs=asked)
             began = time.monotonic()
             loading.start()
             busy = lag(server, follower, lambda count: count == 0 or loading.is_alive())

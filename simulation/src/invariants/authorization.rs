@@ -26,7 +26,9 @@ struct Permissions {
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut rights = Permissions::default();
+    let (mut rights, reference) = (Permissions::default(), &evidence.members.reference);
+    // A run may begin with objects, such as those of a backup.
+    reference.events[..reference.begun.0].iter().for_each(|event| rights.fold(event));
     for command in &evidence.commands {
         rights.check_write(command)?;
         command
