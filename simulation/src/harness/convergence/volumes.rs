@@ -32,6 +32,15 @@ pub(super) fn check_volumes(
         if let Some(uid) = volumes.pods().into_iter().find(|uid| !exists(uid)) {
             return Err(format!("node {node} still publishes a volume for the deleted pod {uid}"));
         }
+    }
+    Ok(())
+}
+
+pub(super) fn check_directories(
+    view: &View,
+    machines: &BTreeMap<String, SimulatedVolumes>,
+) -> Result<(), String> {
+    for (node, volumes) in machines {
         if let Some(name) =
             volumes.provisioned().into_iter().find(|name| view.get(VOLUMES, "", name).is_none())
         {
@@ -107,6 +116,7 @@ mod tests {
         machines["n1"].publish(&volume, &Pod::default(), false).now_or_never();
         assert!(check().is_err_and(|found| found.contains("deleted pod")));
         machines["n1"].unpublish("").now_or_never();
-        assert!(check().is_err_and(|found| found.contains("directory v without a volume")));
+        let found = check_directories(&View::default(), &machines);
+        assert!(found.is_err_and(|found| found.contains("directory v without a volume")));
     }
 }
