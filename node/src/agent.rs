@@ -37,6 +37,7 @@ pub mod resource_settings;
 mod save_schedule;
 mod saved_state;
 mod session;
+mod shortage_history;
 mod shutdown;
 mod signal;
 mod state_file_sync;

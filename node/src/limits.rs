@@ -93,6 +93,11 @@ pub const PRESSURE_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A pod is not evicted if its share of a resource is at most the largest share divided by this. No
 /// pod is if all shares together are at most the threshold divided by this.
 pub const EVICTION_SHARE_MIN: u64 = 10;
+/// A pod causes a shortage if its growth is more than the loss of free space divided by this.
+pub const EVICTION_GROWTH_SHARE_MIN: u64 = 4;
+/// An eviction waits this long for each halving of the pod's part of all that the machine uses. So
+/// of several agents on one machine, the one with the largest pod acts first.
+pub const EVICTION_WAIT_STEP: Duration = Duration::from_secs(10);
 /// How long the next eviction waits for the removal of the last pod (kubelet: `podCleanupTimeout`).
 pub const EVICTION_CLEANUP_WAIT: Duration = Duration::from_secs(30);
 /// The longest pause between searches that find no pod to evict.

@@ -2,11 +2,11 @@
 use super::actions::{self, PodInterfaces};
 use super::health::with_timeout;
 use super::image_collection::CollectedImages;
-use super::pressure::{ResourceMeter, Shortage, Signal};
+use super::pressure::{Pressure, ResourceMeter, Shortage, Signal};
 use crate::pod::spec::Pod;
 use crate::runtime::RuntimeError;
-use crate::volume::driver;
 use api::typed::core_v1::PersistentVolume;
+use api::volume_binding::local_path;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +20,17 @@ pub(crate) struct Consumption {
     /// Everything that the removal of the pod frees.
     pub(super) own: u64,
     pub(super) containers: BTreeMap<String, u64>,
-    /// The content of its claims on the node's disk, and the part of it beyond their sizes.
-    pub(super) claims: u64,
-    pub(super) claims_excess: u64,
+    /// By the volume's name: the size of each local claim to which the pod can write.
+    pub(super) claim_sizes: BTreeMap<String, u64>,
+}
+
+/// The result of one search.
+#[derive(Debug)]
+pub(crate) struct Measurement {
+    /// By uid.
+    pub(super) pods: BTreeMap<String, Consumption>,
+    /// By the volume's name: the content of each claim on the disk, also if no pod uses it.
+    pub(super) claims: BTreeMap<String, u64>,
 }
 
 /// The result of a task of the eviction manager.
@@ -32,17 +40,17 @@ pub(crate) enum EvictionEvent {
         signal: Signal,
         images: CollectedImages,
         /// `None` if the shortage has ended, or the pods could not be measured.
-        found: Option<(Shortage, BTreeMap<String, Consumption>)>,
+        found: Option<(Shortage, Measurement)>,
     },
 }
 
-/// Returns the usage by uid. It may include pods that are not among `pods`. May block.
+/// The result may include pods that are not among `pods`. May block.
 pub(super) async fn measure(
     signal: Signal,
     pods: &[MeasuredPod],
     interfaces: &PodInterfaces,
     meter: &dyn ResourceMeter,
-) -> Result<BTreeMap<String, Consumption>, RuntimeError> {
+) -> Result<Measurement, RuntimeError> {
     let mut all: BTreeMap<String, Consumption> = BTreeMap::new();
     if signal == Signal::Memory {
         for container in with_timeout(interfaces.runtime.stats()).await? {
@@ -61,13 +69,19 @@ pub(super) async fn measure(
             Signal::Pids => used.own = meter.pod_threads(uid),
             _ => {
                 *used = of_files(signal, pod, interfaces, meter).await;
-                if holds_claims(signal, meter) {
-                    add_claims(used, signal, claims, interfaces);
-                }
+                used.claim_sizes =
+                    claims.iter().filter_map(|volume| claim_size(signal, volume)).collect();
             }
         }
     }
-    Ok(all)
+
+    let mut claims = BTreeMap::new();
+    if signal.pressure() == Pressure::Disk && holds_claims(signal, meter) {
+        for (name, files) in interfaces.drivers.iter().flat_map(|driver| driver.usage()) {
+            claims.insert(name, if signal.counts_inodes() { files.inodes } else { files.bytes });
+        }
+    }
+    Ok(Measurement { pods: all, claims })
 }
 
 async fn of_files(
@@ -96,17 +110,12 @@ fn holds_claims(signal: Signal, meter: &dyn ResourceMeter) -> bool {
     meter.measure().image_bytes.is_none() || signal.is_of_images() == meter.has_claims_with_images()
 }
 
-fn add_claims(used: &mut Consumption, signal: Signal, claims: &[Value], with: &PodInterfaces) {
-    for volume in claims {
-        let Ok(driver) = driver::find(&with.drivers, volume) else { continue };
-        let content = driver.usage(volume);
-        if signal.counts_inodes() {
-            used.claims += content.inodes;
-            continue;
-        }
-        let size = PersistentVolume::new(volume).spec().capacity().get("storage");
-        let size = size.and_then(|size| size.json().as_str()).map_or(0, api::quantity::thousandths);
-        used.claims += content.bytes;
-        used.claims_excess += content.bytes.saturating_sub(size.unsigned_abs() / 1_000);
-    }
+/// The name and the size of a provisioned volume. A claim has no limit on its inodes.
+fn claim_size(signal: Signal, volume: &Value) -> Option<(String, u64)> {
+    local_path::node_of(volume)?;
+    let volume = PersistentVolume::new(volume);
+    let size = volume.spec().capacity().get("storage");
+    let size = size.and_then(|size| size.json().as_str()).map_or(0, api::quantity::thousandths);
+    let size = if signal.counts_inodes() { u64::MAX } else { size.unsigned_abs() / 1_000 };
+    Some((volume.metadata().name().to_owned(), size))
 }

@@ -1,6 +1,6 @@
 //! Frees a resource that is low: removes unused images and the data of ended pods, and evicts one
 //! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a leader nor a free disk.
-use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod};
+use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod, Measurement};
 use super::context::NodeContext;
 use super::events::Event;
 use super::image_collection::{CollectedImages, ImageCollection, images_of};
@@ -10,11 +10,12 @@ use super::pod_state::PodState;
 use super::pod_worker;
 use super::pressure::{Activity, Pressure, Reading, ResourceMeter, Shortage, Signal};
 use super::resource_settings::Threshold;
+use super::shortage_history::ShortageHistory;
 use crate::limits::{
     EVICTION_CLEANUP_WAIT, EVICTION_SEARCH_WAIT_MAX, IMAGE_COLLECTION_EVERY, PRESSURE_CHECK_EVERY,
 };
 use crate::pod::eviction::{
-    Consumer, DataRemoval, EVICTED, Eviction, EvictionCause, Remedy, choose,
+    Choice, Consumer, DataRemoval, EVICTED, Eviction, EvictionCause, Remedy, choose,
 };
 use crate::pod::resources::requested;
 use crate::pod::spec::Pod;
@@ -22,7 +23,6 @@ use crate::pod::storage::format_bytes;
 use model::backoff::doubling;
 use model::revision::Millis;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 pub(super) struct EvictionManager {
@@ -47,10 +47,7 @@ struct Reclaim {
     images_awaited_until: Option<Millis>,
     /// The uid of the pod that is being removed, and until when the next search waits for that.
     victim: Option<(String, Millis)>,
-    /// The content of each pod's claims at its first search.
-    claims_before: BTreeMap<(Signal, String), u64>,
-    /// The shares of evicted pods that stay in their claims. Other pods must not pay for them.
-    claims_left: Vec<(Signal, Consumer)>,
+    histories: BTreeMap<Signal, ShortageHistory>,
 }
 
 impl EvictionManager {
@@ -90,6 +87,7 @@ impl EvictionManager {
                 continue;
             };
             let reclaim = self.reclaims.entry(pressure).or_default();
+            reclaim.histories.retain(|signal, _| shortages.iter().any(|one| one.signal == *signal));
             if reclaim.awaits_victim(hardest, pods, context, now)
                 || reclaim.searching
                 || now < reclaim.search_at
@@ -127,18 +125,18 @@ impl EvictionManager {
             EvictionEvent::Searched { signal, images, found } => {
                 let reclaim = self.reclaims.entry(signal.pressure()).or_default();
                 reclaim.searching = false;
-                let has_new_claims =
-                    found.as_ref().is_some_and(|(_, usage)| reclaim.record_claims(signal, usage));
-                reclaim.is_postponed = reclaim.awaits_images(&images, now) || has_new_claims;
+                reclaim.is_postponed = reclaim.awaits_images(&images, now);
+                let remedy = found.and_then(|(shortage, measured)| {
+                    let victim = reclaim.find_victim(&shortage, &measured, pods, now)?;
+                    let used = measured.pods.get(&victim.uid)?;
+                    reclaim.free(&shortage, (&victim, used), pods, context, now)
+                });
+                if remedy == Some(Remedy::Evict) {
+                    self.meter.record(Activity::Eviction(signal));
+                }
                 if reclaim.is_postponed {
                     reclaim.search_at = now + PRESSURE_CHECK_EVERY;
                 } else {
-                    let remedy = found.and_then(|(shortage, usage)| {
-                        reclaim.free(&shortage, &usage, pods, context, now)
-                    });
-                    if remedy == Some(Remedy::Evict) {
-                        self.meter.record(Activity::Eviction(signal));
-                    }
                     reclaim.plan_search(remedy, now);
                 }
                 images.removed
@@ -172,7 +170,8 @@ impl EvictionManager {
         let collection = is_disk.then(|| self.collection(None, pods, context, now));
         let measured = pods.iter().filter(|state| !state.removed).filter_map(|state| {
             let requests = pods.volume_requests(state, context).into_values().flatten();
-            let claims = requests.filter(|request| !request.read_only && state.holds_resources());
+            let can_write = state.holds_resources() && state.observed.evicted.is_none();
+            let claims = requests.filter(|request| !request.read_only && can_write);
             Some((state.pod.clone().ok()?, claims.map(|request| request.volume).collect()))
         });
         let measured: Vec<MeasuredPod> = measured.collect();
@@ -213,18 +212,6 @@ impl Reclaim {
         now < *self.images_awaited_until.get_or_insert(now + EVICTION_CLEANUP_WAIT)
     }
 
-    /// Returns whether a claim with content is new, so that only the next search sees its growth.
-    fn record_claims(&mut self, signal: Signal, usage: &BTreeMap<String, Consumption>) -> bool {
-        let mut has_new = false;
-        for (uid, used) in usage {
-            if let Entry::Vacant(entry) = self.claims_before.entry((signal, uid.clone())) {
-                entry.insert(used.claims);
-                has_new |= used.claims > 0;
-            }
-        }
-        has_new
-    }
-
     /// Whether the last victim may still free the resource. A hard threshold ends its grace period.
     fn awaits_victim(
         &self,
@@ -243,78 +230,72 @@ impl Reclaim {
         now < *until && !state.removed && state.observed.data_removal != DataRemoval::Done
     }
 
-    /// Begins to remove the pod that must go, if there is one.
+    /// Returns the pod that must go now, or postpones the decision.
+    fn find_victim(
+        &mut self,
+        shortage: &Shortage,
+        measured: &Measurement,
+        pods: &PodManager,
+        now: Millis,
+    ) -> Option<Consumer> {
+        let signal = shortage.signal;
+        let history = self.histories.entry(signal);
+        let history = history.or_insert_with(|| ShortageHistory::new(shortage.available, now));
+        history.record(measured);
+        if self.is_postponed {
+            return None;
+        }
+
+        let consumer = |uid: &String| {
+            let state = pods.get(uid);
+            let active = state.filter(|state| state.holds_resources());
+            let pod = active.and_then(|state| state.pod.as_ref().ok());
+            Consumer {
+                requested: pod.map_or(0, |pod| requested(pod, signal.resource())),
+                priority: pod.map_or(0, |pod| pod.spec.priority),
+                ..history.consumer(uid, state.map_or(Remedy::None, remedy), measured)
+            }
+        };
+        let consumers: Vec<Consumer> = measured.pods.keys().map(consumer).collect();
+        match choose(&consumers, &history.scarcity(shortage, now)) {
+            Choice::Remove(victim) => return Some(victim.clone()),
+            Choice::Wait => self.is_postponed = true,
+            Choice::Nobody if self.misses == 0 => {
+                let signal = signal.name();
+                tracing::warn!(signal, "evicting a pod would not end the shortage; will retry");
+            }
+            Choice::Nobody => {}
+        }
+        None
+    }
+
+    /// Begins to remove the pod.
     fn free(
         &mut self,
         shortage: &Shortage,
-        usage: &BTreeMap<String, Consumption>,
+        (victim, used): (&Consumer, &Consumption),
         pods: &mut PodManager,
         context: &mut NodeContext,
         now: Millis,
     ) -> Option<Remedy> {
-        let signal = shortage.signal;
-        let consumers = usage.iter().map(|(uid, used)| self.consumer(signal, uid, used, pods));
-        let left = self.claims_left.iter().filter(|(other, _)| *other == signal);
-        let consumers: Vec<Consumer> = consumers.chain(left.map(|(_, one)| one.clone())).collect();
-        let Some(Consumer { uid, remedy, used, .. }) = choose(&consumers, shortage.threshold)
-        else {
-            if self.misses == 0 {
-                let signal = signal.name();
-                tracing::warn!(signal, "evicting a pod would not end the shortage; will retry");
-            }
-            return None;
-        };
-
+        let Consumer { uid, remedy, .. } = victim;
         let state = pods.get_mut(uid)?;
         let grace = context.machine.resources.soft_pod_grace_max;
         let kill_at = if shortage.is_soft { now + grace } else { now };
         if *remedy == Remedy::Evict {
-            let message = message(shortage, state.pod.as_ref().ok()?, &usage[uid]);
+            let message = message(shortage, state.pod.as_ref().ok()?, used);
             tracing::warn!(pod = state.full_name(), reason = message, "evicting a pod");
             context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));
             let eviction = Eviction::immediate(EvictionCause::Pressure, message, now);
             state.evict(Eviction { kill_at, ..eviction });
-
-            let used = used.saturating_sub(usage[uid].own);
-            let left = Consumer {
-                uid: uid.clone(),
-                used,
-                requested: 0,
-                priority: 0,
-                remedy: Remedy::None,
-            };
-            self.claims_left.push((signal, left));
         } else {
-            let (pod, signal) = (state.full_name(), signal.name());
+            let (pod, signal) = (state.full_name(), shortage.signal.name());
             tracing::info!(pod, signal, "a resource is low; removing the data of an ended pod");
             state.observed.data_removal = DataRemoval::Wanted;
         }
         pod_worker::request_sync(state, context);
         self.victim = Some((uid.clone(), kill_at + EVICTION_CLEANUP_WAIT));
         Some(*remedy)
-    }
-
-    /// An eviction frees nothing of a claim, but stops its growth. So a claim counts with what
-    /// exceeds its size, or with what it has gained during the shortage.
-    fn consumer(
-        &self,
-        signal: Signal,
-        uid: &str,
-        used: &Consumption,
-        pods: &PodManager,
-    ) -> Consumer {
-        let before =
-            self.claims_before.get(&(signal, uid.to_owned())).copied().unwrap_or(used.claims);
-        let claims = used.claims.saturating_sub(before).max(used.claims_excess);
-        let state = pods.get(uid);
-        let pod = state.filter(|state| state.holds_resources()).and_then(|s| s.pod.as_ref().ok());
-        Consumer {
-            uid: uid.to_owned(),
-            used: used.own.saturating_add(claims),
-            requested: pod.map_or(0, |pod| requested(pod, signal.resource())),
-            priority: pod.map_or(0, |pod| pod.spec.priority),
-            remedy: state.map_or(Remedy::None, remedy),
-        }
     }
 }
 
@@ -363,16 +344,5 @@ mod tests {
         assert!(!reclaim.awaits_images(&CollectedImages::default(), Millis::EPOCH));
         assert!(reclaim.awaits_images(&blocked, Millis::EPOCH));
         assert!(!reclaim.awaits_images(&blocked, Millis::EPOCH + EVICTION_CLEANUP_WAIT));
-    }
-
-    #[test]
-    fn only_the_first_measurement_of_a_claim_postpones_an_eviction() {
-        let mut reclaim = Reclaim::default();
-        for (uid, claims, is_new) in [("a", 0, false), ("b", 5, true), ("b", 9, false)] {
-            let used = Consumption { claims, ..Consumption::default() };
-            let usage = BTreeMap::from([(uid.to_owned(), used)]);
-            assert_eq!(reclaim.record_claims(Signal::NodeBytes, &usage), is_new, "{uid}");
-        }
-        assert_eq!(reclaim.claims_before[&(Signal::NodeBytes, "b".to_owned())], 5);
     }
 }

@@ -84,6 +84,7 @@ pub(crate) struct Shortage {
     pub(super) signal: Signal,
     pub(super) threshold: u64,
     pub(super) available: u64,
+    pub(super) total: u64,
     pub(super) is_soft: bool,
 }
 
@@ -95,8 +96,9 @@ impl Shortage {
     }
 
     fn hard(signal: Signal, threshold: Threshold, free: &FreeResources) -> Option<Self> {
-        let threshold = threshold.of(free.of(signal)?.total);
-        Self { signal, threshold, available: 0, is_soft: false }.confirm(free)
+        let total = free.of(signal)?.total;
+        Self { signal, threshold: threshold.of(total), available: 0, total, is_soft: false }
+            .confirm(free)
     }
 }
 

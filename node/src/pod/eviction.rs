@@ -1,9 +1,10 @@
 //! Why and when the node ends a pod, and which pod it evicts when a resource is low (kubelet:
 //! `pkg/kubelet/eviction`). Pure.
-use crate::limits::EVICTION_SHARE_MIN;
+use crate::limits::{EVICTION_GROWTH_SHARE_MIN, EVICTION_SHARE_MIN, EVICTION_WAIT_STEP};
 use api::typed::core_v1::PodStatus;
 use model::revision::Millis;
 use std::cmp::Reverse;
+use std::time::Duration;
 
 /// The reasons in the status of a pod that its node has ended.
 pub const EVICTED: &str = "Evicted";
@@ -71,6 +72,10 @@ pub enum DataRemoval {
 pub struct Consumer {
     pub uid: String,
     pub used: u64,
+    /// The part of `used` that was added during the shortage.
+    pub growth: u64,
+    /// With at most this usage, the claims of others explain the shortage better than the pod.
+    pub spared_up_to: u64,
     pub requested: u64,
     pub priority: i64,
     pub remedy: Remedy,
@@ -86,32 +91,131 @@ pub enum Remedy {
     None,
 }
 
-/// Chooses the pod that must go when less than `threshold` is available.
+/// The state of the resource that is low, on the whole machine.
+#[derive(Clone, Copy, Debug)]
+pub struct Scarcity {
+    pub threshold: u64,
+    pub available: u64,
+    /// It includes other programs, and the pods of other agents.
+    pub used: u64,
+    /// How much less is available than at the beginning of the shortage.
+    pub lost: u64,
+    pub lasted: Duration,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Choice<'a> {
+    Remove(&'a Consumer),
+    /// A pod must go unless the shortage ends soon. Another agent may have a larger pod.
+    Wait,
+    Nobody,
+}
+
+/// Chooses the pod that must go.
 ///
 /// The order is the kubelet's: pods that exceed their request, then the lowest priority, then the
-/// largest excess. Unlike the kubelet, it spares pods whose share is negligible, because evicting
-/// them would not end the shortage.
+/// largest excess. Unlike the kubelet, it evicts at once only if a pod evidently causes the
+/// shortage, and otherwise only if evictions can end it.
 #[must_use]
-pub fn choose(consumers: &[Consumer], threshold: u64) -> Option<&Consumer> {
+pub fn choose<'a>(consumers: &'a [Consumer], scarcity: &Scarcity) -> Choice<'a> {
+    let dominates = |one: &Consumer| one.used > scarcity.used / 2;
+    if !consumers.iter().any(dominates) {
+        let growing = consumers.iter().filter(|one| is_exhausting(one, scarcity));
+        if let Some(first) = growing.min_by_key(|one| rank(one)) {
+            return Choice::Remove(first);
+        }
+    }
+
+    let mut candidates = large_consumers(consumers, scarcity.threshold);
+    candidates.retain(|one| dominates(one) || one.used > one.spared_up_to);
+    let Some(first) = candidates.iter().copied().min_by_key(|one| rank(one)) else {
+        return Choice::Nobody;
+    };
+    if first.remedy == Remedy::RemoveData || candidates.iter().copied().any(dominates) {
+        return Choice::Remove(first);
+    }
+
+    let amounts = || candidates.iter().map(|one| one.used);
+    if amounts().fold(scarcity.available, u64::saturating_add) < scarcity.threshold {
+        return Choice::Nobody;
+    }
+    let halvings = (scarcity.used / amounts().fold(1, u64::max)).max(1).ilog2();
+    if scarcity.lasted < EVICTION_WAIT_STEP * halvings {
+        Choice::Wait
+    } else {
+        Choice::Remove(first)
+    }
+}
+
+fn rank(one: &Consumer) -> (Remedy, bool, i64, Reverse<i128>) {
+    let excess = i128::from(one.used) - i128::from(one.requested);
+    (one.remedy, excess <= 0, one.priority, Reverse(excess))
+}
+
+/// Whether half of the threshold is gone, and the pod's growth beyond its request has taken much.
+fn is_exhausting(one: &Consumer, scarcity: &Scarcity) -> bool {
+    let taken = one.growth.min(one.used.saturating_sub(one.requested)).min(scarcity.lost);
+    one.remedy != Remedy::None
+        && scarcity.available < scarcity.threshold / 2
+        && taken > scarcity.threshold / EVICTION_SHARE_MIN
+        && taken > scarcity.lost / EVICTION_GROWTH_SHARE_MIN
+}
+
+/// The pods that can be removed, except those whose share is negligible.
+fn large_consumers(consumers: &[Consumer], threshold: u64) -> Vec<&Consumer> {
     let measures: [fn(&Consumer) -> u64; 2] =
         [|one| one.used.saturating_sub(one.requested), |one| one.used];
     let share = measures.into_iter().find(|share| {
         consumers.iter().map(share).fold(0, u64::saturating_add) > threshold / EVICTION_SHARE_MIN
-    })?;
-    let largest = consumers.iter().map(share).max()?;
+    });
+    let Some(share) = share else { return Vec::new() };
 
-    let candidates = consumers
+    let largest = consumers.iter().map(share).fold(0, u64::max);
+    consumers
         .iter()
-        .filter(|one| one.remedy != Remedy::None && share(one) > largest / EVICTION_SHARE_MIN);
-    candidates.min_by_key(|one| {
-        let excess = i128::from(one.used) - i128::from(one.requested);
-        (one.remedy, excess <= 0, one.priority, Reverse(excess))
-    })
+        .filter(|one| one.remedy != Remedy::None && share(one) > largest / EVICTION_SHARE_MIN)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SCARCITY: Scarcity =
+        Scarcity { threshold: 100, available: 90, used: 10_000, lost: 0, lasted: Duration::MAX };
+
+    #[test]
+    fn a_pod_goes_at_once_only_if_it_evidently_causes_the_shortage() {
+        // The pod's usage and growth, what is available and was lost, and the shortage's seconds.
+        for (used, growth, available, lost, seconds, expected) in [
+            (6_000, 0, 90, 0, 0, "remove"),
+            (4_000, 0, 90, 0, 9, "wait"),
+            (4_000, 0, 90, 0, 10, "remove"),
+            (200, 0, 90, 0, 49, "wait"),
+            (200, 0, 90, 0, 50, "remove"),
+            (50, 0, 10, 80, 9_999, "nobody"),
+            (200, 60, 30, 60, 1, "remove"),
+            (200, 20, 70, 20, 1, "wait"),
+            (200, 15, 10, 80, 1, "wait"),
+        ] {
+            let pods = [Consumer {
+                uid: "a".into(),
+                used,
+                growth,
+                spared_up_to: 0,
+                requested: 0,
+                priority: 0,
+                remedy: Remedy::Evict,
+            }];
+            let lasted = Duration::from_secs(seconds);
+            let found = match choose(&pods, &Scarcity { available, lost, lasted, ..SCARCITY }) {
+                Choice::Remove(_) => "remove",
+                Choice::Wait => "wait",
+                Choice::Nobody => "nobody",
+            };
+            assert_eq!(found, expected, "{used} {growth} {seconds}");
+        }
+    }
 
     #[test]
     fn the_kubelets_order_decides_among_the_pods_that_use_much() {
@@ -132,12 +236,18 @@ mod tests {
             let consumer = |(index, &(used, requested, priority, remedy)): (usize, _)| Consumer {
                 uid: index.to_string(),
                 used,
+                growth: 0,
+                spared_up_to: 0,
                 requested,
                 priority,
                 remedy,
             };
             let consumers: Vec<_> = pods.iter().enumerate().map(consumer).collect();
-            assert_eq!(choose(&consumers, 100).map(|one| one.uid.as_str()), expected, "{pods:?}");
+            let found = match choose(&consumers, &SCARCITY) {
+                Choice::Remove(one) => Some(one.uid.as_str()),
+                Choice::Wait | Choice::Nobody => None,
+            };
+            assert_eq!(found, expected, "{pods:?}");
         }
     }
 }

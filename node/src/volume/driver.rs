@@ -7,7 +7,7 @@ use api::kinds::core::persistent_volume::source_name;
 use api::typed::core_v1::PersistentVolume;
 use futures::future::BoxFuture;
 use serde_json::Value;
-
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -39,9 +39,10 @@ pub trait VolumeDriver: Send + Sync {
     fn pods(&self) -> Vec<String>;
     /// Fails if a published volume is full or gone (CSI: the condition of `NodeGetVolumeStats`).
     fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()>;
-    /// The space that the volume takes on the agent's own disk.
-    fn usage(&self, _volume: &Value) -> FileUsage {
-        FileUsage::default()
+    /// By name: the space that each provisioned volume takes on the agent's own disk, also if no
+    /// pod uses it.
+    fn usage(&self) -> BTreeMap<String, FileUsage> {
+        BTreeMap::new()
     }
     /// Deletes or empties a released volume, as its reclaim policy says. It must fail while the
     /// volume is published. The agent never calls it for a volume that an external provisioner

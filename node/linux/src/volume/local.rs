@@ -259,17 +259,15 @@ impl VolumeDriver for LocalDriver {
         })
     }
 
-    fn usage(&self, volume: &Value) -> FileUsage {
+    fn usage(&self) -> BTreeMap<String, FileUsage> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|meta| meta.dev());
-        match self.locate(PersistentVolume::new(volume)) {
-            Ok((_, path))
-                if local_path::node_of(volume).is_some()
-                    && device(&path) == device(&self.agent_dir) =>
-            {
-                crate::disk_usage::of(&path)
-            }
-            _ => FileUsage::default(),
-        }
+        let volumes = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        volumes
+            .filter(|entry| device(&entry.path()) == device(&self.agent_dir))
+            .filter_map(|entry| {
+                Some((entry.file_name().into_string().ok()?, crate::disk_usage::of(&entry.path())))
+            })
+            .collect()
     }
 
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
@@ -287,6 +285,16 @@ impl VolumeDriver for LocalDriver {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_volume_without_a_pod_is_measured() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let driver = LocalDriver::new(dir.path());
+        assert!(driver.usage().is_empty());
+        fs::create_dir_all(driver.root.join("left")).expect("creates");
+        fs::write(driver.root.join("left/file"), "data").expect("writes");
+        assert_eq!(driver.usage()["left"].inodes, 2);
+    }
 
     #[test]
     fn directories_of_the_system_and_the_agent_are_not_recycled() {
