@@ -13,7 +13,7 @@ use crate::pod::observed::{Failure, ImageState, Observed};
 use crate::pod::plan::{Action, Stage, stage};
 use crate::pod::probe;
 use crate::pod::resources::{Qos, qos};
-use crate::pod::spec::Pod;
+use crate::pod::spec::{Pod, RestartPolicy};
 use crate::pod::storage;
 use crate::pod::timestamps::WallOffset;
 use crate::runtime::RuntimeError;
@@ -249,6 +249,17 @@ impl PodState {
         cause == Some(EvictionCause::Shutdown)
             && self.holds_resources()
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Evicted)
+    }
+
+    /// Whether the shutdown has stopped a pod that can complete, and no leader has stored its end.
+    /// After the boot, its exit codes alone could make it count as `Succeeded`.
+    pub(crate) fn is_interrupted(&self, now: Millis) -> bool {
+        let cause = self.observed.evicted.as_ref().map(|eviction| eviction.cause);
+        cause == Some(EvictionCause::Shutdown)
+            && self.pod.as_ref().is_ok_and(|pod| {
+                pod.spec.restart_policy != RestartPolicy::Always
+                    && stage(pod, &self.observed, now) == Stage::Evicted
+            })
     }
 
     /// Ends the pod. A second eviction can only hasten the first. Returns whether anything changed.
@@ -557,6 +568,25 @@ mod tests {
                 }]
             },
         })))
+    }
+
+    #[test]
+    fn a_pod_that_can_complete_is_interrupted_until_its_end_is_stored() {
+        for (policy, phase, expected) in [
+            ("Never", "Running", true),
+            ("OnFailure", "Running", true),
+            ("Always", "Running", false),
+            ("Never", "Failed", false),
+        ] {
+            let mut state = PodState::new(core_v1::Pod::new(&json!({
+                "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+                "spec": {"restartPolicy": policy, "containers": [{"name": "c"}]},
+                "status": {"phase": phase},
+            })));
+            assert!(!state.is_interrupted(Millis(1)));
+            state.evict(Eviction::immediate(EvictionCause::Shutdown, String::new(), Millis(1)));
+            assert_eq!(state.is_interrupted(Millis(2)), expected, "{policy} {phase}");
+        }
     }
 
     #[test]

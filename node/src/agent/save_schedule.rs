@@ -91,6 +91,11 @@ impl SaveSchedule {
         self.due && self.saving.is_none()
     }
 
+    /// Whether a save is running, or starts without a pause.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.due || self.saving.is_some()
+    }
+
     /// Marks a save of these pods as running.
     pub(crate) fn begin(&mut self, pods: BTreeSet<String>) {
         if let Some(on_disk) = &mut self.on_disk {

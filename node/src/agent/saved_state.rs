@@ -3,7 +3,7 @@
 use super::tokens::SavedTokens;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -15,6 +15,10 @@ pub(crate) struct SavedState {
     pub(crate) domain: String,
     /// The pods that should run, by uid.
     pub(crate) pods: BTreeMap<String, SavedPod>,
+    /// The uids of the pods that a shutdown has ended for good, until a leader has stored that.
+    /// Earlier versions ignore this field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) interrupted: BTreeSet<String>,
     /// The resource and the JSON of each object, as the leader sent them.
     #[serde(skip)]
     pub(crate) objects: Vec<(String, Arc<str>)>,
@@ -66,6 +70,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_files_of_earlier_and_later_versions_are_read() {
+        for body in [r#"{"domain":"","pods":{}}"#, r#"{"domain":"","pods":{},"later":["u"]}"#] {
+            let content = first_line(body.as_bytes()) + body;
+            assert_eq!(SavedState::decode(content.as_bytes()), Ok(SavedState::default()));
+        }
+    }
+
+    #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() {
         let pod = SavedPod { address: Some(Ipv4Addr::new(10, 244, 0, 2)), ..SavedPod::default() };
         let objects =
@@ -73,6 +85,7 @@ mod tests {
         let state = SavedState {
             domain: "cluster.local".into(),
             pods: [("u".into(), pod)].into(),
+            interrupted: ["job".into()].into(),
             objects,
         };
         let content = state.encode().expect("encodes");

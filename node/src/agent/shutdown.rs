@@ -4,6 +4,7 @@ use super::context::NodeContext;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::pod_worker;
+use super::save_schedule::SaveSchedule;
 use crate::limits::{SHUTDOWN_GROUP_SLACK, SHUTDOWN_PROXIES_WAIT, SHUTDOWN_UNREADY_WAIT};
 use crate::pod::eviction::{Eviction, EvictionCause};
 use crate::pod::plan::terminal_phase;
@@ -14,10 +15,11 @@ use model::revision::Millis;
 pub(super) const NOT_READY: &str = "node is shutting down";
 const TERMINATED: &str = "Pod was terminated in response to imminent node shutdown.";
 
-/// During a shutdown, stops the pods whose turn has come. Returns true once all have stopped, or
-/// their time is over.
+/// During a shutdown, stops the pods whose turn has come. Returns true once all have stopped and
+/// the state file has that fact, or their time is over.
 pub(super) fn advance(
     knows_pods: bool,
+    saves: &SaveSchedule,
     pods: &mut PodManager,
     context: &NodeContext,
     now: Millis,
@@ -45,7 +47,15 @@ pub(super) fn advance(
             return false;
         }
     }
-    true
+    !saves.is_busy() || now >= give_up_at
+}
+
+/// Ends a pod that the shutdown before this boot has stopped, whatever its exit codes are.
+pub(super) fn end_interrupted(state: &mut PodState, context: &NodeContext) {
+    if state.pod.as_ref().is_ok_and(|pod| terminal_phase(pod).is_none()) {
+        state.evict(Eviction::immediate(EvictionCause::Shutdown, TERMINATED.into(), Millis::EPOCH));
+        pod_worker::request_sync(state, context);
+    }
 }
 
 /// A pod that serves is first reported as not ready. Its hooks and stop signals wait until the

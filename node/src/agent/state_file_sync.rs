@@ -12,6 +12,7 @@ use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::save_schedule::{SaveResult, SaveSchedule};
 use super::saved_state::{SavedPod, SavedState};
+use super::shutdown;
 use crate::limits::{ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW};
 use crate::state_file::StateFile;
 use api::kinds::core::persistent_volume::node_secrets;
@@ -31,6 +32,9 @@ pub(super) struct StateFileSync {
     /// The file was removed because the part is switched off.
     switched_off: bool,
     member_answered: bool,
+    /// The file's interrupted pods whose objects have not arrived yet. `None` until the file is
+    /// read: no save may replace it before, and so no end of a pod is reported.
+    interrupted: Option<BTreeSet<String>>,
     /// An Event that waits for a session.
     warning: Option<Event>,
 }
@@ -52,8 +56,30 @@ impl StateFileSync {
             saving_since: None,
             switched_off: false,
             member_answered: false,
+            interrupted: None,
             warning: None,
         }
+    }
+
+    /// Reads the interrupted pods, which no leader knows of, and begins to wait for a leader.
+    pub(super) fn start(&self, context: &NodeContext) {
+        let file = self.file.clone();
+        context.tasks.spawn("state file read", async move {
+            // An unreadable file is reported if the agent needs its objects.
+            let saved = read(&*file).await.ok().flatten().unwrap_or_default();
+            LoopEvent::Offline(OfflineEvent::Interrupted(saved.interrupted))
+        });
+        self.wait_for_leader(Duration::ZERO, context);
+    }
+
+    /// Ends the interrupted pods whose objects have arrived.
+    pub(super) fn end_interrupted(&mut self, pods: &mut PodManager, context: &NodeContext) {
+        let Some(interrupted) = &mut self.interrupted else { return };
+        interrupted.retain(|uid| {
+            let Some(state) = pods.get_mut(uid) else { return !context.cache_synced };
+            shutdown::end_interrupted(state, context);
+            false
+        });
     }
 
     pub(super) fn handle(&mut self, event: OfflineEvent, context: &NodeContext) -> FollowUp {
@@ -75,6 +101,7 @@ impl StateFileSync {
                     replaced; check the node's disk";
                 self.warn("StateFileUnreadable", &error, effect);
             }
+            OfflineEvent::Interrupted(uids) => self.interrupted = Some(uids),
             OfflineEvent::PauseEnded => self.saves.end_pause(),
             OfflineEvent::Saved(result) => return self.finish_save(&result),
         }
@@ -82,7 +109,7 @@ impl StateFileSync {
     }
 
     /// Waits one more step, or reads the file if the agent has waited long enough.
-    pub(super) fn wait_for_leader(&self, waited: Duration, context: &NodeContext) {
+    fn wait_for_leader(&self, waited: Duration, context: &NodeContext) {
         let limit = if self.member_answered { ELECTION_WAIT } else { LEADER_WAIT };
         if context.outbox.connected || waited < limit {
             let event = OfflineEvent::Waited(waited + LEADER_WAIT_STEP);
@@ -116,12 +143,13 @@ impl StateFileSync {
         if let Some(pause) = self.saves.begin_pause() {
             send_after(pause, OfflineEvent::PauseEnded, context);
         }
+        let Some(interrupted) = &self.interrupted else { return FollowUp::None };
         if !self.saves.is_due() {
             return FollowUp::None;
         }
 
         let enabled = context.cache.choice(Part::StateFile) == Choice::Builtin;
-        let saved = enabled.then(|| state_to_save(pods, context, now));
+        let saved = enabled.then(|| state_to_save(pods, interrupted, context, now));
         self.saves.begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
         if self.switched_off && !enabled {
             return self.finish_save(&SaveResult::Saved { bytes: 0 });
@@ -169,12 +197,21 @@ fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
 
 /// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod and no
 /// volume needs.
-fn state_to_save(pods: &PodManager, context: &NodeContext, now: Millis) -> SavedState {
+fn state_to_save(
+    pods: &PodManager,
+    interrupted: &BTreeSet<String>,
+    context: &NodeContext,
+    now: Millis,
+) -> SavedState {
     let mut saved = SavedState { domain: context.defaults.domain.clone(), ..SavedState::default() };
+    saved.interrupted.extend(interrupted.iter().cloned());
+    saved.interrupted.extend(pods.select(|state| state.is_interrupted(now)));
+
     let mut needed = BTreeSet::new();
-    // Without a leader, nothing replaces a pod that the shutdown stops, so it must run again.
+    // Without a leader, nothing replaces a server that the shutdown stops, so it must run again.
     let is_kept = |state: &&PodState| {
-        state.should_run(now) || (!context.outbox.connected && state.is_shutting_down(now))
+        let returns = state.is_shutting_down(now) && !state.is_interrupted(now);
+        state.should_run(now) || (!context.outbox.connected && returns)
     };
     for state in pods.iter().filter(is_kept) {
         let key = state.key();

@@ -114,7 +114,7 @@ impl SyncLoop {
         revision: Arc<AtomicU64>,
         members: KnownMembers,
     ) {
-        self.state_file.wait_for_leader(Duration::ZERO, &self.context);
+        self.state_file.start(&self.context);
         let mut timer = rt::sleep(Duration::ZERO);
         loop {
             let next = std::future::poll_fn(|task| {
@@ -139,7 +139,8 @@ impl SyncLoop {
 
             let now = clock::now();
             self.run_timers(now);
-            if shutdown::advance(self.has_objects(), &mut self.pods, &self.context, now) {
+            let saves = &self.state_file.saves;
+            if shutdown::advance(self.has_objects(), saves, &mut self.pods, &self.context, now) {
                 return tracing::info!("the shutdown of the pods has ended; exiting");
             }
             timer.reset(rt::now().after(self.next_timer(now).since(now)));
@@ -164,6 +165,7 @@ impl SyncLoop {
     }
 
     fn run_timers(&mut self, now: Millis) {
+        self.state_file.end_interrupted(&mut self.pods, &self.context);
         self.volumes.run_checks(&mut self.pods, &mut self.context, now);
         if volume_manager::update_in_use(&self.pods, &mut self.context, now) {
             self.registration.update_now();
@@ -229,11 +231,9 @@ impl SyncLoop {
             LoopEvent::VolumeReclaimed(volume, result) => {
                 self.volumes.finish_reclaim(PersistentVolume::new(&volume), result, &self.context);
             }
-            LoopEvent::PodEvent(uid, event) => {
-                self.with_pod(&uid, |state, context| {
-                    context.outbox.record_pod_event(state, &event)
-                });
-            }
+            LoopEvent::PodEvent(uid, event) => self.with_pod(&uid, |state, context| {
+                context.outbox.record_pod_event(state, &event);
+            }),
             LoopEvent::NetworkUpdated(part, result) => self.handle_network_result(part, result),
             LoopEvent::Health(update) => self.handle_health(update),
             LoopEvent::Eviction(event) => self.handle_eviction(event),

@@ -154,6 +154,26 @@ fn pods_that_stop_without_a_leader_run_again_after_the_reboot() {
 }
 
 #[test]
+fn a_job_that_stops_without_a_leader_has_failed_after_the_reboot() {
+    simulate(|mut cluster| async move {
+        cluster.run("job", json!({}), json!({"restartPolicy": "OnFailure"})).await;
+        sleep(5).await;
+        cluster.set_members_down(true);
+        sleep(15).await;
+        cluster.harness.shut_down(AGENT);
+        sleep(35).await;
+
+        cluster.set_members_down(false);
+        cluster.harness.reboot(AGENT);
+        cluster.harness.up(AGENT);
+        sleep(30).await;
+        let status = cluster.status("job");
+        assert_eq!((&status["phase"], &status["reason"]), (&json!("Failed"), &json!("Terminated")));
+        assert!(is_true(&cluster.get("pods", "default", "job"), "DisruptionTarget"));
+    });
+}
+
+#[test]
 fn back_offs_deadlines_and_probes_ignore_the_wall_clock() {
     simulate(|mut cluster| async move {
         const HOUR: i64 = 3_600_000;
