@@ -112,6 +112,8 @@ impl PodState {
             waiting_since: None,
             measuring: false,
         };
+        state.observed.may_have_volumes =
+            state.pod.as_ref().is_ok_and(|pod| !pod.spec.volumes.is_empty());
         if let Some(eviction) = Eviction::reported(object.status()) {
             state.evict(eviction);
         }
@@ -374,6 +376,8 @@ impl PodState {
     }
 
     fn begin_volumes(&mut self) {
+        self.observed.may_have_volumes =
+            self.pod.as_ref().is_ok_and(|pod| !pod.spec.volumes.is_empty());
         self.volumes_stale = false;
         self.volume_health.unfinished = 0;
         self.observed.busy.insert(ActionKey::Volumes);
@@ -420,6 +424,7 @@ impl PodState {
                 self.end_action(ActionKey::Volumes, result, "FailedMount", now);
             }
             ActionResult::VolumesReleased(result) => {
+                self.observed.may_have_volumes = result.is_err();
                 self.observed.volumes_ready = false;
                 self.end_action(ActionKey::Volumes, result, "FailedUnmount", now);
             }
@@ -553,7 +558,7 @@ impl PodState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pod::plan::RunCounts;
+    use crate::pod::plan::{RunCounts, plan};
     use crate::pod::resources::limits;
     use serde_json::json;
     use std::time::Duration;
@@ -587,6 +592,19 @@ mod tests {
             state.evict(Eviction::immediate(EvictionCause::Shutdown, String::new(), Millis(1)));
             assert_eq!(state.is_interrupted(Millis(2)), expected, "{policy} {phase}");
         }
+    }
+
+    #[test]
+    fn the_volumes_of_a_finished_pod_are_released_once() {
+        let mut state = PodState::new(core_v1::Pod::new(&json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {"containers": [{"name": "c"}], "volumes": [{"name": "v", "emptyDir": {}}]},
+            "status": {"phase": "Succeeded"},
+        })));
+        let pod = state.live_pod().expect("a pod");
+        assert_eq!(plan(&pod, &state.observed, Millis(1)).actions, [Action::ReleaseVolumes]);
+        state.finish(ActionResult::VolumesReleased(Ok(())), Millis(2));
+        assert!(plan(&pod, &state.observed, Millis(3)).actions.is_empty());
     }
 
     #[test]

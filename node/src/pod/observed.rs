@@ -20,6 +20,8 @@ pub struct Observed {
     /// By container: the state of its image for the next start.
     pub images: BTreeMap<String, ImageState>,
     pub volumes_ready: bool,
+    /// The pod has volumes, and this agent has not released them since their last setup.
+    pub may_have_volumes: bool,
     /// A plug-in may have mounted a volume for the pod.
     pub has_plugin_volumes: bool,
     pub failures: BTreeMap<ActionKey, Failure>,

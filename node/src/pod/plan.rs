@@ -20,7 +20,8 @@ use std::time::Duration;
 pub enum Action {
     /// Set up the pod's volumes.
     Volumes,
-    /// Unmount the volumes of a pod that has ended, so that another node can have them.
+    /// Unmount the volumes of a pod that has ended, so that another node can have them, and no
+    /// Secret stays. Its logs stay.
     ReleaseVolumes,
     /// Create a sandbox, after stopping earlier ones and releasing their network.
     RunSandbox {
@@ -253,7 +254,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
             let reason = "the pod's other containers have ended";
             // Until the final phase is stored, a restarted agent could run the pod again.
             if terminate_pod(pod, observed, now, reason, &mut plan)
-                && observed.has_plugin_volumes
+                && (observed.may_have_volumes || observed.has_plugin_volumes)
                 && terminal_phase(pod).is_some()
                 && due_now(&ActionKey::Volumes, observed, now, &mut plan)
             {
