@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one executable to save link time.
 mod addresses;
+mod aggregation;
 mod asof;
 mod authority;
 mod backup;

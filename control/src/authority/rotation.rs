@@ -6,8 +6,11 @@ use crate::authentication;
 use crate::limits::{REPORT_RETRIES, REQUEST_TIMEOUT};
 use crate::nodes::uses_link;
 use crate::submit::Actor;
+use api::kinds::apiregistration::api_service;
 use api::status::Status;
-use api::typed::core_v1::Node;
+use api::typed::apiregistration_v1::APIService;
+use api::typed::core_v1::{ConfigMap, Node};
+use apiserver::bootstrap::extension_authentication;
 use consensus::{Member, MembershipEntry};
 use link::authority::{Authority, fingerprint};
 use link::sealing::seal;
@@ -101,6 +104,9 @@ impl Rotation<'_> {
                 }));
             };
             let shut_out = progress.check_stragglers(stragglers)?;
+            if stragglers == Stragglers::WaitFor {
+                progress.check_front_proxy()?;
+            }
 
             let proxy = authentication::front_proxy(old).map_err(internal)?.authority_pem;
             let RotationState { view, mut record, authority, fingerprint, .. } = progress;
@@ -177,6 +183,24 @@ impl RotationState {
         let lacking =
             nodes.filter(|node| annotations.decode(node)[NODE_AUTHORITY] != self.fingerprint);
         lacking.map(|node| &*node.key.name).collect()
+    }
+
+    /// Aggregated API servers must be able to read the new front proxy CA before members use it.
+    fn check_front_proxy(&self) -> Result<(), Status> {
+        if !self.view.list(APIService::RESOURCE, None).any(|one| api_service::has_service(one)) {
+            return Ok(());
+        }
+        let new = authentication::front_proxy(&self.authority).map_err(internal)?.authority_pem;
+        let map = self.view.get_key(&extension_authentication()).map(|map| map.value());
+        let map = map.unwrap_or_default();
+        let bundle = ConfigMap::new(&map).data().get("requestheader-client-ca-file");
+        if bundle.is_some_and(|bundle| bundle.contains(&new)) {
+            return Ok(());
+        }
+        Err(conflict(
+            "the ConfigMap kube-system/extension-apiserver-authentication lacks the new authority, \
+             so aggregated API servers would refuse all requests: try again",
+        ))
     }
 
     /// Returns who is shut out.
