@@ -118,6 +118,9 @@ pub(crate) const ALARM_DURATION: Duration = Duration::from_secs(4);
 pub(crate) const FULL_TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 /// Pause between the attempts to flush the log while its reserve is used up.
 pub(crate) const NO_SPACE_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause between the attempts to save a snapshot on a full disk. It is shorter than
+/// `SNAPSHOT_CHUNK_WAIT_MAX`, so that the leader gets the refusal.
+pub(crate) const SNAPSHOT_SPACE_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The defaults of `WriteLimits`.
 pub(crate) const STATE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 pub(crate) const NAMESPACE_BYTES: u64 = 512 * 1024 * 1024;

@@ -1,6 +1,7 @@
 //! All integration tests of this crate. They share one executable, because linking is slow.
 mod divergence;
 mod formats;
+mod full_disk;
 mod history;
 mod net;
 mod quorum;

@@ -2,16 +2,20 @@
 //! the new view, the watch events and the outcomes. The same entries produce the same state on
 //! every member.
 use crate::config::Tuning;
-use crate::limits::{APPLY_BATCH_ENTRIES_MAX, MEMBERSHIP_WAIT_MAX, SEAL_WAIT_MAX};
+use crate::limits::{
+    APPLY_BATCH_ENTRIES_MAX, MEMBERSHIP_WAIT_MAX, NO_SPACE_PAUSE, SEAL_WAIT_MAX,
+    SNAPSHOT_SPACE_PAUSE_MAX,
+};
 use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::{
     Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
 };
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
-use crate::snapshot::rebuild::{rebuild, save_base, skip_damage};
+use crate::snapshot::rebuild::{blocking, rebuild, save_base, skip_damage};
 use crate::state::{Health, MemberState};
 use futures::{FutureExt, Stream, StreamExt};
+use model::backoff::doubling;
 use model::cluster::{self, Format};
 use model::command::{CommandId, Outcome};
 use model::injected_bugs::Bug;
@@ -26,7 +30,9 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::{apply_entry, outcome};
+use store::disk::DiskError;
 use store::history::History;
+use store::log::error::LogError;
 use store::log::frame::{ChainHash, Position};
 use store::state::State;
 
@@ -178,15 +184,12 @@ impl SnapshotStore {
 
     /// Saves a snapshot from the leader as a base snapshot, because the local log cannot rebuild
     /// it.
-    async fn save_received(&self, snapshot: StateSnapshot) -> io::Result<()> {
-        let (history, log, base) = (self.history.clone(), self.log.clone(), snapshot.clone());
-        let saving = async move {
-            let saved = rt::blocking("base", move || save_base(&history, &base)).await;
-            rt::sleep(log.simulated_latency()).await;
-            saved.map_err(|_| {
-                io::Error::other("the task that saves the received snapshot was stopped")
-            })?
-        };
+    async fn save_received(
+        &self,
+        snapshot: StateSnapshot,
+        shared: Arc<MemberState>,
+    ) -> io::Result<()> {
+        let saving = self.clone().save_base_when_it_fits(snapshot.clone(), shared);
         if self.tuning.injected(Bug::LogPurgedEarly) {
             rt::spawn("unfinished checkpoint", saving.map(drop));
         } else {
@@ -203,6 +206,34 @@ impl SnapshotStore {
         }
         Ok(())
     }
+
+    /// Waits while the disk is full, because an error would stop Raft. Raft takes that for a slow
+    /// disk: it neither acknowledges the snapshot nor purges the log meanwhile.
+    async fn save_base_when_it_fits(
+        self,
+        snapshot: StateSnapshot,
+        shared: Arc<MemberState>,
+    ) -> io::Result<()> {
+        let mut failures = 0_u32;
+        loop {
+            let (history, base) = (self.history.clone(), snapshot.clone());
+            let saved = blocking("base", move || save_base(&history, &base)).await;
+            rt::sleep(self.log.simulated_latency()).await;
+            if !saved.as_ref().is_err_and(is_disk_full) || shared.unhealthy_reason().is_some() {
+                return saved;
+            }
+
+            tracing::warn!("the disk is too full for the snapshot from the leader, will retry");
+            shared.measure_disk(&self.log).await;
+            rt::sleep(doubling(NO_SPACE_PAUSE, failures, SNAPSHOT_SPACE_PAUSE_MAX)).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+}
+
+fn is_disk_full(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<LogError>());
+    matches!(cause, Some(LogError::Disk(DiskError::Full)))
 }
 
 /// The results of a batch of applied entries. They are delivered after the view is published.
@@ -449,7 +480,8 @@ impl RaftStateMachine<Types> for StateMachine {
         snapshot: StateSnapshot,
     ) -> Result<(), io::Error> {
         let snapshot = StateSnapshot { meta: meta.clone(), ..snapshot };
-        self.snapshots.save_received(snapshot.clone()).await.inspect_err(|error| {
+        let saved = self.snapshots.save_received(snapshot.clone(), self.shared.clone()).await;
+        saved.inspect_err(|error| {
             self.shared.mark_unhealthy(Health::Disk(format!(
                 "saving the snapshot from the leader failed: {error}"
             )));

@@ -1,6 +1,6 @@
 //! The server side of requests from other members. It validates each request and always responds.
 use crate::history::fetch::{serve_base, serve_entries};
-use crate::limits::READ_ROUND_MAX;
+use crate::limits::{READ_ROUND_MAX, SNAPSHOT_BYTES_MAX};
 use crate::membership::{ChangeError, change};
 use crate::raft::state_machine::Raft;
 use crate::raft::timers::TickPause;
@@ -210,6 +210,13 @@ impl RpcServer {
         (offset, total): (u64, u64),
         part: Bytes,
     ) -> Response {
+        // A false size is refused below, and must not cause a pause.
+        if offset == 0
+            && total <= SNAPSHOT_BYTES_MAX
+            && let Err(error) = self.incoming.check_space(&self.shared, &self.log, total).await
+        {
+            return refused(error);
+        }
         let snapshot = match self.incoming.take(from, offset, total, &part).await {
             Ok(None) => return Response::Acknowledged,
             Ok(Some(snapshot)) => snapshot,

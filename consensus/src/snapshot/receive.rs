@@ -1,18 +1,52 @@
 //! Receives the chunks of a snapshot from another member (Raft's InstallSnapshot), joins them and
 //! verifies the result. Each sender has one transfer of bounded size; a new transfer replaces its
 //! previous one.
-use crate::limits::SNAPSHOT_BYTES_MAX;
+use crate::limits::{NO_SPACE_PAUSE, SNAPSHOT_BYTES_MAX, SNAPSHOT_SPACE_PAUSE_MAX};
 use crate::snapshot::StateSnapshot;
+use crate::state::MemberState;
 use bytes::Bytes;
+use model::backoff::doubling;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
+use store::log::Log;
 
 #[derive(Default)]
 pub(crate) struct SnapshotReceiver {
     by_member: Mutex<BTreeMap<u64, Vec<u8>>>,
+    /// The transfers in a row that were refused for lack of space.
+    refusals: AtomicU32,
 }
 
 impl SnapshotReceiver {
+    /// Checks that the disk has space for a snapshot of `bytes`.
+    ///
+    /// # Errors
+    /// If it has not. The error comes after a growing pause, because the sender retries at once.
+    pub(crate) async fn check_space(
+        &self,
+        shared: &MemberState,
+        log: &Log,
+        bytes: u64,
+    ) -> Result<(), String> {
+        let fits = || log.space().disk.is_none_or(|disk| disk.free_bytes >= bytes);
+        if !fits() {
+            shared.measure_disk(log).await;
+        }
+        if fits() {
+            self.refusals.store(0, Ordering::Relaxed);
+            return Ok(());
+        }
+
+        tracing::warn!(
+            bytes,
+            "the disk is too full for the snapshot from the leader, which will send it again"
+        );
+        let refusals = self.refusals.fetch_add(1, Ordering::Relaxed);
+        rt::sleep(doubling(NO_SPACE_PAUSE, refusals, SNAPSHOT_SPACE_PAUSE_MAX)).await;
+        Err(format!("its disk is too full for a snapshot of {bytes} bytes: free space on it"))
+    }
+
     /// Stores one chunk. Returns the snapshot after its last chunk.
     ///
     /// # Errors

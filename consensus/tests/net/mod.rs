@@ -14,6 +14,7 @@ use model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
 use store::log::{Log, Options as LogOptions};
 
@@ -90,22 +91,21 @@ impl Network {
         disk: MemoryDisk,
         setup: &Setup,
     ) -> Result<Member, StartError> {
-        self.try_start_as(Self::info(id), disk, setup).await
+        self.try_start_as(Self::info(id), Arc::new(disk), setup).await
     }
 
     pub async fn start_as(&self, info: MemberInfo, disk: MemoryDisk) -> Member {
-        self.try_start_as(info, disk, &Setup::default()).await.expect("starts")
+        self.try_start_as(info, Arc::new(disk), &Setup::default()).await.expect("starts")
     }
 
-    async fn try_start_as(
+    pub async fn try_start_as(
         &self,
         info: MemberInfo,
-        disk: MemoryDisk,
+        disk: Arc<dyn Disk>,
         setup: &Setup,
     ) -> Result<Member, StartError> {
         let id = info.id;
         let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
-        let disk = Arc::new(disk);
         let log = Log::open(disk.clone(), setup.log).expect("opens");
         let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
         let member =

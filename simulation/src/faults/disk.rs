@@ -24,8 +24,7 @@ pub(super) const DISK_STALL: Fault = Fault {
     undo: |_, _| {},
 };
 
-/// The log goes on in its reserve. A member that could not save a snapshot from the leader has
-/// stopped serving, and is restarted at the end.
+/// The log goes on in its reserve. A snapshot from the leader waits for space.
 pub(super) const DISK_FULL: Fault = Fault {
     name: "disk-full",
     description: "a member's disk is full after AMOUNT more bytes",

@@ -71,7 +71,6 @@ impl Harness {
             if let Some(Health::Disk(error)) =
                 self.member(node).map(|member| member.status().health)
                 && error.contains("is full")
-                && !error.contains("snapshot from the leader")
             {
                 self.lock().full_disk_stops.insert(format!("member {}: {error}", node.0));
             }
