@@ -302,6 +302,34 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
 }
 
 #[test]
+fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
+    let mut members = Members::new(21_380, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    let back_up = || run(dir, "backup --dir m1 --to backup", "").ok();
+    eventually("a backup begins", back_up);
+    eventually("a rotation begins", || {
+        members.try_rutter("m1", &["authority", "rotate"]).status.success().then_some(())
+    });
+    eventually("the backup continues with the old key", back_up);
+    members.stop("m1", true);
+
+    json(dir, "recover --from backup --to m2 --name m2 --yes");
+    members.begin("m2", &[]);
+    let status = || text(&members.try_rutter("m2", &["status"]).stdout);
+    eventually("the member lacks the key", || status().contains("authority-behind").then_some(()));
+    for step in ["rotate", "finish"] {
+        eventually(step, || {
+            members.try_rutter("m2", &["authority", step]).status.success().then_some(())
+        });
+    }
+    eventually("the member has the key", || {
+        let status = status();
+        (status.contains("m2") && !status.contains("authority-behind")).then_some(())
+    });
+}
+
+#[test]
 fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     let mut cluster = Cluster::start(21_340, &["--runtime", "process"]);
     let dir = &cluster.dir.path().to_owned();

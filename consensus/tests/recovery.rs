@@ -6,12 +6,14 @@ use consensus::{
 };
 use model::cluster::{Cluster, Format};
 use model::command::{Command, CommandId, Condition, Entry};
-use model::revision::Revision;
+use model::revision::{Millis, Revision};
 use std::sync::Arc;
 use std::time::Duration;
 use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
+use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
+use store::time_jumps::{TimeJump, TimeJumps};
 use store::watch::WatchFilter;
 
 const FLOOR: Revision = Revision(1_000_000);
@@ -105,6 +107,35 @@ async fn a_backup_is_recovered_at_any_revision_and_lost_revisions_expire() {
     assert!(matches!(back_up(&recovered, &disk), Err(ExportError::Ahead { .. })));
     write(&recovered, 13..30).await;
     assert!(matches!(back_up(&recovered, &disk), Err(ExportError::Differs { .. })));
+}
+
+#[tokio::test]
+async fn a_recovery_to_a_time_passes_entries_of_a_clock_that_was_ahead() {
+    let (member, disk) = (alone(&Setup::default()).await, MemoryDisk::default());
+    write(&member, 0..1).await;
+    let view = back_up(&member, &disk).expect("begins").view();
+    let after = |seconds: u64| Millis(view.time().0 + seconds * 1_000);
+    let creation = |seconds: u64, name: &str| {
+        let command = put(u128::from(seconds) + 100, name, "", Condition::Absent);
+        Entry::new(after(seconds), 1, vec![command])
+    };
+    let jump = TimeJumps::record(&view, TimeJump { from: after(86_400), to: after(10) });
+    let jump = Command { id: CommandId(u128::MAX), writes: vec![jump], ..Command::default() };
+    let jump = Entry { sets_time: true, ..Entry::new(after(10), 1, vec![jump]) };
+
+    let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
+    for entry in [creation(86_400, "ahead"), jump, creation(20, "kept"), creation(40, "lost")] {
+        let last = log.reader().last().expect("the log has entries");
+        let (index, term, time) = (last.index + 1, last.term, entry.time);
+        let payload = model::record::encode(&entry, Format::V2).expect("it is small");
+        let frame = Frame { index, term, leader: 0, time, kind: Kind::Normal, flags: 0, payload };
+        log.append(&[frame]).expect("appends");
+    }
+    log.save_committed(log.reader().last()).and_then(|()| log.flush()).expect("commits");
+
+    let recovered = read(&disk, Some(Moment::Time(after(30)))).expect("reads").view();
+    let exists = |name: &str| recovered.get("configmaps", "default", name).is_some();
+    assert_eq!(["ahead", "kept", "lost"].map(exists), [true, true, false]);
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use apiserver::state::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Config, StartMode};
 use control::error::ControlError;
 use control::member::{RunningMember, start};
+use control::member_protocol::MemberRequest;
 use futures::StreamExt;
 use link::authority::Key;
 use link::quic::Endpoint;
@@ -226,6 +227,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
         .map(|_| ())
         .expect_err("it was removed");
     assert!(again.to_string().starts_with("member m3 was removed from cluster rutter-"), "{again}");
+    check_join_with_removed_id(&second).await;
     check_membership_changes_in_log(&second).await;
     // The token cannot be used again.
     let late =
@@ -247,6 +249,23 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     );
     first.stop().await;
     new.stop().await;
+}
+
+/// Nobody listens at the address, so an attempt to send the encryption keys would give `Retry`.
+async fn check_join_with_removed_id(m2: &RunningMember) {
+    let request = MemberRequest::Join {
+        id: 3,
+        name: "m2".into(),
+        link: "127.0.0.1:1".into(),
+        api: String::new(),
+        replaces: None,
+        format_max: m2.member().format_max(),
+        network: Value::Null,
+    };
+    let link = m2.link().to_string();
+    let response = m2.operator().peers.ask(&link, &request, Duration::from_secs(60)).await;
+    let response = json!(response.expect("answers"));
+    assert_eq!(response["refused"]["why"], "id 3 was used before; the next free one is 5");
 }
 
 /// Returns the HTTP status of a list that accepts any revision.

@@ -145,3 +145,47 @@ pub(crate) async fn blocking<T: Send + 'static>(
     let done = rt::blocking(name, work).await;
     done.map_err(|_| io::Error::other(format!("the task `{name}` was stopped")))?
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::revision::Millis;
+    use std::ops::Range;
+    use std::sync::Arc;
+    use store::disk::memory::MemoryDisk;
+    use store::log::Options;
+    use store::log::frame::{Frame, Kind, Position};
+
+    fn open() -> (Log, History) {
+        let log = Log::open(Arc::new(MemoryDisk::default()), Options::default()).expect("opens");
+        let history = History::open(log.reader().clone()).expect("opens");
+        (log, history)
+    }
+
+    fn append(log: &Log, indexes: Range<u64>) {
+        for index in indexes {
+            let (time, kind, payload) = (Millis(0), Kind::Blank, bytes::Bytes::new());
+            let frame = Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload };
+            log.append(&[frame]).expect("appends");
+        }
+        log.flush().expect("flushes");
+    }
+
+    #[test]
+    fn a_later_base_replaces_a_lost_checkpoint_only_if_the_log_has_its_last_entry() {
+        let (whole, whole_history) = open();
+        append(&whole, 0..9);
+        let at = |index| state_at(&whole, &whole_history, None, index).expect("rebuilds");
+        let (log, history) = open();
+        log.purge(Position { index: 4, term: 1, leader: 0 }, Some(at(4).chain)).expect("purges");
+        append(&log, 5..9);
+        assert!(rebuild(&log, &history, None).is_err(), "there is no base snapshot");
+
+        save_base(&history, &StateSnapshot { chain: at(6).chain, ..at(7) }).expect("saves");
+        assert!(rebuild(&log, &history, None).is_err(), "the base snapshot is of another log");
+
+        save_base(&history, &at(7)).expect("saves");
+        let rebuilt = rebuild(&log, &history, None).expect("the base snapshot is taken");
+        assert_eq!(rebuilt.as_ref().and_then(last_index), Some(7));
+    }
+}

@@ -186,3 +186,32 @@ impl Directory {
         synced.map_err(|error| self.io_error("", &error))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOBODY: u32 = 65_534;
+
+    #[test]
+    fn the_files_of_root_get_the_owner_of_the_directory_but_targets_of_links_do_not() {
+        let root = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| root.path().join(name);
+        let owner = |name: &str| std::fs::metadata(path(name)).expect("it exists").uid();
+        std::fs::create_dir_all(path("member/log")).expect("creates");
+        if owner("member") != 0 {
+            eprintln!("SKIPPED: only root can change the owner of a file");
+            return;
+        }
+        for name in ["member/log/segment", "soft", "hard"] {
+            std::fs::write(path(name), "").expect("writes");
+        }
+        std::os::unix::fs::symlink(path("soft"), path("member/soft")).expect("links");
+        std::fs::hard_link(path("hard"), path("member/hard")).expect("links");
+        lchown(path("member"), Some(NOBODY), Some(NOBODY)).expect("the owner changes");
+
+        Directory::at(&path("member")).restore_owner().expect("the owners change");
+        assert_eq!(["member/log", "member/log/segment"].map(owner), [NOBODY; 2]);
+        assert_eq!(["soft", "hard"].map(owner), [0; 2]);
+    }
+}

@@ -47,6 +47,11 @@ impl Interfaces {
         self.except(&OWN_LINKS).any(|own| own == ip)
     }
 
+    /// Whether the node keeps `current`, whatever the routes say.
+    fn keeps(&self, current: IpAddr, origin: Origin) -> bool {
+        origin != Origin::Guess && !current.is_loopback() && self.has(current)
+    }
+
     /// Chooses by `source`, the address from which the machine reaches a member. IPv4 goes first,
     /// because the pod network needs it. A loopback address comes last, because pods have their
     /// own.
@@ -87,14 +92,14 @@ pub(crate) async fn next(current: IpAddr, origin: Origin, members: &KnownMembers
     };
     let checking = async {
         let mut retries = 0_u32;
-        let mut is_guess = origin == Origin::Guess;
+        let mut origin = origin;
         loop {
             let interfaces = Interfaces::read();
             let mut wait = ADDRESS_RETRY_MAX;
-            if is_guess || current.is_loopback() || !interfaces.has(current) {
+            if !interfaces.keeps(current, origin) {
                 match source(&interfaces, members).await.map(|ip| interfaces.choose(Some(ip))) {
                     Some(chosen) if chosen != current => return chosen,
-                    Some(_) => is_guess = false,
+                    Some(_) => origin = Origin::Route,
                     // A route follows its address, and causes no message here.
                     None => wait = doubling(ADDRESS_SETTLE, retries, ADDRESS_RETRY_MAX),
                 }
@@ -132,6 +137,37 @@ async fn source(interfaces: &Interfaces, members: &KnownMembers) -> Option<IpAdd
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state_file::DiskStateFile;
+    use node::state_file::StateFile as _;
+    use std::sync::Arc;
+
+    async fn known(configured: &[String], learned: &[&str]) -> KnownMembers {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = DiskStateFile::new(dir.path());
+        file.replace(serde_json::to_vec(learned).expect("JSON")).await.expect("writes");
+        KnownMembers::load(configured.to_vec(), Arc::new(file)).await
+    }
+
+    #[tokio::test]
+    async fn an_address_without_a_route_is_a_guess_that_the_node_does_not_keep() {
+        assert!(detect(&known(&[], &[]).await).await.1 == Origin::Guess);
+        assert!(detect(&known(&[], &["127.0.0.1:1"]).await).await.1 == Origin::Route);
+
+        let ip = IpAddr::from([192, 0, 2, 7]);
+        let machine = Interfaces(vec![("eth0".to_owned(), ip)]);
+        assert!(machine.keeps(ip, Origin::Route) && !machine.keeps(ip, Origin::Guess));
+    }
+
+    #[tokio::test]
+    async fn the_route_to_a_configured_member_counts_before_that_to_a_learned_one() {
+        // On a machine with only the loopback address, both routes are the same.
+        let interfaces = Interfaces::read();
+        let own = interfaces.choose(None);
+        let configured = format!("{own}:1");
+        let members = known(std::slice::from_ref(&configured), &["127.0.0.1:2"]).await;
+        assert_eq!(members.configured_first(), [configured.as_str(), "127.0.0.1:2"]);
+        assert_eq!(source(&interfaces, &members).await, Some(own));
+    }
 
     #[test]
     fn the_route_to_a_member_decides_unless_it_is_local_or_ipv4_is_available() {
