@@ -113,6 +113,11 @@ fn the_limit_of_a_namespace_stops_its_controllers_and_no_other_namespace() {
     eventually("the controller is refused", || {
         members.printed("m1").contains("namespace default would exceed").then_some(())
     });
+    let event = eventually("an Event says why", || {
+        let line = "get events --field-selector involvedObject.name=large --no-headers";
+        kubectl(&members, line).ok().filter(|events| events.contains("InsufficientStorage"))
+    });
+    assert!(event.contains("namespace default would exceed"), "{event}");
     let pods = kubectl(&members, "get pods -o name").expect("lists");
     assert!(pods.lines().count() <= 9, "{pods}");
     assert!(members.create("m1", "b", 20, 60_000).len() < 16);

@@ -129,6 +129,8 @@ pub(crate) const NAMESPACE_DAILY_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 pub(crate) const OBJECT_OVERHEAD_BYTES: u64 = 128;
 /// Upkeep may exceed a limit by one of this many parts.
 pub(crate) const UPKEEP_PARTS: u64 = 4;
+/// The Events about refused writes may exceed a limit by one of this many parts.
+pub(crate) const NOTICE_PARTS: u64 = 8;
 /// Bytes by which one step of a deletion may grow an object at a limit.
 pub(crate) const DELETION_GROWTH_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of a Lease whose renewal counts as upkeep.

@@ -3,6 +3,7 @@
 //! It turns watch events into queued keys, asks for a decision on each key, and submits the
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
+mod limit_events;
 pub mod reconciler;
 mod reviews;
 mod slow_lanes;
@@ -14,9 +15,10 @@ use crate::limits::{
 };
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
-use consensus::{Member, Watch};
+use consensus::{Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
 use futures::FutureExt;
+use limit_events::Notice;
 use model::answers::Answers;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
@@ -412,7 +414,7 @@ impl Manager<'_> {
         let (member, term, completions) =
             (self.member.clone(), self.term, self.completions.clone());
         let submitting = async move {
-            let result = submit_all(&member, term, &origin, commands).await;
+            let result = submit_all(&member, term, &origin, &item.1, commands).await;
             // The receiving loop may have ended with its term.
             let _ = completions.send(Completion::Submitted { item, wake_at, result });
         };
@@ -514,19 +516,25 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 /// Submits the independent commands of a decision together. They take their author and cause from
-/// `origin`.
+/// `origin`. If a limit refuses one, the object `about` gets an Event.
 async fn submit_all(
     member: &Member,
     term: u64,
     origin: &Command,
+    about: &Key,
     drafts: Vec<ProposedCommand>,
 ) -> SubmitResult {
+    let unused_id = CommandId(origin.id.0.wrapping_add(drafts.len() as u128));
     // Consecutive ids need only one random number, and their outcomes are stored side by side.
     let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| {
         Command { id: CommandId(id), note: note.into(), writes, ..origin.clone() }
     });
     let (agent, mut result) = (&origin.agent, SubmitResult::Applied);
+    let mut no_space = None;
     for outcome in member.submit_all_as_leader(term, commands.collect()).await {
+        if let Err(SubmitError::NoSpace(message)) = &outcome {
+            no_space.get_or_insert_with(|| message.clone());
+        }
         match outcome {
             Ok(Outcome::Done { .. }) => {}
             Ok(Outcome::Refused { refusal, .. }) => {
@@ -545,6 +553,12 @@ async fn submit_all(
                 result = SubmitResult::Failed;
             }
         }
+    }
+
+    if let Some(message) = no_space {
+        let notice = Notice { id: unused_id, agent, about, message: &message };
+        // Boxed, because few decisions need it.
+        Box::pin(limit_events::record(member, term, notice)).await;
     }
     result
 }

@@ -16,6 +16,8 @@ pub const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 /// Decisions whose commands are in flight at once.
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
+/// Events in one namespace about writes that a limit on the state has refused.
+pub(crate) const LIMIT_EVENTS_MAX: usize = 8;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
 /// The time for decisions and for finding the keys of events, within `SLOW_WINDOW`, that makes a

@@ -1,10 +1,10 @@
 //! Limits the bytes of the state, in all (etcd: `--quota-backend-bytes`) and for each namespace,
 //! and the bytes that a namespace writes to the log. The member that submits a command checks it
 //! against its own view, so the limits are not part of the fold, and hold for every author.
-mod priority;
+pub(crate) mod priority;
 
 use crate::config::WriteLimits;
-use crate::limits::{OBJECT_OVERHEAD_BYTES, UPKEEP_PARTS};
+use crate::limits::{NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, UPKEEP_PARTS};
 use crate::state::disk_alarms::DiskLevel;
 use crate::state::sizes::priority::Priority;
 use model::command::{Change, Command};
@@ -173,6 +173,7 @@ impl Sizes {
         let exceeded = |limit: Option<u64>, bytes: u64| {
             limit.filter(|limit| match priority {
                 Priority::Ordinary => bytes > *limit,
+                Priority::Notice => bytes > limit.saturating_add(limit / NOTICE_PARTS),
                 Priority::Upkeep => bytes > limit.saturating_add(limit / UPKEEP_PARTS),
                 Priority::Essential => false,
             })

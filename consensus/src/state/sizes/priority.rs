@@ -9,6 +9,9 @@ use store::view::View;
 pub(super) enum Priority {
     /// Refused at a limit, and while a disk is full.
     Ordinary,
+    /// An Event that says that a limit has refused a write. It may exceed the limit by less than
+    /// upkeep may, and is refused while a disk is full.
+    Notice,
     /// Keeps running what exists: updates by controllers, leader elections, and `kube-system`. It
     /// may exceed a limit by a part of it, and use half of the reserve.
     Upkeep,
@@ -16,12 +19,18 @@ pub(super) enum Priority {
     Essential,
 }
 
+/// The actor of the Events that say that a limit has refused a controller's write.
+pub const NOTICE_ACTOR: &str = "system:rutter:limits";
+
 const EVENTS: &str = "events";
 const LEASES: &str = "leases.coordination.k8s.io";
 
 impl Priority {
     pub(super) fn of(view: &View, command: &Command) -> Self {
         let is_by = |prefix: &str| command.actor.starts_with(prefix);
+        if &*command.actor == NOTICE_ACTOR {
+            return Self::Notice;
+        }
         if command.writes.is_empty() || is_by("system:rutter:") {
             return Self::Essential;
         }

@@ -91,6 +91,22 @@ fn a_namespace_at_its_limit_refuses_growth_by_any_author_and_leaves_the_others_a
 }
 
 #[test]
+fn events_about_refusals_exceed_a_limit_a_little_and_leave_space_for_upkeep() {
+    let mut cluster = Cluster::new(WriteLimits { namespace_bytes: Some(40_000), ..UNLIMITED });
+    assert_eq!(cluster.submit("alice", vec![create("jobs/a/one", 39_000)]), Ok(()));
+    assert!(cluster.submit("system:controller:job", vec![create("events/a/0", 1_000)]).is_err());
+    let admitted = (0..100).take_while(|number| {
+        let event = create(&format!("events/a/{number}"), 1_000);
+        cluster.submit(priority::NOTICE_ACTOR, vec![event]).is_ok()
+    });
+    assert_eq!(admitted.count(), 4);
+    assert_eq!(cluster.submit("system:controller:job", vec![update("jobs/a/one", 43_000)]), Ok(()));
+
+    cluster.disk = DiskLevel::Full;
+    assert!(cluster.submit(priority::NOTICE_ACTOR, vec![create("events/b/0", 10)]).is_err());
+}
+
+#[test]
 fn commands_in_flight_count_against_the_limit() {
     let sizes = StateSizes::new(WriteLimits { namespace_bytes: Some(10_000), ..UNLIMITED });
     let admit = |name| {
