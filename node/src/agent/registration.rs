@@ -61,8 +61,11 @@ impl Registration {
     }
 
     pub(super) fn handle_health(&mut self, update: HealthUpdate) {
+        // Without the taint, the replacement of an evicted pod could be scheduled here again.
+        let is_urgent = matches!(update, HealthUpdate::Resources(_));
         if self.health.apply(update) {
-            self.at = self.at.map(|at| at.min(clock::now() + REGISTER_AGAIN));
+            let due = if is_urgent { Millis::EPOCH } else { clock::now() + REGISTER_AGAIN };
+            self.at = self.at.map(|at| at.min(due));
         }
     }
 
