@@ -494,12 +494,16 @@ impl<'a> StatefulSetSync<'a> {
             return Ok(false);
         }
         // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block
-        // the scale-down.
+        // the scale-down. A finished surplus pod may always be deleted, because nothing restarts
+        // it. Kubernetes waits for ever if there are two.
         let unhealthy =
             condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
         for (ordinal, pod) in condemned {
             if pod.object.facet.deleting.is_none()
-                && (!self.ordered || self.healthy(&pod) || unhealthy == Some(ordinal))
+                && (!self.ordered
+                    || self.healthy(&pod)
+                    || pod.finished()
+                    || unhealthy == Some(ordinal))
             {
                 self.delete(&pod)?;
             }

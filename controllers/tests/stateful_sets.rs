@@ -179,6 +179,18 @@ fn scale_down_deletes_the_highest_ordinal_only_while_all_pods_are_healthy() {
 }
 
 #[test]
+fn failed_surplus_pods_do_not_block_a_scale_down() {
+    let mut cluster = converged(|_| {});
+    cluster.settle();
+    for name in ["db-1", "db-2"] {
+        cluster.update("pods", "default", name, |value| value["status"]["phase"] = "Failed".into());
+    }
+    change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
+    turns(&mut cluster);
+    assert_eq!(pods(&cluster), "db-0:one");
+}
+
+#[test]
 fn only_one_surplus_pod_terminates_at_a_time() {
     let mut cluster = converged(|_| {});
     cluster.settle();
