@@ -74,10 +74,8 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_pressure(&view, name, machine))?;
     volumes::check_volumes(&view, &harness.volumes(), exempt)?;
-    // A recovery can lose a PersistentVolume, and its data must then stay.
-    if harness.recovery_evidence().is_none() {
-        volumes::check_directories(&view, &harness.volumes())?;
-    }
+    let lost = harness.lock().recovery.lost_volumes.clone();
+    volumes::check_directories(&view, &harness.volumes(), &lost)?;
     let mounted = harness.existing_hosts().map(|(name, host)| (name, host.plugin.mounted()));
     volumes::check_attachments(&view, &mounted.collect(), exempt)?;
     services::check_services(&view, &harness.services())?;

@@ -5,7 +5,7 @@ use crate::world::trace::Node;
 use consensus::Member;
 use model::revision::Revision;
 use node::agent::NodeAddress;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::disk::memory::MemoryDisk;
 use store::state::State;
 use tokio::sync::mpsc::UnboundedSender;
@@ -32,6 +32,8 @@ pub(super) struct RecoveryState {
     /// The state after the recovery's entry.
     pub(super) begun: Option<State>,
     pub(super) evidence: RecoveryEvidence,
+    /// The provisioned volumes that have a directory, and that the recovered cluster does not know.
+    pub(super) lost_volumes: BTreeSet<String>,
     pub(super) saved_generations: BTreeMap<Node, Vec<u64>>,
 }
 

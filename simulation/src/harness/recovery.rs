@@ -20,6 +20,7 @@ use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
 use store::log::{Log, Options};
 use store::state::State;
+use store::view::View;
 
 /// The log's reserve. It is small enough that some runs with a full disk use it up.
 const RESERVE_BYTES: u64 = 256 << 10;
@@ -117,6 +118,7 @@ impl Harness {
         // The membership takes one index, and the plan's entry the next.
         let index = state.view().index() + 2;
         store::apply::apply(&mut state, index, &plan.entry);
+        self.record_lost_volumes(&state.view());
         let observed = self.recorder.with(std::mem::take).observed_states;
         let revision_before = observed.iter().map(|seen| seen.revision.0).max().unwrap_or(0);
         let mut inner = self.lock();
@@ -144,6 +146,13 @@ impl Harness {
             harness.change_member_links(survivor, Network::restore);
             paused.iter().for_each(|node| harness.world.resume(*node));
         });
+    }
+
+    fn record_lost_volumes(&self, recovered: &View) {
+        let directories = self.volumes().into_values().flat_map(|volumes| volumes.provisioned());
+        let is_lost = |name: &String| recovered.get("persistentvolumes", "", name).is_none();
+        let lost: Vec<String> = directories.filter(is_lost).collect();
+        self.lock().recovery.lost_volumes.extend(lost);
     }
 
     /// Returns the plan, the recovered state, and the files of the recovered member.
@@ -215,6 +224,14 @@ impl Harness {
             let all = inner.recovery.saved_generations.entry(*agent).or_default();
             all.extend(saved);
             all.dedup();
+        }
+
+        // The old majority can still give new volumes to the nodes that follow it.
+        let begun = self.lock().recovery.begun.as_ref().map(State::view);
+        if let Some(begun) = begun
+            && roles.values().any(|role| matches!(role, Role::Former(_)))
+        {
+            self.record_lost_volumes(&begun);
         }
 
         for (node, role) in &roles {

@@ -36,14 +36,15 @@ pub(super) fn check_volumes(
     Ok(())
 }
 
+/// Checks that each directory has a volume, unless a recovery has `lost` that volume.
 pub(super) fn check_directories(
     view: &View,
     machines: &BTreeMap<String, SimulatedVolumes>,
+    lost: &BTreeSet<String>,
 ) -> Result<(), String> {
+    let is_leaked = |name: &String| view.get(VOLUMES, "", name).is_none() && !lost.contains(name);
     for (node, volumes) in machines {
-        if let Some(name) =
-            volumes.provisioned().into_iter().find(|name| view.get(VOLUMES, "", name).is_none())
-        {
+        if let Some(name) = volumes.provisioned().into_iter().find(is_leaked) {
             return Err(format!("node {node} has the directory {name} without a volume"));
         }
     }
@@ -116,7 +117,8 @@ mod tests {
         machines["n1"].publish(&volume, &Pod::default(), false).now_or_never();
         assert!(check().is_err_and(|found| found.contains("deleted pod")));
         machines["n1"].unpublish("").now_or_never();
-        let found = check_directories(&View::default(), &machines);
+        let found = check_directories(&View::default(), &machines, &BTreeSet::new());
         assert!(found.is_err_and(|found| found.contains("directory v without a volume")));
+        assert_eq!(check_directories(&View::default(), &machines, &["v".into()].into()), Ok(()));
     }
 }
