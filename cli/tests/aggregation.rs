@@ -120,7 +120,12 @@ fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
     kubectl(&members, "create service externalname sea --external-name localhost", "")
         .expect("creates");
     kubectl(&members, "create --validate=false -f -", &api_service.to_string()).expect("creates");
-    let call = || kubectl(&members, "get --raw /apis/sea.dev/v1/boats", "");
+    let get = || kubectl(&members, "get --raw /apis/sea.dev/v1/boats", "");
+    // At the end of a rotation, the member closes the connections of its clients once.
+    let call = || match get() {
+        Err(error) if !error.contains("from server") && !error.contains("logged in") => get(),
+        answer => answer,
+    };
     eventually("the server is available", || call().ok());
 
     let old_config = std::fs::read(members.config("m1")).ok();
