@@ -267,6 +267,7 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
     let keys = || std::fs::read(dir.join("backup/keys.json")).ok();
     eventually("the backup has keys", keys);
 
+    let (before, _) = members.agree("m1", 1);
     members.rutter("m1", &["secrets", "rotate"]);
     members.rutter("m1", &["secrets", "forget"]);
     let old_config = std::fs::read(members.config("m1")).ok();
@@ -291,7 +292,10 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
     drop(backup);
     members.stop("m1", true);
 
-    json(dir, "recover --from backup --to m2 --name m2 --yes");
+    let early = format!("recover --from backup --to m2 --dry-run --at {before}");
+    assert!(run(dir, &early, "").expect("reads").contains("forgotten since then: 1."));
+    let report = json(dir, "recover --from backup --to m2 --name m2 --yes");
+    assert!(report["truncatedFrom"].is_null(), "{report}");
     assert_eq!(std::fs::read(dir.join("m2/authority.key")).ok(), key);
     let file =
         |member: &str| std::fs::read(dir.join(member).join("encryption.yaml")).expect("reads");
@@ -367,4 +371,20 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     eventually("the lost pod ends", || (count_marked_processes(&mark("lost")) == 0).then_some(()));
     assert_eq!(cluster.kubectl(&["get", "pods", "-o", "name"]), "pod/kept\n");
     assert_eq!(count_marked_processes(&mark("kept")), 1);
+}
+
+#[test]
+fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
+    let mut members = Members::new(21_390, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    eventually("a backup begins", || run(dir, "backup --dir m1 --to backup", "").ok());
+    let earlier = files(&dir.join("backup/log"));
+    members.create("m1", "later", 1, 10);
+    let reached = json(dir, "backup --dir m1 --to backup")["revision"].clone();
+
+    for (path, bytes) in earlier {
+        std::fs::write(path, bytes).expect("writes");
+    }
+    assert_eq!(json(dir, "recover --from backup --to m2 --dry-run")["truncatedFrom"], reached);
 }

@@ -1,7 +1,7 @@
 //! Backups. `source` is the member's side, under `/rutter/v1/backup/`. `Backup` is the directory
 //! into which a client stores the responses:
 //!
-//! - `backup.json` names the cluster and the addresses of its API.
+//! - `backup.json` names the cluster, the addresses of its API, and a revision that the log has.
 //! - `log/` has the files of a member's log.
 //! - `keys.json` has the member's key files, sealed with a passphrase.
 //!
@@ -21,6 +21,7 @@ use keys::{SealedKeys, SealingKey};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use store::disk::real::RealDisk;
 use store::disk::{Disk, DiskError};
 use store::log::{Log, Options, salvage};
@@ -29,6 +30,8 @@ pub use source::Header;
 
 const DESCRIPTION: &str = "backup.json";
 const KEYS: &str = "keys.json";
+/// How often a backup that follows the cluster saves its revision in the description.
+const DESCRIBE_EVERY: Duration = Duration::from_secs(10);
 
 /// The reason why a backup cannot be read or continued.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +91,9 @@ impl BackupError {
 pub(crate) struct Description {
     pub(crate) cluster: String,
     apis: Vec<String>,
+    /// A recent revision of the log. It reveals a copy of the backup that lacks the log's end.
+    #[serde(default)]
+    pub(crate) revision: u64,
 }
 
 /// A backup's files, opened for reading.
@@ -145,6 +151,8 @@ pub struct Backup {
     received_keys: Option<(String, KeyFiles)>,
     log: Option<BackupLog>,
     saving: Option<rt::JoinHandle<()>>,
+    /// When this process last saved the revision in the description.
+    described_at: Option<rt::Instant>,
 }
 
 impl Backup {
@@ -171,8 +179,17 @@ impl Backup {
                 (Some(key), Some((keys::digest(&files), files)))
             }
         };
-        let (path, received_keys, log, saving) = (path.to_owned(), None, None, None);
-        Ok(Self { path, description, end, sealing_key, stored_keys, received_keys, log, saving })
+        Ok(Self {
+            path: path.to_owned(),
+            description,
+            end,
+            sealing_key,
+            stored_keys,
+            received_keys: None,
+            log: None,
+            saving: None,
+            described_at: None,
+        })
     }
 
     /// `host:port` of each member's API, as of the last response.
@@ -273,7 +290,24 @@ impl Backup {
                 }
             }));
         }
+        if caught_up {
+            self.save_revision()?;
+        }
         Ok(caught_up && (self.sealing_key.is_none() || self.stored_keys.is_some()))
+    }
+
+    /// Saves the log's revision in the description, unless that was done recently.
+    fn save_revision(&mut self) -> Result<(), BackupError> {
+        let (Some(log), Some(description)) = (&self.log, &mut self.description) else {
+            return Ok(());
+        };
+        let revision = log.view().revision().0;
+        let is_due = self.described_at.is_none_or(|at| rt::now().since(at) >= DESCRIBE_EVERY);
+        if is_due && description.revision != revision {
+            (description.revision, self.described_at) = (revision, Some(rt::now()));
+            Directory::at(&self.path).write(DESCRIPTION, &json(description))?;
+        }
+        Ok(())
     }
 
     /// Replaces `keys.json` if the received keys are those of `header`.
@@ -315,8 +349,9 @@ impl Backup {
 
     /// Saves the description, and opens the log for writing.
     fn writable(&mut self, header: &Header) -> Result<&mut BackupLog, BackupError> {
+        let revision = self.description.as_ref().map_or(0, |description| description.revision);
         let description =
-            Description { cluster: header.cluster.clone(), apis: header.apis.clone() };
+            Description { cluster: header.cluster.clone(), apis: header.apis.clone(), revision };
         if self.description.as_ref() != Some(&description) {
             Directory::open(&self.path)?.write(DESCRIPTION, &json(&description))?;
             self.description = Some(description);

@@ -10,7 +10,9 @@ pub(crate) mod former_members;
 use crate::limits::{
     FLOOR_REVISIONS_A_SECOND, FLOOR_STEP_MIN, FORMER_MEMBERS_TOLD_FOR, UNKNOWN_MEMBER_IDS_MAX,
 };
-use api::typed::core_v1::Node;
+use api::typed::core_v1::{Node, Secret};
+use apiserver::encryption::sealed_with;
+use apiserver::encryption::state::EncryptionState;
 pub use consensus::{Extent, Moment};
 use consensus::{MemberInfo, Recovery};
 use model::cluster::{self, Cluster, Format};
@@ -130,6 +132,8 @@ pub struct Report {
     /// Set if the log has later changes, which are left out.
     pub left_out: Option<LeftOut>,
     pub damage: Option<DamageReport>,
+    /// The revision that a backup once had, if its log now ends earlier.
+    pub truncated_from: Option<u64>,
 }
 
 /// The changes after the moment that was asked for.
@@ -144,6 +148,8 @@ pub struct LeftOut {
     pub deleted: u64,
     /// The nodes that joined since then. They need a new token.
     pub nodes: Vec<String>,
+    /// The number of Secrets whose key was forgotten since then. They cannot be read.
+    pub secrets: u64,
 }
 
 /// Damage in the log.
@@ -174,6 +180,7 @@ impl Report {
                 entries: damage.entries,
                 until: damage.until.rfc3339(),
             }),
+            truncated_from: None,
         }
     }
 }
@@ -182,7 +189,10 @@ impl LeftOut {
     fn new(view: &View, newest: &View) -> Self {
         let nodes =
             newest.list(Node::RESOURCE, None).filter(|node| view.get_key(&node.key).is_none());
+        let keys = EncryptionState::of(newest).keys;
+        let secrets = view.list(Secret::RESOURCE, None).filter_map(|one| sealed_with(&one.bytes));
         let mut left_out = Self {
+            secrets: secrets.filter(|id| keys.iter().all(|key| key.id != *id)).count() as u64,
             revision: newest.revision().0,
             time: newest.time().rfc3339(),
             nodes: nodes.map(|node| node.key.name.to_string()).collect(),

@@ -69,7 +69,9 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
     ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
     let backup = Backup::open(&flags.to, passphrase.as_deref()).map_err(|error| failure(&error))?;
 
-    let mut client = Client { backup, kubeconfig, connection: None, turn: 0, timeouts: 0 };
+    let has_connected = !backup.is_empty();
+    let mut client =
+        Client { backup, kubeconfig, connection: None, has_connected, turn: 0, timeouts: 0 };
     let stopped = async {
         crate::stopped().await;
         if flags.follow {
@@ -86,6 +88,8 @@ struct Client {
     backup: Backup,
     kubeconfig: PathBuf,
     connection: Option<Connection>,
+    /// Whether the cluster has ever been reached. Until then, the kubeconfig may be wrong.
+    has_connected: bool,
     /// Selects the server: 0 is that of the kubeconfig, and the members' addresses follow.
     turn: usize,
     /// Requests that have timed out since the backup was last complete.
@@ -118,7 +122,7 @@ impl Client {
             (self.connection, self.turn) = (None, (self.turn + 1) % servers);
             attempts += 1;
             refusals = if matches!(setback, Setback::Refused(_)) { refusals + 1 } else { 0 };
-            let is_patient = follow && !self.backup.is_empty();
+            let is_patient = follow && self.has_connected;
             let failure = match setback {
                 Setback::Final(failure) => return Err(failure),
                 Setback::Refused(failure) if refusals >= servers => return Err(failure),
@@ -190,6 +194,7 @@ impl Client {
                 connected.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?
             }
         };
+        self.has_connected = true;
         let response = rt::timeout(limit, connection.call(Method::GET, path, None)).await;
         self.timeouts += u32::from(response.is_none());
         let (code, body) = response.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?;
@@ -212,6 +217,9 @@ impl Client {
             )),
             410 => {
                 Setback::Refused(Failure::new(format!("the backup would have a gap: {what}"), anew))
+            }
+            401 if self.backup.is_empty() => {
+                Setback::Refused(Failure::new(what, "use a kubeconfig that is still valid"))
             }
             // After a rotation of the authority, the kubeconfig gets a new certificate.
             401 => Setback::Unavailable(Failure::new(what, "use a kubeconfig that is still valid")),

@@ -194,6 +194,12 @@ fn describe(report: &Report, is_backup: bool) -> String {
             ),
         });
     }
+    if let Some(reached) = report.truncated_from {
+        lines.push(format!(
+            "This backup is incomplete: it once had revision {reached}. If it is a copy, copy it \
+             again."
+        ));
+    }
     if let Some(later) = &report.left_out {
         lines.push(format!(
             "The changes up to revision {} of {} are lost: {} objects vanish, {} go back, and {} \
@@ -202,6 +208,13 @@ fn describe(report: &Report, is_backup: bool) -> String {
         ));
         if !later.nodes.is_empty() {
             lines.push(format!("These nodes must join again: {}.", later.nodes.join(", ")));
+        }
+        if later.secrets > 0 {
+            lines.push(format!(
+                "Secrets that are lost, because their key was forgotten since then: {}. Lists of \
+                 Secrets fail until you delete these; `rutter status` names them.",
+                later.secrets
+            ));
         }
     }
     let former = match report.former_members.split_last() {

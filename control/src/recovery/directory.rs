@@ -76,6 +76,8 @@ pub struct Prepared {
     cluster: String,
     authority: Arc<Authority>,
     origin: Origin,
+    /// A revision that the log is known to have reached.
+    reached: u64,
     /// Holds the lock of the log that was read.
     disk: Arc<dyn Disk>,
 }
@@ -113,7 +115,14 @@ impl Prepared {
             .map(|(state, chain, note)| Checkpoint { state, chain, note });
         let recovery = Recovery::of_member(&disk, checkpoint)?;
         let cluster = identity.cluster.clone();
-        Ok(Self { recovery, cluster, authority, origin: Origin::Member(identity), disk })
+        Ok(Self {
+            recovery,
+            cluster,
+            authority,
+            origin: Origin::Member(identity),
+            reached: 0,
+            disk,
+        })
     }
 
     /// Reads a backup.
@@ -130,7 +139,8 @@ impl Prepared {
         let extent = Extent { next_min: sealed.next, ..extent };
         let recovery = Recovery::of_backup(&disk, log_options(&cluster).cluster, extent);
         let recovery = recovery.map_err(BackupError::Log)?;
-        Ok(Self { recovery, cluster, authority, origin: Origin::Backup(files), disk })
+        let reached = stored.description.revision;
+        Ok(Self { recovery, cluster, authority, origin: Origin::Backup(files), reached, disk })
     }
 
     #[must_use]
@@ -162,7 +172,9 @@ impl Prepared {
     /// What a recovery as the member `name` keeps and loses.
     #[must_use]
     pub fn report(&self, name: &str) -> Report {
-        Report::new(&self.recovery, &self.cluster, name)
+        let is_truncated = self.reached > self.recovery.newest().revision().0;
+        let truncated_from = is_truncated.then_some(self.reached);
+        Report { truncated_from, ..Report::new(&self.recovery, &self.cluster, name) }
     }
 
     /// Checks that nothing answers at the link address of any member.
@@ -195,7 +207,7 @@ impl Prepared {
     /// # Errors
     /// If a disk fails. The recovery can be repeated.
     pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
-        let Self { recovery, cluster, authority, origin, disk } = self;
+        let Self { recovery, cluster, authority, origin, disk, .. } = self;
         let survivor = match &origin {
             Origin::Member(identity) => Some(identity.id),
             Origin::Backup(_) => None,

@@ -36,6 +36,9 @@ pub enum LinkError {
     /// A local certificate or key cannot be used.
     #[error("the certificate cannot be used: {0}; join again with a new token")]
     Certificate(String),
+    /// The name of a member or node is invalid.
+    #[error("{0}")]
+    Name(String),
     /// A join token that cannot be used.
     #[error("the join token cannot be used: {0}")]
     Token(String),

@@ -93,7 +93,7 @@ pub fn check_name(name: &str) -> Result<(), LinkError> {
         return Ok(());
     }
     let max = crate::limits::NAME_BYTES_MAX;
-    Err(LinkError::Certificate(format!(
+    Err(LinkError::Name(format!(
         "`{name}` is not a valid name: use at most {max} characters of a-z, 0-9, '-' and '.', \
          beginning and ending with a letter or digit"
     )))
