@@ -135,7 +135,8 @@ impl Client {
                     failure
                 }
                 Setback::Unavailable(failure) | Setback::Refused(failure) => {
-                    let has_waited = servers == 1 || rt::now().since(succeeded) > QUORUM_WAIT_MAX;
+                    let has_waited =
+                        (servers == 1 && !follow) || rt::now().since(succeeded) > QUORUM_WAIT_MAX;
                     if !is_patient && has_waited {
                         return Err(failure);
                     }
