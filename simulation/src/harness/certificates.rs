@@ -3,7 +3,7 @@ use super::Harness;
 use super::addresses::{CLIENTS, CLUSTER, name};
 use super::api_client::{ApiClient, ApiRequest};
 use super::certificate_files::MachineFiles;
-use crate::faults::{FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
+use crate::faults::{AGENTS, FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use api::kinds::core::service_account::ROOT_CA;
@@ -121,15 +121,24 @@ impl Harness {
 
     fn needs_token(&self, agent: Node, view: &View) -> bool {
         let Some(node) = view.get("nodes", "", &self.node_name(agent)) else { return true };
-        if self.lock().recovery.begun.is_none() {
+        let is_added = agent.0 - AGENTS > self.scenario.size.nodes;
+        let is_recovered = self.lock().recovery.begun.is_some();
+        if !is_added && !is_recovered {
             return false;
         }
-        // A recovery can bring back an earlier Node of this name.
         let files = self.certificates.lock();
         let saved = files.identities.get(&agent).map(|identity| identity.certificate.as_bytes());
         let der = saved.and_then(|pem| CertificateDer::from_pem_slice(pem).ok());
-        let uid = der.and_then(|der| AgentCertificate::read(&der)?.uid);
-        uid.is_some_and(|uid| uid != node.uid.to_string())
+        let Some(certificate) = der.and_then(|der| AgentCertificate::read(&der)) else {
+            return false;
+        };
+        match certificate.uid {
+            // A recovery can bring back an earlier Node of this name.
+            Some(uid) => is_recovered && uid != node.uid.to_string(),
+            // The simulated join does not mark the Node that the autoscaler has created, as the
+            // real one does. So that Node refuses an expired first certificate.
+            None => is_added && certificate.expires <= view.time(),
+        }
     }
 
     /// Rotates the CA as an operator does, who repeats each command until it succeeds.
