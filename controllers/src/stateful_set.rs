@@ -107,7 +107,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let set = set_by_pod_name(view, pod)
         .and_then(|key| view.get_key(&key))
         .filter(|set| set.facet.deleting.is_none());
-    let Some(set) = set.filter(|_| adoptable(pod) && !PodSummary::read(pod).finished()) else {
+    let Some(set) = set.filter(|_| adoptable(pod)) else {
         return Ok(Decision::idle());
     };
     if !selectors::selects(set, pod) {
@@ -247,10 +247,10 @@ impl<'a> StatefulSetSync<'a> {
             return Ok(());
         }
         for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
-            let seen = PodSummary::read(pod);
-            if let Some(ordinal) = self.ordinal(pod).filter(|_| !seen.finished()) {
+            // A finished pod is adopted too, or it would keep its name for ever.
+            if let Some(ordinal) = self.ordinal(pod) {
                 self.put(replace(pod, &with_owner(pod, identity::owner_reference(self.object)))?);
-                self.pods.insert(ordinal, seen);
+                self.pods.insert(ordinal, PodSummary::read(pod));
             }
             if self.is_full() {
                 return Ok(());

@@ -442,6 +442,20 @@ fn creation_waits_while_another_pod_has_the_name() {
 }
 
 #[test]
+fn a_failed_orphan_is_adopted_and_replaced() {
+    let mut cluster = converged(|_| {});
+    cluster.settle();
+    let failed = uid(&cluster, "db-1");
+    cluster.delete(SETS, "default", "db", "orphan");
+    cluster.settle();
+    cluster.update("pods", "default", "db-1", |value| value["status"]["phase"] = "Failed".into());
+    cluster.create(SETS, stateful_set("db", 3));
+    cluster.settle();
+    assert_ne!(uid(&cluster, "db-1"), failed);
+    assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
+}
+
+#[test]
 fn orphans_with_matching_names_are_adopted_and_mismatched_pods_released() {
     let mut cluster = converged(|_| {});
     cluster.settle();
