@@ -13,6 +13,7 @@ use link::error::LinkError;
 use link::peer::Peer;
 use link::renewal::{is_signed_by, validity};
 use link::sessions::Sessions;
+use model::cluster::Format;
 use node::agent::{NodeIdentity, Renewal};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -194,6 +195,15 @@ impl Harness {
     /// newest CA. After a long power-off, each node must have renewed its certificate.
     pub(crate) fn check_certificates(&self, view: &View) -> Result<(), String> {
         let (newest, members) = (self.newest_authority(), self.members());
+        let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
+        let lacks_key =
+            |member: &&Node| record["members"][self.member_id(**member).to_string()].is_null();
+        if view.cluster().format >= Format::V2
+            && let Some(member) = members.iter().find(lacks_key)
+        {
+            return Err(format!("member {} has not recorded its key", name(*member)));
+        }
+
         let nodes: Vec<String> = self.existing_hosts().map(|(name, _)| name).collect();
         let files = self.certificates.lock();
         if files.rotations.0 > files.rotations.1 {
