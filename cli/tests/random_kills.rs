@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const WRITERS: usize = 4;
+/// On a busy machine the writers are slow, and a round of kills may interrupt no write.
+const ROUNDS_MAX: usize = 4;
 
 /// Uses kubectl to create uniquely named objects and to increment its own counter.
 struct Writer {
@@ -78,7 +80,7 @@ impl Writer {
         self.increments = expected;
     }
 
-    fn run(mut self, over: &AtomicBool) -> Self {
+    fn run(mut self, over: &AtomicBool, interrupted: &AtomicBool) -> Self {
         let counter = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"value": "0"},
             "metadata": {"name": format!("counter-{}", self.number)}});
         eventually("there is a counter", || {
@@ -89,6 +91,7 @@ impl Writer {
         while !over.load(Ordering::SeqCst) {
             self.create(&format!("w{}-{turn}", self.number));
             self.increment();
+            interrupted.fetch_or(self.unknown_outcomes > 0, Ordering::SeqCst);
             turn += 1;
         }
         self
@@ -151,7 +154,7 @@ fn any_process_may_be_killed_at_any_moment() {
     let seed = u64::from(std::process::id());
     println!("seed {seed}");
     let mut cluster = Cluster::start(18_290, &["--runtime", "process"]);
-    let over = AtomicBool::new(false);
+    let (over, interrupted) = (AtomicBool::new(false), AtomicBool::new(false));
     let writer = |number| Writer {
         number,
         kubeconfig: cluster.kubeconfig(),
@@ -162,12 +165,17 @@ fn any_process_may_be_killed_at_any_moment() {
     };
     let writers: Vec<Writer> = (0..WRITERS).map(writer).collect();
     let writers: Vec<Writer> = std::thread::scope(|scope| {
-        let writing: Vec<_> =
-            writers.into_iter().map(|writer| scope.spawn(|| writer.run(&over))).collect();
+        let writing: Vec<_> = writers
+            .into_iter()
+            .map(|writer| scope.spawn(|| writer.run(&over, &interrupted)))
+            .collect();
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            kill_at_random(&mut cluster, &mut Random(seed));
-            // Let the writers run for a while after the last fault.
-            std::thread::sleep(Duration::from_secs(2));
+            let mut random = Random(seed);
+            for _ in (0..ROUNDS_MAX).take_while(|_| !interrupted.load(Ordering::SeqCst)) {
+                kill_at_random(&mut cluster, &mut random);
+                // Let the writers run for a while after the last fault.
+                std::thread::sleep(Duration::from_secs(2));
+            }
         }));
         over.store(true, Ordering::SeqCst);
         let written =
