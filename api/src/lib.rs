@@ -11,6 +11,7 @@ pub mod event_recorder;
 pub mod expressions;
 pub mod flow_control;
 pub mod format;
+pub mod history;
 pub mod jsonpath;
 pub mod kind;
 pub mod kinds;

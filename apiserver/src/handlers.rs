@@ -4,6 +4,7 @@ pub mod binding;
 pub mod component_status;
 pub mod dispatch;
 pub mod eviction;
+pub mod history;
 pub mod non_resource;
 pub mod resource_metrics;
 pub mod reviews;

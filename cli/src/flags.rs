@@ -13,3 +13,4 @@ pub(crate) mod passphrase;
 pub(crate) mod registration;
 pub(crate) mod resources;
 pub(crate) mod retention;
+pub(crate) mod scope;

@@ -61,6 +61,15 @@ async fn rebuild<T: Send + 'static>(
     read(history, work).await
 }
 
+pub(crate) async fn read_history<T: Send + 'static>(
+    shared: &MemberState,
+    read: impl FnOnce(&History) -> T + Send + 'static,
+) -> Result<T, Unavailable> {
+    let missing = || unreadable("this member keeps no history");
+    let history = shared.history().ok_or_else(missing)?;
+    rebuild(shared, history, move |history| Ok(read(history))).await?.ok_or_else(missing)
+}
+
 pub(crate) async fn view_at(
     shared: &MemberState,
     revision: Revision,

@@ -6,7 +6,7 @@ pub(crate) mod start;
 
 use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
-use crate::history::{Watch, find_change, lines, oldest, view_at, view_at_time};
+use crate::history::{Watch, find_change, lines, oldest, read_history, view_at, view_at_time};
 use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
 use crate::member::start::{Options, StartError};
@@ -256,6 +256,17 @@ impl Member {
     /// If the log cannot be read.
     pub async fn view_at(&self, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
         view_at(&self.shared, revision).await
+    }
+
+    /// Calls `read` on a blocking thread. Only a few such calls run at a time.
+    ///
+    /// # Errors
+    /// If the member keeps no history, or stops.
+    pub async fn read_history<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&store::history::History) -> T + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        read_history(&self.shared, read).await
     }
 
     /// Returns the first change at or after the time `since` that is `wanted`, with the command

@@ -3,7 +3,6 @@
 //! It turns watch events into queued keys, asks for a decision on each key, and submits the
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
-pub mod reconciler;
 mod reviews;
 mod slow_lanes;
 pub mod timings;
@@ -16,6 +15,7 @@ use crate::stop::Stop;
 use apiserver::server::ApiServer;
 use consensus::{Member, Watch};
 use controllers::framework::admission::OpenQuestion;
+use debugger::reconciler::Reconciler;
 use futures::FutureExt;
 use model::answers::Answers;
 use model::command::{Command, CommandId, Outcome};
@@ -24,7 +24,6 @@ use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
-use reconciler::Reconciler;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
 use std::any::Any;

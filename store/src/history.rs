@@ -1,6 +1,8 @@
 //! Reads the past: the view at any retained revision or time, and the events after it. It replays
 //! the log from the nearest cached state or base snapshot. The cache is bounded.
 mod bases;
+mod changes;
+pub mod query;
 
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
 use crate::limits::{

@@ -13,10 +13,12 @@ use crate::state::ServerState;
 use crate::state::consistency;
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
+use api::history::GROUP;
 use api::kinds::core::secret::WITHHELD;
 use api::rbac::rule::Rule;
 use api::status::Status;
 use api::user::UserInfo;
+use debugger::past::ReadAccess;
 use hyper::Method;
 use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
@@ -25,7 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 
-const GROUP: &str = "history.rutter.dev";
 const MOMENTS: &str = "moments";
 const SECRETS: &str = "secrets";
 /// The API groups of access, token and user reviews.
@@ -271,6 +272,44 @@ pub async fn watch_bounds(
     let namespace =
         view.get("namespaces", "", attributes.namespace).filter(|_| everywhere.is_err());
     Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
+}
+
+/// What a user may learn from the debugger: the objects that they may read today, in the namespaces
+/// whose past they may read.
+pub struct CallerAccess {
+    state: Arc<ServerState>,
+    user: UserInfo,
+    present: Arc<View>,
+}
+
+impl CallerAccess {
+    #[must_use]
+    pub fn new(request: &ResourceRequest, present: Arc<View>) -> Self {
+        Self { state: request.state.clone(), user: request.user.clone(), present }
+    }
+
+    fn allows(&self, attributes: &AuthorizationAttributes<'_>) -> bool {
+        authorization::authorize_at(&self.state, &self.present, &self.user, attributes).is_ok()
+    }
+}
+
+impl ReadAccess for CallerAccess {
+    fn may_read(&self, object: &Object) -> bool {
+        let key = &object.key;
+        let (resource, group) = key.resource.split_once('.').unwrap_or((&key.resource, ""));
+        let own = if &*key.resource == "namespaces" { &key.name } else { &key.namespace };
+        // Rights in a namespace do not extend to an earlier one of the same name.
+        let created = self.present.get("namespaces", "", own).map(|namespace| namespace.created);
+        let is_earlier = created.is_none_or(|created| object.created < created);
+        let namespace = if is_earlier { "" } else { &**own };
+        let get =
+            AuthorizationAttributes { group, resource, name: &key.name, ..moments(namespace) };
+        self.allows(&moments(namespace)) && self.allows(&get)
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        self.state.config.keys.open(object).ok()
+    }
 }
 
 /// Opens the Secrets of a response, and removes the values of old ones.

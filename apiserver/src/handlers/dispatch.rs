@@ -1,6 +1,6 @@
 //! Chooses the handler of a resource request by its verb and subresource.
 use crate::handlers::{
-    binding, component_status, eviction, resource_metrics, reviews, scale, token,
+    binding, component_status, eviction, history, resource_metrics, reviews, scale, token,
 };
 use crate::http::request::Response;
 use crate::read::{get, list, watch};
@@ -30,6 +30,9 @@ async fn main_resource(request: ResourceRequest, verb: &str) -> Result<Response,
     }
     if resource_metrics::serves(&request.kind) {
         return Box::pin(resource_metrics::serve(&request, verb)).await;
+    }
+    if &*request.kind.group == api::history::GROUP {
+        return Box::pin(history::serve(&request, verb)).await;
     }
     if !request.kind.stored() {
         return match (verb, &*request.kind.kind) {

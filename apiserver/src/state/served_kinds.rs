@@ -86,6 +86,10 @@ impl ServedKinds {
             kinds.retain(|kind| &*kind.group != api::usage::GROUP);
             kinds.extend(USAGE.iter().cloned());
         }
+        static HISTORY: LazyLock<Vec<Arc<Kind>>> =
+            LazyLock::new(|| api::history::kinds().into_iter().map(Arc::new).collect());
+        kinds.retain(|kind| &*kind.group != api::history::GROUP);
+        kinds.extend(HISTORY.iter().cloned());
         Self {
             kinds: Arc::new(KindRegistry::new(kinds)),
             parts: parts.map(|parts| parts.revision),

@@ -1,10 +1,10 @@
 //! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler
 //! makes its decision again, on the view that the bind had read or on the newest view.
-use crate::controller_manager::reconciler::SCHEDULER_ACTOR;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
 use api::status::Status;
 use api::typed::core_v1::{Event, Pod};
 use consensus::{Member, Unavailable};
+use debugger::reconciler::SCHEDULER_ACTOR;
 use model::command::Command;
 use model::note::Note;
 use model::object::key::Key;

@@ -7,7 +7,7 @@
 //! Entries without writes advance the time but not the revision, so the check then tries each view
 //! of that revision.
 use crate::evidence::Evidence;
-use control::controller_manager::reconciler::Reconciler;
+use debugger::reconciler::Reconciler;
 use model::answers::Answers;
 use model::command::{Change, Command, Write};
 use model::object::key::Key;

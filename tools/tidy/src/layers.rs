@@ -18,17 +18,21 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("consensus", "model rt store link"),
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
+    ("debugger", "model api store scheduler controllers"),
     ("node", "model api rt https link"),
     ("node/ingress", "model api rt https"),
     ("node/linux", "model api rt https link node"),
-    ("apiserver", "model cel api rt https store consensus"),
-    ("control", "model api rt https store link consensus apiserver scheduler controllers"),
+    ("apiserver", "model cel api rt https store consensus debugger"),
+    ("control", "model api rt https store link consensus apiserver scheduler controllers debugger"),
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers",
+         controllers debugger",
     ),
-    ("cli", "model api rt https store link control node node-ingress node-linux simulation"),
+    (
+        "cli",
+        "model api rt https store link debugger control node node-ingress node-linux simulation",
+    ),
 ];
 
 /// Libraries without I/O that every pure crate may use.
@@ -36,7 +40,7 @@ const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thise
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
-const PURE_CRATES: [(&str, &[&str]); 6] = [
+const PURE_CRATES: [(&str, &[&str]); 7] = [
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
     ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata"]),
     (
@@ -73,6 +77,7 @@ const PURE_CRATES: [(&str, &[&str]); 6] = [
     ),
     ("scheduler", &["serde", "serde_json", "blake3"]),
     ("controllers", &["serde", "serde_json", "blake3", "thiserror"]),
+    ("debugger", &["serde", "serde_json"]),
 ];
 
 /// Each library that does I/O, and the one crate that imports it.

@@ -1,5 +1,5 @@
 //! One interface for the controllers, which have no state, and the scheduler, whose cache is owned
-//! here.
+//! here. The leader and the debugger make their decisions through it.
 use controllers::framework::admission::{Admission, OpenQuestion};
 use controllers::framework::controller::Controller;
 use controllers::framework::quota;
@@ -11,7 +11,7 @@ use store::context::Context;
 use store::view::View;
 
 /// The actor of the scheduler's commands. A stock kube-scheduler has the same user name.
-pub(crate) const SCHEDULER_ACTOR: &str = "system:kube-scheduler";
+pub const SCHEDULER_ACTOR: &str = "system:kube-scheduler";
 
 /// A controller, or the scheduler with its cache.
 #[derive(Clone, Debug)]
@@ -45,7 +45,8 @@ impl Reconciler {
 
     /// Like `decide`, and returns the questions of the commands that are left out. No webhook or
     /// policy sees the scheduler's commands.
-    pub(super) fn decide_with(
+    #[must_use]
+    pub fn decide_with(
         &mut self,
         admission: &Admission,
         context: Context<'_>,
@@ -59,26 +60,30 @@ impl Reconciler {
         }
     }
 
-    pub(super) fn is_scheduler(&self) -> bool {
+    #[must_use]
+    pub fn is_scheduler(&self) -> bool {
         matches!(self, Self::Scheduler(_))
     }
 
     /// The value of `Command::actor` in the log.
-    pub(super) fn actor(&self) -> Box<str> {
+    #[must_use]
+    pub fn actor(&self) -> Box<str> {
         match self {
             Self::Controller(controller) => format!("system:controller:{}", controller.name).into(),
             Self::Scheduler(_) => SCHEDULER_ACTOR.into(),
         }
     }
 
-    pub(super) fn affected_keys(&self, event: &WatchEvent, view: &View) -> Vec<Key> {
+    #[must_use]
+    pub fn affected_keys(&self, event: &WatchEvent, view: &View) -> Vec<Key> {
         match self {
             Self::Controller(controller) => (controller.keys)(event, view),
             Self::Scheduler(_) => scheduler::keys(event),
         }
     }
 
-    pub(super) fn all_keys(&self, view: &View) -> Vec<Key> {
+    #[must_use]
+    pub fn all_keys(&self, view: &View) -> Vec<Key> {
         match self {
             Self::Controller(controller) => (controller.all)(view),
             Self::Scheduler(_) => vec![scheduler::key()],

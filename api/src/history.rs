@@ -1,0 +1,48 @@
+//! The kinds of `history.rutter.dev/v1`, through which clients ask the debugger. None is stored,
+//! and none can be watched or deleted, so that backup tools and the deletion of a namespace skip
+//! them.
+use crate::kind::Kind;
+use crate::kinds::custom::from_crd;
+use serde_json::{Value, json};
+
+/// The API group of the debugger.
+pub const GROUP: &str = "history.rutter.dev";
+/// The `apiVersion` of its objects.
+pub const API_VERSION: &str = "history.rutter.dev/v1";
+
+/// Describes one namespaced kind of the group.
+pub struct HistoryKind {
+    pub kind: &'static str,
+    pub plural: &'static str,
+    pub verbs: &'static [&'static str],
+    /// The `openAPIV3Schema`, which `kubectl explain` shows.
+    pub schema: fn() -> Value,
+    /// The name and the JSONPath of each column.
+    pub columns: &'static [(&'static str, &'static str)],
+}
+
+const KINDS: &[HistoryKind] = &[];
+
+/// Returns the kinds of the group. They are defined like custom kinds, because they have no
+/// protobuf encoding.
+#[must_use]
+pub fn kinds() -> Vec<Kind> {
+    KINDS.iter().flat_map(HistoryKind::define).collect()
+}
+
+impl HistoryKind {
+    fn define(&self) -> Option<Kind> {
+        let column = |(name, path)| json!({"name": name, "type": "string", "jsonPath": path});
+        let columns: Vec<Value> = self.columns.iter().copied().map(column).collect();
+        let version = json!({
+            "name": "v1", "served": true, "additionalPrinterColumns": columns,
+            "schema": {"openAPIV3Schema": (self.schema)()},
+        });
+        let definition = json!({"spec": {
+            "group": GROUP, "scope": "Namespaced", "versions": [version],
+            "names": {"kind": self.kind, "plural": self.plural},
+        }});
+        let kind = from_crd(&definition).pop()?;
+        Some(Kind { verbs: self.verbs.iter().copied().map(Into::into).collect(), ..kind })
+    }
+}

@@ -1,0 +1,17 @@
+//! Serves `history.rutter.dev/v1`. The crate debugger makes the answers.
+pub mod reading;
+
+use crate::http::request::Response;
+use crate::request::resource::{ResourceRequest, not_allowed};
+use api::status::Status;
+
+/// # Errors
+/// 405 for a verb that the kind lacks, or the handler's error.
+pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
+    if !request.kind.has(verb) {
+        return Err(not_allowed());
+    }
+    match &*request.kind.plural {
+        _ => Err(not_allowed()),
+    }
+}

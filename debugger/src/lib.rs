@@ -1,0 +1,6 @@
+//! Answers questions about the log: what changed, why, how to take it back, and what would happen.
+//!
+//! This crate is pure. Each answer is a function of a [`past::Past`]. It writes nothing: the API
+//! server sends the objects that it plans through the usual write path.
+pub mod past;
+pub mod reconciler;

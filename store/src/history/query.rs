@@ -1,0 +1,160 @@
+//! The questions that a history answers about changes, and its answers.
+use model::command::Command;
+use model::object::key::Key;
+use model::revision::Revision;
+use model::watch_event::{EventType, WatchEvent};
+use std::sync::Arc;
+
+/// The beginnings of the user names of Rutter's controllers, scheduler, nodes and members.
+const COMPONENTS: [&str; 5] = [
+    "system:controller:",
+    "system:kube-scheduler",
+    "system:node:",
+    "system:rutter:",
+    "system:apiserver",
+];
+
+/// A set of objects. `None` matches all values, so the default is the whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Scope {
+    /// As `Key::resource`.
+    pub resource: Option<Arc<str>>,
+    /// Empty for cluster-scoped objects.
+    pub namespace: Option<Arc<str>>,
+    /// As `Key::name`.
+    pub name: Option<Arc<str>>,
+}
+
+impl Scope {
+    /// All objects that ever had this key.
+    #[must_use]
+    pub fn object(key: &Key) -> Self {
+        let Key { resource, namespace, name } = key.clone();
+        Self { resource: Some(resource), namespace: Some(namespace), name: Some(name) }
+    }
+
+    /// The objects of one resource, in all namespaces or one.
+    #[must_use]
+    pub fn resource(resource: &str, namespace: Option<&str>) -> Self {
+        Self { resource: Some(resource.into()), namespace: namespace.map(Into::into), name: None }
+    }
+
+    /// All objects in one namespace, without the Namespace itself.
+    #[must_use]
+    pub fn namespace(namespace: &str) -> Self {
+        Self { namespace: Some(namespace.into()), ..Self::default() }
+    }
+
+    /// Whether each part that the scope names equals that of `key`.
+    #[must_use]
+    pub fn contains(&self, key: &Key) -> bool {
+        let allows = |wanted: &Option<Arc<str>>, part| wanted.as_ref().is_none_or(|w| w == part);
+        allows(&self.resource, &key.resource)
+            && allows(&self.namespace, &key.namespace)
+            && allows(&self.name, &key.name)
+    }
+}
+
+/// Whose changes a query selects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Authors {
+    /// Everybody's.
+    All,
+    /// Those for which `CommandHeader::is_of_client` is true.
+    Clients,
+    /// Those of one user name.
+    User(Box<str>),
+}
+
+/// Selects changes. For the next page, lower `through`.
+#[derive(Clone, Debug)]
+pub struct ChangeQuery {
+    /// The changed objects.
+    pub scope: Scope,
+    /// Only later revisions match. History that is no longer retained is left out.
+    pub after: Revision,
+    /// The last revision that matches.
+    pub through: Revision,
+    /// The users who made the changes.
+    pub authors: Authors,
+    /// Whether only removals from the state match.
+    pub only_deletions: bool,
+    /// How many of the newest matches are returned.
+    pub limit: usize,
+}
+
+impl ChangeQuery {
+    /// Selects the newest `limit` changes in `scope`.
+    #[must_use]
+    pub fn newest(scope: Scope, limit: usize) -> Self {
+        let (after, through) = (Revision(0), Revision(u64::MAX));
+        Self { scope, after, through, authors: Authors::All, only_deletions: false, limit }
+    }
+
+    /// Selects all changes of the revisions `first ..= last`.
+    #[must_use]
+    pub fn revisions(first: Revision, last: Revision) -> Self {
+        let after = Revision(first.0.saturating_sub(1));
+        Self { after, through: last, ..Self::newest(Scope::default(), usize::MAX) }
+    }
+
+    /// Tests everything but the limit.
+    #[must_use]
+    pub fn matches(&self, event: &WatchEvent, command: &CommandHeader) -> bool {
+        let has_author = match &self.authors {
+            Authors::All => true,
+            Authors::Clients => command.is_of_client(),
+            Authors::User(user) => command.actor == *user,
+        };
+        has_author
+            && (self.after < event.revision && event.revision <= self.through)
+            && (!self.only_deletions || event.event_type == EventType::Deleted)
+            && self.scope.contains(&event.object.key)
+    }
+}
+
+/// One revision, and the command that made it.
+#[derive(Clone, Debug)]
+pub struct RecordedChange {
+    /// The object before and after the change.
+    pub event: Arc<WatchEvent>,
+    /// Shared by the changes of one command.
+    pub command: Arc<CommandHeader>,
+}
+
+/// An applied command without its writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommandHeader {
+    /// As `Command::actor`.
+    pub actor: Box<str>,
+    /// As `Command::agent`.
+    pub agent: Box<str>,
+    /// As `Command::cause`.
+    pub cause: Revision,
+    /// As `Command::read`.
+    pub read: Revision,
+    /// As `Command::read_index`.
+    pub read_index: u64,
+    /// As `Command::note`.
+    pub note: Box<str>,
+    /// The first revision that the command made.
+    pub first: Revision,
+    /// The last one.
+    pub last: Revision,
+}
+
+impl CommandHeader {
+    /// Describes `command`, which made the revisions `first ..= last`.
+    #[must_use]
+    pub fn new(command: Command, first: Revision, last: Revision) -> Self {
+        let Command { actor, agent, cause, read, read_index, note, .. } = command;
+        Self { actor, agent, cause, read, read_index, note, first, last }
+    }
+
+    /// Whether a person or a program outside Rutter made the command, and not a built-in
+    /// controller, the scheduler, a node or a member.
+    #[must_use]
+    pub fn is_of_client(&self) -> bool {
+        !COMPONENTS.iter().any(|prefix| self.actor.starts_with(prefix))
+    }
+}
