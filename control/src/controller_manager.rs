@@ -15,6 +15,7 @@ use crate::stop::Stop;
 use apiserver::server::ApiServer;
 use consensus::{Member, Watch};
 use controllers::framework::admission::OpenQuestion;
+pub use debugger::reconciler::MEMBER_ACTOR;
 use debugger::reconciler::Reconciler;
 use futures::FutureExt;
 use model::answers::Answers;
@@ -38,9 +39,6 @@ use timings::SchedulerTimings;
 use tokio::sync::mpsc;
 use tracing::Instrument as _;
 use work_queue::{ControllerKey, QueueMetrics, SubmitResult, WorkQueue};
-
-/// The actor of the member's own commands: ticks, node liveness and tokens.
-pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
 /// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions
 /// are timed. `api` passes the controllers' writes through admission webhooks and policies.

@@ -13,6 +13,9 @@ use store::view::View;
 /// The actor of the scheduler's commands. A stock kube-scheduler has the same user name.
 pub const SCHEDULER_ACTOR: &str = "system:kube-scheduler";
 
+/// The actor of the member's own commands: ticks, node liveness and tokens.
+pub const MEMBER_ACTOR: &str = "system:rutter:control";
+
 /// A controller, or the scheduler with its cache.
 #[derive(Clone, Debug)]
 pub enum Reconciler {

@@ -89,6 +89,13 @@ impl Outcomes {
     }
 }
 
+impl From<View> for State {
+    /// The state has no outcomes, so it would apply a retried command of the log again.
+    fn from(view: View) -> Self {
+        Self { view, outcomes: Outcomes::default() }
+    }
+}
+
 impl State {
     /// Returns the current view, in O(1).
     #[must_use]

@@ -1,0 +1,115 @@
+//! The writes that the API server would make for a client of a `TestCluster`.
+use crate::forecast::model::Model;
+use api::admission::request::{AdmissionRequest, Operation};
+use api::kind::Kind;
+use api::kinds;
+use api::server_side_apply::schema_path::SchemaPath;
+use api::server_side_apply::{FieldManager, record_update};
+use api::typed::AnyObject;
+use api::unstructured::{bump_generation, set, unset};
+use api::user::UserInfo;
+use controllers::framework::writes::{create, remove, replace};
+use model::command::Write;
+use model::object::Object;
+use model::revision::Millis;
+use serde_json::Value;
+use std::sync::Arc;
+use store::view::View;
+
+/// Creates or replaces `new`. The author is a user and a program.
+pub(super) fn put(model: &Model, kind: &Kind, author: (&str, &str), mut new: Value) -> Vec<Write> {
+    let (view, strategy) = (model.view(), kinds::strategy(kind));
+    let metadata = AnyObject::new(&new).metadata();
+    let (namespace, name) = (metadata.namespace().to_owned(), metadata.name().to_owned());
+    let stored = view.get(&kind.resource, &namespace, &name);
+    let old = stored.map(|stored| stored.value());
+    let request = AdmissionRequest {
+        operation: if old.is_some() { Operation::Update } else { Operation::Create },
+        kind,
+        subresource: "",
+        namespace: &namespace,
+        name: &name,
+        user: &UserInfo::new(author.0, &[]),
+        from_loopback: false,
+        now: model.now(),
+        dry_run: false,
+        old: old.as_ref(),
+        cluster: view,
+        may: &|_| true,
+    };
+
+    keep_server_fields(kind, old.as_ref(), &mut new);
+    (strategy.reset_fields)(&request, &mut new);
+    kinds::default(kind, &mut new);
+    api::admission::admit(&api::admission::SHARED, &request, &mut new).expect("it is admitted");
+    (strategy.prepare)(&request, &mut new).expect("it is prepared");
+    if strategy.generation && old.as_ref().is_none_or(|old| old["spec"] != new["spec"]) {
+        bump_generation(&mut new);
+    }
+    let manager = FieldManager {
+        name: author.1.split('/').next().unwrap_or_default(),
+        api_version: &kind.api_version(),
+        subresource: "",
+        time: &model.now().rfc3339(),
+        force: false,
+    };
+    record_update(SchemaPath::of(kind), old.as_ref(), &mut new, manager);
+    let allocate = |allocate: kinds::strategy::Allocate| allocate(&request, &mut new, || 1_000);
+    let allocations = strategy.allocate.map(allocate).transpose().expect("an address is free");
+
+    let is_removed = AnyObject::new(&new).metadata().finalizers().is_empty()
+        && new["metadata"]["deletionGracePeriodSeconds"] == 0
+        && !(strategy.delete.is_blocked)(&new);
+    let mut writes = Vec::new();
+    let mut created: Vec<_> =
+        allocations.into_iter().flatten().map(|one| (one.key, one.object)).collect();
+    match stored {
+        Some(stored) if is_removed => return removal(view, stored),
+        Some(stored) => writes.extend(replace(stored, &new).expect("it is not too large")),
+        None => {
+            writes.push(create(&kind.resource, &new).expect("it is not too large"));
+            created.extend((strategy.initial_objects)(view, &name));
+        }
+    }
+    for (key, object) in created {
+        writes.push(create(&key.resource, &object).expect("it is not too large"));
+    }
+    writes
+}
+
+pub(super) fn delete(view: &View, object: &Arc<Object>, now: Millis) -> Vec<Write> {
+    let strategy = &kinds::strategy_of(&object.key.resource).delete;
+    let mut value = object.value();
+    if !kinds::deletion::mark_deleted(object, &mut value, now) {
+        if !(strategy.is_blocked)(&value) {
+            return removal(view, object);
+        }
+        set(&mut value, &["metadata", "deletionTimestamp"], now.rfc3339());
+        set(&mut value, &["metadata", "deletionGracePeriodSeconds"], 0);
+    }
+    (strategy.mark_terminating)(&mut value, now);
+    replace(object, &value).expect("it is not too large").into_iter().collect()
+}
+
+/// Removes an object and its allocations.
+fn removal(view: &View, object: &Arc<Object>) -> Vec<Write> {
+    let allocated = (kinds::strategy_of(&object.key.resource).allocated_keys)(&object.value());
+    let allocated = allocated.iter().filter_map(|key| view.get_key(key));
+    std::iter::once(object).chain(allocated).map(|object| remove(object)).collect()
+}
+
+fn keep_server_fields(kind: &Kind, old: Option<&Value>, new: &mut Value) {
+    let metadata = ["uid", "creationTimestamp", "resourceVersion", "generation", "managedFields"];
+    let deletion = ["deletionTimestamp", "deletionGracePeriodSeconds"];
+    for field in metadata.into_iter().chain(deletion) {
+        match old.and_then(|old| old["metadata"].get(field)) {
+            Some(kept) => set(new, &["metadata", field], kept.clone()),
+            None => unset(new, &["metadata", field]),
+        }
+    }
+    if let Some(status) = old.and_then(|old| old.get("status"))
+        && kind.subresource("status").is_some()
+    {
+        new["status"] = status.clone();
+    }
+}
