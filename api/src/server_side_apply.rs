@@ -4,6 +4,8 @@
 //! An applier sends all fields that it wants. A field that it stops sending is removed, unless
 //! another manager owns it. Changing another manager's field needs `force`. The rules are those of
 //! `structured-merge-diff` v6.
+pub mod difference;
+pub mod field_path;
 pub mod field_set;
 mod last_applied;
 mod list_order;

@@ -73,6 +73,11 @@ fn bad(path: &Path, error: &str) -> Failure {
 }
 
 fn current(path: &Path) -> Result<CurrentContext, Failure> {
+    select(path, None)
+}
+
+/// Reads the context `chosen`, or else the current one.
+fn select(path: &Path, chosen: Option<&str>) -> Result<CurrentContext, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         let next = match error.kind() {
             std::io::ErrorKind::PermissionDenied => {
@@ -92,9 +97,15 @@ fn current(path: &Path) -> Result<CurrentContext, Failure> {
             .and_then(|entry| entry.get(part))
             .cloned()
     };
-    let name = file.get("current-context").cloned().unwrap_or_default();
-    let context = named("contexts", &name, "context")
-        .ok_or_else(|| bad(path, "it has no current context"))?;
+    let name = chosen.map(Value::from).or_else(|| file.get("current-context").cloned());
+    let name = name.unwrap_or_default();
+    let context = named("contexts", &name, "context").ok_or_else(|| match chosen {
+        Some(chosen) => Failure::new(
+            format!("{} has no context {chosen:?}", path.display()),
+            "`kubectl config get-contexts` lists the contexts",
+        ),
+        None => bad(path, "it has no current context"),
+    })?;
     let part = |list: &str, member: &str| {
         context.get(member).and_then(|name| named(list, name, member)).unwrap_or_default()
     };
@@ -111,7 +122,12 @@ pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
 /// Reads the current context of a file that the user has chosen, and gets its credentials as
 /// client-go does: `tokenFile` replaces `token`, and `exec` runs if there is no other credential.
 pub(crate) fn log_in(path: &Path) -> Result<Kubeconfig, Failure> {
-    let current = current(path)?;
+    log_in_to(path, None)
+}
+
+/// As `log_in`, for the named context if there is one.
+pub(crate) fn log_in_to(path: &Path, context: Option<&str>) -> Result<Kubeconfig, Failure> {
+    let current = select(path, context)?;
     let (mut config, user) = (parse(path, &current)?, &current.user);
     if let Some(file) = text(user, "tokenFile") {
         let token = read_file(path, "tokenFile", &current.folder.join(file))?;

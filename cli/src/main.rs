@@ -11,6 +11,7 @@ mod escape;
 mod failure;
 mod flags;
 mod kubeconfig;
+mod local_time;
 mod operator;
 mod output;
 

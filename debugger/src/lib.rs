@@ -2,7 +2,13 @@
 //!
 //! This crate is pure. Each answer is a function of a [`past::Past`]. It writes nothing: the API
 //! server sends the objects that it plans through the usual write path.
+pub mod describe;
 pub mod forecast;
+pub mod limits;
+pub mod moment;
+pub mod operation;
 pub mod past;
 pub mod reconciler;
+pub mod reference;
+pub mod scan;
 pub mod testing;

@@ -2,17 +2,35 @@
 use crate::client::{ApiClient, Connection};
 use crate::failure::Failure;
 use crate::flags::cluster::ClusterFlags;
-use crate::kubeconfig;
+use crate::{kubeconfig, local_time};
 use api::history::API_VERSION;
 use api::validation::names;
+use hyper::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScopeFlags {
     /// The namespace. Default: that of the kubeconfig's context.
     #[arg(short, long, value_parser = valid_name)]
     pub(crate) namespace: Option<String>,
+    /// The context of the kubeconfig. Default: the current one.
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) context: Option<String>,
     #[command(flatten)]
     pub(crate) cluster: ClusterFlags,
+}
+
+/// The flags of a command that reads many objects.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SelectionFlags {
+    /// All namespaces, and the objects that have none.
+    #[arg(short = 'A', long)]
+    pub(crate) all_namespaces: bool,
+    /// Only objects with these labels: app=web,tier!=db.
+    #[arg(short = 'l', long)]
+    pub(crate) selector: Option<String>,
 }
 
 /// A connection to the API server that answers a command.
@@ -23,18 +41,77 @@ pub(crate) struct ScopedConnection {
 
 impl ScopeFlags {
     pub(crate) async fn connect(&self) -> Result<ScopedConnection, Failure> {
-        let config = kubeconfig::log_in(&self.cluster.path()?)?;
+        let config = kubeconfig::log_in_to(&self.kubeconfig()?, self.context.as_deref())?;
         let connection = ApiClient::new(&config)?.connect().await?;
         let namespace = self.namespace.clone().unwrap_or(config.namespace);
         Ok(ScopedConnection { connection, namespace })
     }
+
+    /// A context is one of kubectl's, unless a flag names another file.
+    fn kubeconfig(&self) -> Result<PathBuf, Failure> {
+        if self.context.is_some()
+            && self.cluster.kubeconfig.is_none()
+            && let Some(path) =
+                kubeconfig::path_from_environment().or_else(kubeconfig::path_in_home)
+        {
+            return Ok(path);
+        }
+        self.cluster.path()
+    }
 }
 
 impl ScopedConnection {
+    /// Creates an object of `history.rutter.dev` in the namespace, and returns the answer.
+    pub(crate) async fn create<T: DeserializeOwned>(
+        &mut self,
+        plural: &str,
+        object: &Value,
+    ) -> Result<T, Failure> {
+        self.call(Method::POST, &self.path(plural), Some(object)).await
+    }
+
+    /// Sends a request to the debugger. Its errors end with the next step, after a semicolon.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, Failure> {
+        let body = body.map(|body| body.to_string().into());
+        let (status, bytes) = self.connection.call(method, path, body).await?;
+        if status >= 300 {
+            return Err(refusal(status, &bytes));
+        }
+        serde_json::from_slice(&bytes).map_err(|error| {
+            Failure::new(
+                format!("the server's answer cannot be read: {error}"),
+                "use the version of rutter that the cluster runs",
+            )
+        })
+    }
+
     /// Returns the path of a resource of `history.rutter.dev` in the namespace.
     pub(crate) fn path(&self, plural: &str) -> String {
         format!("/apis/{API_VERSION}/namespaces/{}/{plural}", self.namespace)
     }
+}
+
+/// Converts a `Status` of the debugger.
+pub(crate) fn refusal(status: u16, body: &[u8]) -> Failure {
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    let message = response["message"].as_str().map(local_time::localize);
+    let message = message.unwrap_or_else(|| format!("HTTP status {status}"));
+    if let Some((what, next)) = message.rsplit_once("; ") {
+        return Failure::new(what, next);
+    }
+    let next = match status {
+        401 | 403 => "ask an administrator for this permission, or use another kubeconfig",
+        404 => "check that the cluster runs this version of Rutter",
+        410 => "give a later moment",
+        429 | 500.. => "try again in a moment, or see `rutter status`",
+        _ => "check the arguments; see `rutter help`",
+    };
+    Failure::new(message, next)
 }
 
 fn valid_name(name: &str) -> Result<String, String> {
