@@ -6,7 +6,7 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::sync::Arc;
 use store::history::History;
-use store::history::query::{ChangeQuery, RecordedChange, Scope};
+use store::history::query::{ChangeQuery, MinuteCounts, Page, Point, RecordedChange, Scope};
 use store::log::error::LogError;
 use store::log_replay::HistoryError;
 use store::view::View;
@@ -35,13 +35,74 @@ pub struct Past<'a> {
 }
 
 impl Past<'_> {
-    /// Returns the matching changes up to `present`, newest first.
+    /// Returns the matching changes up to `present`, newest first. Only the query bounds the work
+    /// and the memory, so use `search` if a client chooses the query.
     ///
     /// # Errors
     /// 503 if the log cannot be read.
     pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, Status> {
         let through = query.through.min(self.present.revision());
         self.history.changes(&ChangeQuery { through, ..query.clone() }).map_err(unreadable)
+    }
+
+    /// Like `changes`, but `wanted` selects before the limit applies, and the page ends early after
+    /// a bounded amount of work or memory. `wanted` sees the changes in no particular order.
+    ///
+    /// # Errors
+    /// 503 if the log cannot be read.
+    pub fn search(
+        &self,
+        query: &ChangeQuery,
+        wanted: &dyn Fn(&RecordedChange) -> bool,
+    ) -> Result<Page<RecordedChange>, Status> {
+        let through = query.through.min(self.present.revision());
+        self.history.search(&ChangeQuery { through, ..query.clone() }, wanted).map_err(unreadable)
+    }
+
+    /// Counts the changes of the revisions after `after` up to `through`, in one namespace or all.
+    ///
+    /// # Errors
+    /// 503 if the log cannot be read.
+    pub fn counts_by_minute(
+        &self,
+        namespace: Option<&str>,
+        after: Revision,
+        through: Revision,
+    ) -> Result<Page<MinuteCounts>, Status> {
+        let through = through.min(self.present.revision());
+        self.history.counts_by_minute(namespace, after, through).map_err(unreadable)
+    }
+
+    /// Returns the revision that was the newest at `time`.
+    ///
+    /// # Errors
+    /// 410 if the time is no longer retained; 503 if the log cannot be read.
+    pub fn revision_at_time(&self, time: Millis) -> Result<Revision, Status> {
+        if time >= self.present.time() {
+            return Ok(self.present.revision());
+        }
+        let revision = self.history.revision_at_time(time).map_err(unreadable)?;
+        Ok(revision.min(self.present.revision()))
+    }
+
+    /// Like `view_at`, after the log entry `index`. With a command's `read_index` it is the view of
+    /// that decision, including its time.
+    ///
+    /// # Errors
+    /// As `view_at`.
+    pub fn view_at_index(&self, index: u64, scopes: &[Scope]) -> Result<View, Status> {
+        let newest = self.present.index();
+        if index == newest {
+            return Ok(self.present.clone());
+        }
+        let missing = || {
+            Status::bad_request(format!("there is no log entry {index}; the newest is {newest}"))
+        };
+        if index > newest {
+            return Err(missing());
+        }
+        let view = self.history.scoped_view(Point::Index(index), scopes);
+        view.map_err(unreadable)?.ok_or_else(missing)
     }
 
     /// Returns the object as it was at `revision`, if it existed.
@@ -68,7 +129,8 @@ impl Past<'_> {
         if revision > newest {
             return Err(missing());
         }
-        self.history.scoped_view_at(revision, scopes).map_err(unreadable)?.ok_or_else(missing)
+        let view = self.history.scoped_view(Point::Revision(revision), scopes);
+        view.map_err(unreadable)?.ok_or_else(missing)
     }
 }
 

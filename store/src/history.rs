@@ -2,23 +2,24 @@
 //! the log from the nearest cached state or base snapshot. The cache is bounded.
 mod bases;
 mod changes;
+mod counts;
 pub mod query;
+mod views;
+mod walk;
 
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
 use crate::limits::{
     CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
 };
-use crate::log::frame::{Frame, Kind};
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
 use crate::log_replay::{HistoryError, LogReplay};
 use crate::state::State;
-use crate::time_jumps::{self, TimeJumps, range_of};
+use crate::time_jumps;
 use crate::timeline::Timeline;
 use crate::view::View;
 use model::command::{Command, Outcome};
 use model::object::Object;
-use model::record;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use std::collections::VecDeque;
@@ -39,6 +40,8 @@ struct StateCache {
     replaced: usize,
     /// The index of the last applied entry. Later entries may be uncommitted.
     applied: u64,
+    /// The revision after that entry.
+    revision: Revision,
     /// States that were rebuilt for a read, most recently used first.
     rebuilt: VecDeque<State>,
     /// The views after the entries in which the last reads ended, with the entries' events.
@@ -74,6 +77,7 @@ impl History {
     pub fn note(&self, state: &State, events: &[Arc<WatchEvent>]) {
         let mut cache = self.cache();
         cache.applied = state.view.index;
+        cache.revision = state.view.revision;
         cache.timeline.note(state);
         let jumps = state.view.get(model::cluster::RESOURCE, "", time_jumps::NAME);
         cache.time = (state.view.time, jumps.cloned());
@@ -197,88 +201,6 @@ impl History {
         self.first_readable(self.bases().into_iter().rev().filter(|base| base.index <= index))
     }
 
-    /// Returns the view at exactly `revision`, or `None` for a future or skipped revision. Its
-    /// index and time are those of the entry that created the revision, which may have made later
-    /// ones too.
-    ///
-    /// # Errors
-    /// `NotRetained` if the revision is too old.
-    pub fn view_at(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
-        let Some((view, events)) = self.entry_of(revision)? else { return Ok(None) };
-        // A recovery has skipped this revision. The cluster before it may have used it.
-        if events.first().is_some_and(|first| first.revision > revision) {
-            return Ok(None);
-        }
-        let mut state = State { view, ..State::default() };
-        for event in events.iter().rev().take_while(|event| event.revision > revision) {
-            match &event.before {
-                Some(before) => {
-                    let current = state.view.get_key(&before.key).cloned();
-                    state.insert(before.clone(), current.as_ref());
-                }
-                None => state.remove(&event.object),
-            }
-        }
-        state.view.revision = revision;
-        Ok(Some(state.view()))
-    }
-
-    /// Returns the view after the entry that created `revision`, with at least the entry's later
-    /// events.
-    fn entry_of(
-        &self,
-        revision: Revision,
-    ) -> Result<Option<(View, Vec<Arc<WatchEvent>>)>, HistoryError> {
-        let start = self.reader.start();
-        let has_revision = |(view, events): &&(View, Vec<Arc<WatchEvent>>)| {
-            let first = events.first().map_or(view.revision, |event| event.revision);
-            view.index >= start && (first..=view.revision).contains(&revision)
-        };
-        if let Some(found) = self.cache().last_entries.iter().find(has_revision) {
-            return Ok(Some(found.clone()));
-        }
-
-        let mut replay = self.replay_from(&|view| view.revision <= revision)?;
-        let mut events = Vec::new();
-        while replay.state().view.revision < revision {
-            let Some(entry) = replay.step()? else { return Ok(None) };
-            events = entry.events;
-        }
-        self.rebuilt(replay.state());
-
-        let found = (replay.state().view(), events);
-        if found.0.revision > revision {
-            let mut cache = self.cache();
-            cache.last_entries.push_front(found.clone());
-            cache.last_entries.truncate(REBUILT_STATES_MAX);
-        }
-        Ok(Some(found))
-    }
-
-    /// Returns the view after the last entry whose timestamp is not after `time`. The time must be
-    /// in the past, so that no future entry can change the result. If the log's time was set back
-    /// and passed `time` twice, the later pass counts.
-    ///
-    /// # Errors
-    /// `NotRetained` if the time is too old.
-    pub fn view_at_time(&self, time: Millis) -> Result<View, HistoryError> {
-        self.view_in_range(time, Millis(u64::MAX))
-    }
-
-    /// Like `view_at_time`, if the log's time has not passed `until` since its last jump.
-    fn view_in_range(&self, time: Millis, until: Millis) -> Result<View, HistoryError> {
-        let range = TimeJumps::of(self.cache().time.1.as_deref()).range_at(time, until);
-        let mut replay = self.replay_from(&|view| (range_of(view), view.time) <= (range, time))?;
-        while range_of(&replay.state().view) < range && replay.step()?.is_some() {}
-        let is_earlier = |frame: &Frame| frame.time <= time && !record::sets_time(&frame.payload);
-        // Blank and membership entries change no object and may have no timestamp.
-        while replay.peek()?.is_some_and(|frame| frame.kind != Kind::Normal || is_earlier(frame)) {
-            replay.step()?;
-        }
-        self.rebuilt(replay.state());
-        Ok(replay.state().view())
-    }
-
     /// Returns a replay of all events after `revision`, up to the last applied entry.
     ///
     /// # Errors
@@ -311,7 +233,8 @@ impl History {
         // This caches the state, so that reading the view that the command had read does not replay
         // the log again.
         let until = self.cache().time.0;
-        let before = self.view_in_range(Millis(since.0.saturating_sub(1)), until)?;
+        let time = Millis(since.0.saturating_sub(1));
+        let before = self.fold_to_time(self.range_at(time, until), time)?;
         let mut replay = self.replay_from(&|view| view.index <= before.index)?;
         while let Some(entry) = replay.step()? {
             let is_later = |event: &WatchEvent| event.revision > before.revision;

@@ -33,6 +33,14 @@ pub const CACHED_STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Rebuilt states that are cached, because a client usually reads the same old revision several
 /// times.
 pub const REBUILT_STATES_MAX: usize = 4;
+/// The work after which a search of the history ends its page, in bytes that it has read or built.
+pub const SEARCH_WORK_BYTES: u64 = 512 * 1024 * 1024;
+/// The work that counts for one folded revision or one read of the disk, beside its bytes.
+pub const STEP_WORK_BYTES: u64 = 4 * 1024;
+/// Bytes of the objects in one page of changes. A page may always have one change.
+pub const PAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Minutes in one page of counts: a week.
+pub const PAGE_MINUTES_MAX: usize = 7 * 24 * 60;
 /// Minutes for which the timeline knows the newest revision.
 pub const TIMELINE_MINUTES: u64 = 60;
 /// Changed fields that a listing of the log shows for one object.

@@ -1,48 +1,97 @@
 //! Lists the changes of a history.
 use crate::history::History;
-use crate::history::query::{ChangeQuery, CommandHeader, RecordedChange, Scope};
+use crate::history::query::{ChangeQuery, Page, RecordedChange};
+use crate::history::walk::Collector;
+use crate::limits::PAGE_BYTES_MAX;
 use crate::log_replay::HistoryError;
-use crate::view::View;
-use model::command::Outcome;
 use model::revision::Revision;
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 impl History {
-    /// Returns the retained changes that match, newest first. The call blocks.
+    /// Returns the retained changes that match, newest first, without those in damaged parts of the
+    /// log. Only the query bounds the work and the memory. The call blocks.
     ///
     /// # Errors
     /// If the log cannot be read.
     pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, HistoryError> {
-        let mut replay = self.replay_before(query.after.max(self.oldest()).next())?;
-        let mut found = VecDeque::new();
-        while replay.state().view.revision < query.through {
-            let Some(entry) = replay.step()? else { break };
-            let mut events = entry.events.into_iter().peekable();
-            for (command, outcome) in entry.commands.into_iter().zip(entry.outcomes) {
-                let Outcome::Done { first, last, .. } = outcome else { continue };
-                let command = Arc::new(CommandHeader::new(command, first, last));
-                while let Some(event) = events.next_if(|one| (first..=last).contains(&one.revision))
-                {
-                    if query.matches(&event, &command) {
-                        found.push_front(RecordedChange { event, command: command.clone() });
-                        found.truncate(query.limit);
-                    }
-                }
-            }
+        let mut rest = query.clone();
+        let mut changes = Vec::new();
+        while rest.limit > 0 {
+            let page = self.search(&rest, &|_| true)?;
+            rest.limit -= page.items.len();
+            changes.extend(page.items);
+            let Some(unexamined) = page.unexamined else { break };
+            rest.through = unexamined;
         }
-        Ok(found.into())
+        Ok(changes)
     }
 
-    /// Like `view_at`, but the view is exact only for the objects in `scopes`.
+    /// Like `changes`, but `wanted` selects before the limit applies, and the page ends early after
+    /// a bounded amount of work or memory. `wanted` sees the changes in no particular order.
     ///
     /// # Errors
-    /// `NotRetained` if the revision is too old.
-    pub fn scoped_view_at(
+    /// If the log cannot be read.
+    pub fn search(
         &self,
-        revision: Revision,
-        _scopes: &[Scope],
-    ) -> Result<Option<View>, HistoryError> {
-        self.view_at(revision)
+        query: &ChangeQuery,
+        wanted: &dyn Fn(&RecordedChange) -> bool,
+    ) -> Result<Page<RecordedChange>, HistoryError> {
+        let (found, window) = Default::default();
+        let matches = Matches { query, wanted, found, window, bytes: 0, dropped: None };
+        self.walk(query.after, query.through, matches)
     }
+}
+
+struct Matches<'a> {
+    query: &'a ChangeQuery,
+    wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    /// Newest first.
+    found: Vec<RecordedChange>,
+    /// The newest matches of the current window, newest first.
+    window: VecDeque<RecordedChange>,
+    /// The bytes of the objects in both lists.
+    bytes: usize,
+    dropped: Option<Revision>,
+}
+
+impl Matches<'_> {
+    fn is_overfull(&self) -> bool {
+        let count = self.found.len() + self.window.len();
+        count > self.query.limit || (count > 1 && self.bytes > PAGE_BYTES_MAX)
+    }
+}
+
+impl Collector for Matches<'_> {
+    type Item = RecordedChange;
+
+    fn visit(&mut self, change: RecordedChange) {
+        if !self.query.matches(&change.event, &change.command) || !(self.wanted)(&change) {
+            return;
+        }
+        self.bytes += bytes_of(&change);
+        self.window.push_front(change);
+        while self.is_overfull()
+            && let Some(oldest) = self.window.pop_back()
+        {
+            self.bytes -= bytes_of(&oldest);
+            self.dropped = Some(oldest.event.revision);
+        }
+    }
+
+    fn end_window(&mut self) -> Option<Revision> {
+        self.found.extend(self.window.drain(..));
+        self.dropped
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() >= self.query.limit
+    }
+
+    fn into_items(self) -> Vec<RecordedChange> {
+        self.found
+    }
+}
+
+fn bytes_of(RecordedChange { event, .. }: &RecordedChange) -> usize {
+    event.object.bytes.len() + event.before.as_ref().map_or(0, |before| before.bytes.len())
 }

@@ -1,7 +1,7 @@
 //! The questions that a history answers about changes, and its answers.
 use model::command::Command;
 use model::object::key::Key;
-use model::revision::Revision;
+use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 
@@ -13,6 +13,17 @@ const COMPONENTS: [&str; 5] = [
     "system:rutter:",
     "system:apiserver",
 ];
+
+/// Names one view of the past.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Point {
+    /// As `History::view_at`.
+    Revision(Revision),
+    /// As `History::view_at_index`.
+    Index(u64),
+    /// As `History::view_at_time`.
+    Time(Millis),
+}
 
 /// A set of objects. `None` matches all values, so the default is the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +90,8 @@ pub struct ChangeQuery {
     pub authors: Authors,
     /// Whether only removals from the state match.
     pub only_deletions: bool,
+    /// Changes of these resources do not match. That is much cheaper than a search's filter.
+    pub without_resources: &'static [&'static str],
     /// How many of the newest matches are returned.
     pub limit: usize,
 }
@@ -87,8 +100,15 @@ impl ChangeQuery {
     /// Selects the newest `limit` changes in `scope`.
     #[must_use]
     pub fn newest(scope: Scope, limit: usize) -> Self {
-        let (after, through) = (Revision(0), Revision(u64::MAX));
-        Self { scope, after, through, authors: Authors::All, only_deletions: false, limit }
+        Self {
+            scope,
+            after: Revision(0),
+            through: Revision(u64::MAX),
+            authors: Authors::All,
+            only_deletions: false,
+            without_resources: &[],
+            limit,
+        }
     }
 
     /// Selects all changes of the revisions `first ..= last`.
@@ -101,16 +121,47 @@ impl ChangeQuery {
     /// Tests everything but the limit.
     #[must_use]
     pub fn matches(&self, event: &WatchEvent, command: &CommandHeader) -> bool {
+        (self.after < event.revision && event.revision <= self.through)
+            && (!self.only_deletions || event.event_type == EventType::Deleted)
+            && self.selects(&event.object.key, command)
+    }
+
+    /// Tests the object's key and the author.
+    pub(crate) fn selects(&self, key: &Key, command: &CommandHeader) -> bool {
         let has_author = match &self.authors {
             Authors::All => true,
             Authors::Clients => command.is_of_client(),
             Authors::User(user) => command.actor == *user,
         };
-        has_author
-            && (self.after < event.revision && event.revision <= self.through)
-            && (!self.only_deletions || event.event_type == EventType::Deleted)
-            && self.scope.contains(&event.object.key)
+        has_author && self.scope.contains(key) && !self.without_resources.contains(&&*key.resource)
     }
+}
+
+/// What a search has found within its limits of work and memory.
+#[derive(Clone, Debug)]
+pub struct Page<T> {
+    /// Newest first.
+    pub items: Vec<T>,
+    /// The newest revision that the search has not examined, if it ended before the oldest one. It
+    /// is `through` of the next page, which may be empty.
+    pub unexamined: Option<Revision>,
+    /// Whether a damaged part of the log was left out.
+    pub skipped_damage: bool,
+}
+
+/// The changes of one minute. If the log's time was set back, a minute can occur twice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MinuteCounts {
+    /// The start of the minute.
+    pub minute: Millis,
+    /// The first revision that is counted.
+    pub first: Revision,
+    /// Changes for which `CommandHeader::is_of_client` is true.
+    pub of_clients: u64,
+    /// All other changes.
+    pub of_components: u64,
+    /// How many of all these changes have created or repeated an Event of the type `Warning`.
+    pub warnings: u64,
 }
 
 /// One revision, and the command that made it.
@@ -155,6 +206,28 @@ impl CommandHeader {
     /// controller, the scheduler, a node or a member.
     #[must_use]
     pub fn is_of_client(&self) -> bool {
-        !COMPONENTS.iter().any(|prefix| self.actor.starts_with(prefix))
+        is_client(&self.actor)
+    }
+}
+
+pub(crate) fn is_client(actor: &str) -> bool {
+    !COMPONENTS.iter().any(|prefix| actor.starts_with(prefix))
+}
+
+/// The properties of a change by which it is selected or counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChangeFlags {
+    pub(crate) is_deletion: bool,
+    pub(crate) is_of_client: bool,
+    pub(crate) is_warning: bool,
+}
+
+impl ChangeFlags {
+    pub(crate) fn of(event: &WatchEvent, actor: &str) -> Self {
+        let is_deletion = event.event_type == EventType::Deleted;
+        let is_warning = !is_deletion
+            && &*event.object.key.resource == "events"
+            && event.object.facet.field("type") == Some("Warning");
+        Self { is_deletion, is_of_client: is_client(actor), is_warning }
     }
 }

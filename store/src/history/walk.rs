@@ -1,0 +1,103 @@
+//! Walks through the changes of a history from the newest to the oldest, with bounded work. The
+//! fold only goes forward, so the walk folds one *window* at a time: the revisions from a kept state
+//! to the newest one that is not examined yet.
+use crate::history::History;
+use crate::history::query::{CommandHeader, Page, RecordedChange};
+use crate::limits::{SEARCH_WORK_BYTES, STEP_WORK_BYTES};
+use crate::log::error::LogError;
+use crate::log_replay::{HistoryError, LogReplay};
+use model::command::Outcome;
+use model::revision::Revision;
+use std::sync::Arc;
+
+/// The revisions that a walk has yet to examine, and its work so far.
+pub(crate) struct Cursor {
+    pub(crate) after: Revision,
+    pub(crate) through: Revision,
+    pub(crate) work_bytes: u64,
+}
+
+impl Cursor {
+    pub(crate) fn goes_on(&self) -> bool {
+        self.after < self.through && self.work_bytes < SEARCH_WORK_BYTES
+    }
+}
+
+/// Builds the result of a walk.
+pub(super) trait Collector {
+    type Item;
+
+    /// Receives the changes of a window, oldest first.
+    fn visit(&mut self, change: RecordedChange);
+
+    /// Ends a window. Returns the newest revision that was dropped for lack of space.
+    fn end_window(&mut self) -> Option<Revision>;
+
+    fn is_full(&self) -> bool;
+
+    fn into_items(self) -> Vec<Self::Item>;
+}
+
+impl History {
+    /// Gives `collector` the retained changes after `after` up to `through`.
+    pub(super) fn walk<C: Collector>(
+        &self,
+        after: Revision,
+        through: Revision,
+        mut collector: C,
+    ) -> Result<Page<C::Item>, HistoryError> {
+        let after = after.max(self.oldest());
+        let through = through.min(self.cache().revision);
+        let mut cursor = Cursor { after, through, work_bytes: 0 };
+        let mut skipped_damage = false;
+        while cursor.goes_on() && !collector.is_full() {
+            match self.fold_window(&mut cursor, &mut collector) {
+                Ok(()) => {}
+                // Retention has deleted the rest meanwhile.
+                Err(
+                    HistoryError::NotRetained { .. }
+                    | HistoryError::Log(LogError::NotRetained { .. }),
+                ) => cursor.through = after,
+                Err(error) if error.damaged() => skipped_damage = true,
+                Err(error) => return Err(error),
+            }
+            if let Some(dropped) = collector.end_window() {
+                cursor.through = dropped;
+                break;
+            }
+        }
+
+        let unexamined = Some(cursor.through).filter(|through| *through > after);
+        Ok(Page { items: collector.into_items(), unexamined, skipped_damage })
+    }
+
+    /// Folds the newest window of `cursor`. The cursor moves even if the window is damaged.
+    fn fold_window(
+        &self,
+        cursor: &mut Cursor,
+        collector: &mut impl Collector,
+    ) -> Result<(), HistoryError> {
+        let through = std::mem::replace(&mut cursor.through, cursor.after);
+        let mut replay: LogReplay = self.replay_before(through)?;
+        cursor.through = cursor.after.max(replay.state().view.revision);
+
+        while replay.state().view.revision < through {
+            let Some(entry) = replay.step()? else { break };
+            let bytes = entry.events.iter().map(|event| event.object.bytes.len() as u64);
+            cursor.work_bytes += bytes.map(|bytes| bytes + STEP_WORK_BYTES).sum::<u64>();
+
+            let mut events = entry.events.into_iter().peekable();
+            for (command, outcome) in entry.commands.into_iter().zip(entry.outcomes) {
+                let Outcome::Done { first, last, .. } = outcome else { continue };
+                let command = Arc::new(CommandHeader::new(command, first, last));
+                while let Some(event) = events.next_if(|one| (first..=last).contains(&one.revision))
+                {
+                    if cursor.after < event.revision && event.revision <= through {
+                        collector.visit(RecordedChange { event, command: command.clone() });
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
