@@ -1,6 +1,8 @@
 //! The kinds of `history.rutter.dev/v1`, through which clients ask the debugger. None is stored,
 //! and none can be watched or deleted, so that backup tools and the deletion of a namespace skip
 //! them.
+mod changes;
+
 use crate::kind::Kind;
 use crate::kinds::custom::from_crd;
 use serde_json::{Value, json};
@@ -21,7 +23,8 @@ pub struct HistoryKind {
     pub columns: &'static [(&'static str, &'static str)],
 }
 
-const KINDS: &[HistoryKind] = &[];
+const KINDS: &[HistoryKind] =
+    &[changes::BLAME, changes::CHANGE, changes::DIFFERENCE, changes::TIMELINE, changes::VERSION];
 
 /// Returns the kinds of the group. They are defined like custom kinds, because they have no
 /// protobuf encoding.

@@ -1,6 +1,7 @@
 //! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access
 //! reviews use the same functions as requests.
 pub(crate) mod attributes;
+pub(crate) mod caller;
 pub(crate) mod history;
 pub(crate) mod node;
 pub mod rbac;

@@ -22,6 +22,7 @@ use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
+use crate::handlers::history::reading::resolve_mark;
 use crate::handlers::non_resource::{self, NonResourceRequest};
 use crate::http::large_response::{self, Preferences};
 use crate::http::request::{PendingBody, Request, Response};
@@ -485,7 +486,7 @@ async fn serve_aggregated(
 /// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a
 /// registered kind.
 async fn serve_moment(
-    state: &ServerState,
+    state: &Arc<ServerState>,
     context: &mut RequestContext,
     request: &ParsedRequest<'_>,
     target: &RequestInfo,
@@ -506,7 +507,11 @@ async fn serve_moment(
         return Err(not_allowed());
     }
     let _seat = take_seat(state, context, request.path, &request.query, true).await?;
-    history::resolve_moment(state, target).await
+    let moment = match AsOf::parse(&target.name) {
+        Some(moment) => moment,
+        None => AsOf::Revision(resolve_mark(state, user, target).await?.0),
+    };
+    history::resolve_moment(state, target, &moment).await
 }
 
 /// Watches, streams, fixed documents and the responses of other servers are never reformatted.

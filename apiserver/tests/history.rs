@@ -1,5 +1,7 @@
 //! Reading history: authorization, redaction, and compatibility with ordinary clients.
 
+mod changes;
+
 use crate::serve;
 use crate::serve::clock::with_clock;
 use crate::serve::{Reply, ask, ask_as, standalone};

@@ -1,4 +1,4 @@
-//! Formats a log entry as text for `rutter log` and `rutter replay`.
+//! Formats a log entry as text for `rutter log --entries` and `rutter replay`.
 use crate::escape::escape;
 use crate::output::field;
 use model::answers::AdmissionNote;

@@ -11,6 +11,7 @@ mod escape;
 mod failure;
 mod flags;
 mod kubeconfig;
+mod listing;
 mod local_time;
 mod operator;
 mod output;
@@ -20,7 +21,7 @@ use crate::commands::{
     up, why,
 };
 use crate::flags::cluster;
-use clap::{CommandFactory as _, Parser};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use failure::{EXIT_USAGE, Failure, Output};
 use std::process::ExitCode;
 use tracing_subscriber::field::MakeExt as _;
@@ -56,8 +57,14 @@ enum Command {
     /// Rotates and forgets the keys that encrypt Secrets.
     #[command(subcommand)]
     Secrets(commands::secrets::SecretsCommand),
-    /// Prints the cluster's log: who changed what, and why.
+    /// Prints who changed what, with the old and the new values: `rutter log configmap/web`.
     Log(log::Log),
+    /// Prints an object with the author of each field: `rutter blame deployment/web`.
+    Blame(commands::blame::BlameFlags),
+    /// Prints how the objects differ between two moments: `rutter diff 15m`.
+    Diff(commands::diff::Diff),
+    /// Gives the present moment a name that the other commands accept: `rutter mark before-upgrade`.
+    Mark(commands::mark::Mark),
     /// Explains why a pod runs on its node, or what would have to change for it to run:
     /// `rutter why pod/web-0`.
     Why(why::Why),
@@ -120,7 +127,9 @@ fn main() -> ExitCode {
     if let Some(code) = code {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
-    let cli = match Cli::try_parse() {
+    let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
+    let matches = Cli::command().bin_name(name).try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return report_usage_error(&error, &arguments),
     };
@@ -211,6 +220,9 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
         Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,
         Command::Log(log) => log::run(log, cli.output).await,
+        Command::Blame(blame) => commands::blame::run(blame, cli.output).await,
+        Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
+        Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),

@@ -68,7 +68,7 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     let output = simulate(&member, &format!("--runs 1 --seed 2 --for 5s --log {}", left.display()));
     assert!(output.status.success(), "{}", text(&output.stderr));
     let log = Command::new(rutter())
-        .args(["log", "--output", "json", "--dir"])
+        .args(["log", "--entries", "--output", "json", "--dir"])
         .arg(left.join("m3"))
         .output();
     let log = text(&log.expect("rutter runs").stdout);

@@ -240,7 +240,7 @@ fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
         (!log.status.success())
             .then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
     });
-    let log = members.try_rutter(name, &["log"]);
+    let log = members.try_rutter(name, &["log", "--entries"]);
     let lines = cluster::text(&log.stdout);
     assert!(
         log.status.success() && lines.lines().count() > 3,

@@ -58,8 +58,8 @@ fn commands_find_the_cluster_from_any_directory() {
     prints(&cluster, "$rutter log", "found");
 
     cluster.stop();
-    prints(&cluster, "$rutter log --dir ~/home", "found");
-    prints(&cluster, "$rutter log --dir ~/home/members/m1", "found");
+    prints(&cluster, "$rutter log --entries --dir ~/home", "found");
+    prints(&cluster, "$rutter log --entries --dir ~/home/members/m1", "found");
     prints(&cluster, "$rutter replay --dir ~/home", "state hash");
 }
 

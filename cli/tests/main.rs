@@ -4,6 +4,7 @@ mod asof;
 mod authority;
 mod backup;
 mod bench;
+mod changes;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/client.rs"]
 mod client;

@@ -1,10 +1,13 @@
 //! Describes objects, authors and changed fields for people. All answers use these words.
-use crate::limits::{SENTENCE_VALUE_CHARS_MAX, VALUE_CHARS_MAX};
+use crate::limits::{PROGRAM_CHARS_MAX, SENTENCE_VALUE_CHARS_MAX, VALUE_CHARS_MAX};
 use crate::past::Past;
+use api::kinds::core::service::allocation::PORTS;
+use api::kinds::networking::ingress::route_table::HOST_CLAIMS;
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::server_side_apply::schema_path::SchemaPath;
-use api::typed::core_v1::Secret;
+use api::typed::coordination_v1::Lease;
+use api::typed::core_v1::{Event, Secret};
 use model::note::Note;
 use model::object::Object;
 use model::object::key::Key;
@@ -17,6 +20,9 @@ use store::history::query::{CommandHeader, RecordedChange};
 
 /// Stands for a value of a Secret.
 pub const HIDDEN: &str = "(hidden)";
+/// The resources whose changes are left out unless they are asked for.
+pub const NOISE: &[&str] =
+    &[Event::RESOURCE, Lease::RESOURCE, PORTS, HOST_CLAIMS, model::cluster::RESOURCE];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Which fields are shown.
@@ -102,6 +108,9 @@ pub fn without_hidden(mut object: Value, detail: Detail) -> Value {
     if detail == Detail::Usual {
         remove(&["status"]);
     }
+    if object["metadata"]["annotations"].as_object().is_some_and(serde_json::Map::is_empty) {
+        api::unstructured::unset(&mut object, &["metadata", "annotations"]);
+    }
     object
 }
 
@@ -120,12 +129,28 @@ pub fn short_name(kinds: &KindRegistry, key: &Key) -> String {
     format!("{}/{}", singular.filter(is_unique).unwrap_or(&key.resource), key.name)
 }
 
-/// Whether the field may hold a value of a Secret. Tools copy those values into annotations.
+/// Whether the field may hold a value of a Secret.
 #[must_use]
 pub fn is_secret(key: &Key, path: &FieldPath) -> bool {
-    let secret: [&[&str]; 3] = [&["data"], &["stringData"], &["metadata", "annotations"]];
-    &*key.resource == Secret::RESOURCE
-        && secret.iter().any(|names| path.overlaps(&FieldPath::of(names)))
+    secret_maps(key).any(|map| path.overlaps(&map))
+}
+
+/// Replaces the values of a Secret with `HIDDEN`, and returns any other object as it is.
+#[must_use]
+pub fn masked(key: &Key, mut object: Value) -> Value {
+    for path in secret_maps(key) {
+        let Some(map) = path.get(&object).and_then(Value::as_object) else { continue };
+        let hidden = map.keys().map(|name| (name.clone(), HIDDEN)).collect();
+        assert!(path.set(&mut object, Some(hidden)), "a field that exists can be set");
+    }
+    object
+}
+
+/// Tools copy the values of a Secret into its annotations.
+fn secret_maps(key: &Key) -> impl Iterator<Item = FieldPath> {
+    const MAPS: &[&[&str]] = &[&["data"], &["stringData"], &["metadata", "annotations"]];
+    let maps = if &*key.resource == Secret::RESOURCE { MAPS } else { &[] };
+    maps.iter().map(|names| FieldPath::of(names))
 }
 
 impl VisibleField {
@@ -213,7 +238,8 @@ impl fmt::Display for Author {
 /// Returns the product in the command's user agent: `helm` for `Helm/3.19.0`.
 #[must_use]
 pub fn program(command: &CommandHeader) -> String {
-    command.agent.split(['/', ' ']).next().unwrap_or_default().to_lowercase()
+    let product = command.agent.split(['/', ' ']).next().unwrap_or_default();
+    product.chars().take(PROGRAM_CHARS_MAX).flat_map(char::to_lowercase).collect()
 }
 
 /// Returns a user name as sentences have it.

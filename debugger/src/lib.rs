@@ -2,6 +2,7 @@
 //!
 //! This crate is pure. Each answer is a function of a [`past::Past`]. It writes nothing: the API
 //! server sends the objects that it plans through the usual write path.
+pub mod changes;
 pub mod describe;
 pub mod forecast;
 pub mod limits;

@@ -3,7 +3,7 @@
 //!
 //! The marks of a namespace are the entries of its ConfigMap `rutter-marks`, so they need no rights,
 //! quota or format of their own.
-use crate::past::{Past, unreadable};
+use crate::past::Past;
 use crate::reference::{last_version, nearest};
 use api::as_of::AsOf;
 use api::status::Status;
@@ -20,7 +20,7 @@ pub const MARKS: &str = "rutter-marks";
 /// then in `default`.
 ///
 /// # Errors
-/// 400 for an invalid or future moment, 404 for an unknown mark, 410 before the retained history.
+/// 400 for an invalid or future moment or an unknown mark, 410 before the retained history.
 pub fn resolve(past: Past<'_>, namespace: &str, text: &str) -> Result<Revision, Status> {
     resolve_retained(past, namespace, text)?.ok_or_else(|| {
         let oldest = describe_oldest(past);
@@ -32,7 +32,7 @@ pub fn resolve(past: Past<'_>, namespace: &str, text: &str) -> Result<Revision, 
 /// As `resolve`, but `None` for a moment before the retained history.
 ///
 /// # Errors
-/// 400 for an invalid or future moment, 404 for an unknown mark.
+/// 400 for an invalid or future moment or an unknown mark.
 pub fn resolve_retained(
     past: Past<'_>,
     namespace: &str,
@@ -65,13 +65,9 @@ pub fn resolve_retained(
 /// # Errors
 /// 503 if the log cannot be read.
 pub fn at_time(past: Past<'_>, time: Millis) -> Result<Revision, Status> {
-    if time >= past.present.time() {
-        return Ok(past.present.revision());
-    }
-    match past.history.view_at_time(time).map_err(unreadable) {
-        Ok(view) => Ok(view.revision().min(past.present.revision())),
+    match past.revision_at_time(time) {
         Err(status) if status.code == 410 => Ok(Revision(0)),
-        Err(status) => Err(status),
+        result => result,
     }
 }
 
@@ -129,6 +125,6 @@ fn mark(past: Past<'_>, namespace: &str, name: &str) -> Result<Revision, Status>
             Some(nearest) => format!("the nearest mark is {nearest}"),
             None => "write a revision, an age like 15m, or a time like 14:02".into(),
         };
-        Status::new(404, "NotFound", format!("there is no mark {name:?}; {next}"))
+        Status::bad_request(format!("invalid moment {name:?}: no mark has this name; {next}"))
     })
 }

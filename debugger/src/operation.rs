@@ -1,13 +1,15 @@
 //! An operation is what one user wrote with one program without a pause of five seconds, such as a
 //! Helm upgrade.
-use crate::describe::program;
-use crate::limits::{OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, OPERATION_PAUSE};
+use crate::describe::{NOISE, program};
+use crate::limits::{
+    OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, OPERATION_PAUSE, OPERATION_STEPS_MAX,
+};
 use crate::moment;
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::status::Status;
 use model::revision::{Millis, Revision};
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
 
 /// Returns the change that made `revision`.
@@ -34,71 +36,74 @@ pub fn change_at(past: Past<'_>, revision: Revision) -> Result<RecordedChange, S
 pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>, Status> {
     let origin = change_at(past, revision)?;
     let command = origin.command.clone();
-    let mut operation = Operation { past, origin, changes: VecDeque::new(), bytes: 0 };
-    if !command.is_of_client() {
-        operation.prepend(&ChangeQuery::revisions(command.first, command.last))?;
-        return Ok(operation.changes.into());
+    let is_noise = NOISE.contains(&&*origin.event.object.key.resource);
+    let mut operation = Operation { past, origin, changes: BTreeMap::new(), bytes: 0 };
+    let (mut after, mut through) = (Revision(command.first.0 - 1), command.last);
+    operation.add(ChangeQuery::revisions(command.first, command.last))?;
+    if !command.is_of_client() || is_noise {
+        return Ok(operation.changes.into_values().collect());
     }
 
-    let authors = Authors::User(command.actor.clone());
-    let query = ChangeQuery { authors, ..ChangeQuery::newest(Scope::default(), usize::MAX) };
-    let through = operation.end(&query)?;
-    operation.prepend(&ChangeQuery { through, ..query })?;
-    Ok(operation.changes.into())
+    // A client that renews a Lease would never pause.
+    let query = |after, through| ChangeQuery {
+        after,
+        through,
+        authors: Authors::User(command.actor.clone()),
+        without_resources: NOISE,
+        ..ChangeQuery::newest(Scope::default(), usize::MAX)
+    };
+    for _ in 0..OPERATION_STEPS_MAX {
+        let (earliest, latest) = operation.times();
+        let count = operation.changes.len();
+        let earlier = moment::at_time(past, earliest - OPERATION_PAUSE)?.min(after);
+        let later = moment::at_time(past, Millis((latest + OPERATION_PAUSE).0 - 1))?.max(through);
+        operation.add(query(earlier, after))?;
+        operation.add(query(through, later))?;
+        if operation.changes.len() == count {
+            return Ok(operation.changes.into_values().collect());
+        }
+        (after, through) = (earlier, later);
+    }
+    Err(operation.too_large())
 }
 
 struct Operation<'a> {
     past: Past<'a>,
     /// The change that was asked for.
     origin: RecordedChange,
-    changes: VecDeque<RecordedChange>,
+    changes: BTreeMap<Revision, RecordedChange>,
     bytes: usize,
 }
 
 impl Operation<'_> {
-    /// Returns the operation's last revision.
-    fn end(&self, query: &ChangeQuery) -> Result<Revision, Status> {
-        let mut last = self.origin.event.clone();
-        for _ in 0..OPERATION_CHANGES_MAX {
-            let through = moment::at_time(self.past, Millis((last.time + OPERATION_PAUSE).0 - 1))?;
-            let later = ChangeQuery { after: last.revision, through, ..query.clone() };
-            let mut later = Scan::new(self.past, later);
-            let is_next = |change: &RecordedChange| {
-                self.has_program(change) && change.event.time.since(last.time) < OPERATION_PAUSE
-            };
-            match later.find(|change| change.as_ref().map_or(true, is_next)).transpose()? {
-                Some(next) => last = next.event,
-                None if later.rest().is_none() => return Ok(last.revision),
-                None => break,
-            }
-        }
-        Err(self.too_large())
+    /// Returns the times of the first and the last change.
+    fn times(&self) -> (Millis, Millis) {
+        let time = |change: Option<&RecordedChange>| change.unwrap_or(&self.origin).event.time;
+        (time(self.changes.values().next()), time(self.changes.values().next_back()))
     }
 
-    /// Adds the changes of `query`, up to the first pause before the origin.
-    fn prepend(&mut self, query: &ChangeQuery) -> Result<(), Status> {
-        let mut scan = Scan::new(self.past, query.clone());
-        let mut earliest = self.origin.event.time;
+    /// Adds the matching changes that have the origin's program and are near the known ones. The
+    /// query alone does not ensure that, if the log's time was set back.
+    fn add(&mut self, query: ChangeQuery) -> Result<(), Status> {
+        if query.after >= query.through {
+            return Ok(());
+        }
+        let ((earliest, latest), own) = (self.times(), program(&self.origin.command));
+        let belongs = |change: &RecordedChange| {
+            let time = change.event.time;
+            earliest.since(time).max(time.since(latest)) < OPERATION_PAUSE
+                && program(&change.command) == own
+        };
+        let mut scan = Scan::filtered(self.past, query, &belongs);
         for change in &mut scan {
             let change = change?;
-            if earliest.since(change.event.time) >= OPERATION_PAUSE {
-                return Ok(());
-            }
-            if !self.has_program(&change) {
-                continue;
-            }
-            earliest = earliest.min(change.event.time);
             self.bytes += bytes_of(&change);
-            self.changes.push_front(change);
+            self.changes.insert(change.event.revision, change);
             if self.changes.len() > OPERATION_CHANGES_MAX || self.bytes > OPERATION_BYTES_MAX {
                 return Err(self.too_large());
             }
         }
         scan.rest().map_or(Ok(()), |_| Err(self.too_large()))
-    }
-
-    fn has_program(&self, change: &RecordedChange) -> bool {
-        program(&change.command) == program(&self.origin.command)
     }
 
     fn too_large(&self) -> Status {

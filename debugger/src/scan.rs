@@ -1,43 +1,89 @@
 //! Reads the changes that the caller may see, newest first, with bounded work and memory.
-use crate::limits::{SCAN_BYTES_MAX, SCAN_CHANGES_MAX, SCAN_PAGE};
+use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
 use crate::past::Past;
 use api::status::Status;
 use model::revision::Revision;
+use std::collections::VecDeque;
 use store::history::query::{ChangeQuery, RecordedChange};
 
 /// The readable changes that match a query. The query's limit counts only those.
 pub struct Scan<'a> {
     past: Past<'a>,
-    /// Selects the changes that are not consumed yet.
     query: ChangeQuery,
-    page: std::vec::IntoIter<RecordedChange>,
-    is_last_page: bool,
-    changes_read: usize,
-    bytes_read: usize,
+    wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    page: VecDeque<RecordedChange>,
+    /// Where the next page starts; `None` after the last one.
+    unexamined: Option<Revision>,
+    pages: u32,
+    /// The pages that ended at the history's limit of work or memory.
+    short_pages: u32,
+    bytes: usize,
 }
 
 impl<'a> Scan<'a> {
     #[must_use]
     pub fn new(past: Past<'a>, query: ChangeQuery) -> Self {
-        let page = Vec::new().into_iter();
-        Self { past, query, page, is_last_page: false, changes_read: 0, bytes_read: 0 }
+        Self::filtered(past, query, &|_| true)
+    }
+
+    /// Reads only the changes that are `wanted`, which is a cheap test.
+    #[must_use]
+    pub fn filtered(
+        past: Past<'a>,
+        query: ChangeQuery,
+        wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    ) -> Self {
+        let (page, unexamined) = (VecDeque::new(), Some(query.through));
+        Self { past, query, wanted, page, unexamined, pages: 0, short_pages: 0, bytes: 0 }
     }
 
     /// Returns the `through` of a query for the rest, or `None` if all matches were read. A scan
     /// ends early when it has read too much.
     #[must_use]
     pub fn rest(&self) -> Option<Revision> {
-        (!self.is_last_page || self.page.len() > 0).then_some(self.query.through)
+        self.page.front().map(|change| change.event.revision).or(self.unexamined)
     }
 
-    fn read_page(&mut self) -> Result<(), Status> {
-        // The first page is small if few changes are wanted, because they are usually readable.
-        let limit = self.query.limit.saturating_add(self.changes_read).min(SCAN_PAGE);
-        self.is_last_page = true;
-        let page = self.past.changes(&ChangeQuery { limit, ..self.query.clone() })?;
-        self.is_last_page = page.len() < limit;
-        self.page = page.into_iter();
-        Ok(())
+    /// Returns the newest change of several scans. It ends as soon as one of them ends early.
+    ///
+    /// # Errors
+    /// 503 if the log cannot be read.
+    pub fn next_of(scans: &mut [Self]) -> Result<Option<RecordedChange>, Status> {
+        while let Some(scan) = scans.iter_mut().max_by_key(|scan| scan.rest())
+            && scan.query.limit > 0
+        {
+            if let Some(change) = scan.page.pop_front() {
+                scan.query.limit -= 1;
+                return Ok(Some(change));
+            }
+            if !scan.read_page()? {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `false` at the end, or if the scan has read too much.
+    fn read_page(&mut self) -> Result<bool, Status> {
+        let may_continue = self.pages < SCAN_PAGES_MAX
+            && self.short_pages < SCAN_SHORT_PAGES_MAX
+            && self.bytes < SCAN_BYTES_MAX;
+        let Some(through) = self.unexamined.filter(|_| may_continue) else { return Ok(false) };
+
+        let limit = self.query.limit.min(SCAN_FIRST_PAGE << self.pages);
+        let wanted = |change: &RecordedChange| {
+            self.past.access.may_read(&change.event.object) && (self.wanted)(change)
+        };
+        // After an error the scan has ended.
+        self.unexamined = None;
+        let page =
+            self.past.search(&ChangeQuery { through, limit, ..self.query.clone() }, &wanted)?;
+        self.pages += 1;
+        self.short_pages += u32::from(page.items.len() < limit);
+        self.bytes += page.items.iter().map(bytes_of).sum::<usize>();
+        self.unexamined = page.unexamined;
+        self.page = page.items.into();
+        Ok(true)
     }
 }
 
@@ -45,26 +91,7 @@ impl Iterator for Scan<'_> {
     type Item = Result<RecordedChange, Status>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while self.query.limit > 0
-            && self.changes_read < SCAN_CHANGES_MAX
-            && self.bytes_read < SCAN_BYTES_MAX
-        {
-            if self.page.len() == 0
-                && !self.is_last_page
-                && let Err(error) = self.read_page()
-            {
-                return Some(Err(error));
-            }
-            let change = self.page.next()?;
-            self.query.through = Revision(change.event.revision.0 - 1);
-            self.changes_read += 1;
-            self.bytes_read += bytes_of(&change);
-            if self.past.access.may_read(&change.event.object) {
-                self.query.limit -= 1;
-                return Some(Ok(change));
-            }
-        }
-        None
+        Self::next_of(std::slice::from_mut(self)).transpose()
     }
 }
 

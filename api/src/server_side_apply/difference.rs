@@ -138,3 +138,6 @@ fn schema_of<'s>(parent: SchemaPath<'s>, step: &Step) -> SchemaPath<'s> {
         Step::Value(_) => SchemaPath::Atomic,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -75,6 +75,12 @@ impl FieldPath {
         })
     }
 
+    /// Whether `object` has a field for which `starts_with` accepts this prefix.
+    #[must_use]
+    pub fn occurs_in(&self, object: &Value) -> bool {
+        occurs(&self.0, object)
+    }
+
     /// Sets the field, or removes it if `new` is `None`. Missing objects and lists on the path are
     /// created, and a new item is appended. Returns `false`, and changes nothing, if the path leads
     /// through a missing item or a value of another type.
@@ -135,6 +141,17 @@ impl Step {
             _ => return false,
         }
         true
+    }
+}
+
+fn occurs(steps: &[Step], value: &Value) -> bool {
+    match (steps.first(), value) {
+        (None, _) => true,
+        (Some(Step::Field(_)), Value::Object(fields)) => fields.iter().any(|(name, value)| {
+            steps_spelling(name, steps).is_some_and(|used| occurs(&steps[used..], value))
+        }),
+        (Some(Step::Field(_)), Value::Array(items)) => items.iter().any(|item| occurs(steps, item)),
+        (Some(step), _) => step.position(value).is_some_and(|at| occurs(&steps[1..], &value[at])),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::authorization;
 use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
-use crate::request::info::{self, RequestInfo, Route};
+use crate::request::info::{RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use crate::state::consistency;
@@ -18,7 +18,6 @@ use api::kinds::core::secret::WITHHELD;
 use api::rbac::rule::Rule;
 use api::status::Status;
 use api::user::UserInfo;
-use debugger::past::ReadAccess;
 use hyper::Method;
 use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
@@ -274,44 +273,6 @@ pub async fn watch_bounds(
     Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
 }
 
-/// What a user may learn from the debugger: the objects that they may read today, in the namespaces
-/// whose past they may read.
-pub struct CallerAccess {
-    state: Arc<ServerState>,
-    user: UserInfo,
-    present: Arc<View>,
-}
-
-impl CallerAccess {
-    #[must_use]
-    pub fn new(request: &ResourceRequest, present: Arc<View>) -> Self {
-        Self { state: request.state.clone(), user: request.user.clone(), present }
-    }
-
-    fn allows(&self, attributes: &AuthorizationAttributes<'_>) -> bool {
-        authorization::authorize_at(&self.state, &self.present, &self.user, attributes).is_ok()
-    }
-}
-
-impl ReadAccess for CallerAccess {
-    fn may_read(&self, object: &Object) -> bool {
-        let key = &object.key;
-        let (resource, group) = key.resource.split_once('.').unwrap_or((&key.resource, ""));
-        let own = if &*key.resource == "namespaces" { &key.name } else { &key.namespace };
-        // Rights in a namespace do not extend to an earlier one of the same name.
-        let created = self.present.get("namespaces", "", own).map(|namespace| namespace.created);
-        let is_earlier = created.is_none_or(|created| object.created < created);
-        let namespace = if is_earlier { "" } else { &**own };
-        let get =
-            AuthorizationAttributes { group, resource, name: &key.name, ..moments(namespace) };
-        self.allows(&moments(namespace)) && self.allows(&get)
-    }
-
-    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
-        self.state.config.keys.open(object).ok()
-    }
-}
-
 /// Opens the Secrets of a response, and removes the values of old ones.
 pub struct SecretRedactor<'a> {
     request: &'a ResourceRequest,
@@ -395,16 +356,16 @@ pub fn is_moment(target: &RequestInfo) -> bool {
         && target.subresource.is_empty()
 }
 
-/// Resolves the named moment to a revision.
+/// Answers with the revision of `moment`, which the target names.
 ///
 /// # Errors
-/// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
-pub async fn resolve_moment(state: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
-    let past = consistency::past(
-        state,
-        &AsOf::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?,
-    )
-    .await?;
+/// 400 if the moment is in the future, 410 if it is no longer retained.
+pub async fn resolve_moment(
+    state: &ServerState,
+    target: &RequestInfo,
+    moment: &AsOf,
+) -> Result<Response, Status> {
+    let past = consistency::past(state, moment).await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
     let moment = json!({

@@ -1,4 +1,5 @@
 //! Serves `history.rutter.dev/v1`. The crate debugger makes the answers.
+mod changes;
 pub mod reading;
 
 use crate::http::request::Response;
@@ -12,6 +13,9 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
         return Err(not_allowed());
     }
     match &*request.kind.plural {
+        "blames" | "changes" | "differences" | "timelines" | "versions" => {
+            changes::serve(request, verb).await
+        }
         _ => Err(not_allowed()),
     }
 }

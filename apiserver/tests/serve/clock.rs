@@ -10,6 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 pub struct Clock {
     began: Instant,
     ahead: Cell<Duration>,
+    /// Applies only to the wall clock.
+    behind: Cell<Duration>,
     waiting: RefCell<Vec<(rt::Instant, Waker)>>,
 }
 
@@ -18,6 +20,7 @@ pub fn with_clock<F: Future<Output = ()>>(test: impl FnOnce(Rc<Clock>) -> F) {
     let clock = Rc::new(Clock {
         began: Instant::now(),
         ahead: Cell::default(),
+        behind: Cell::default(),
         waiting: RefCell::default(),
     });
     let runtime =
@@ -34,6 +37,11 @@ impl Clock {
         self.waiting.replace(later);
         let due: Vec<(rt::Instant, Waker)> = due;
         due.into_iter().for_each(|(_, waker)| waker.wake());
+    }
+
+    /// Sets the wall clock back. Timers are not affected.
+    pub fn set_back(&self, time: Duration) {
+        self.behind.set(self.behind.get() + time);
     }
 
     /// Sleeps briefly in real time, so that the server can make progress.
@@ -53,7 +61,7 @@ impl rt::World for Clock {
 
     fn wall(&self) -> u64 {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("a clock");
-        number((since + self.ahead.get()).as_millis())
+        number((since + self.ahead.get()).saturating_sub(self.behind.get()).as_millis())
     }
 
     fn random(&self) -> u64 {

@@ -4,7 +4,10 @@
 use crate::client::ApiClient;
 use crate::failure::{EXIT_USAGE, Failure};
 use crate::flags::cluster::ClusterFlags;
+use crate::flags::scope::refusal;
+use crate::flags::when::When;
 use crate::kubeconfig;
+use debugger::moment::is_mark_name;
 use futures::future::{Either, select};
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};
@@ -23,8 +26,8 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 pub(crate) struct AsOf {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// A revision (48123), an age (15m, 1h30m, 2d), a time (2026-12-18T14:02:11Z), now or
-    /// yesterday.
+    /// A revision (48123), an age (15m, 1h30m, 2d), a time (14:02, 2026-12-18T14:02:11Z), now,
+    /// yesterday, or a mark.
     #[arg(allow_hyphen_values = true)]
     when: String,
     /// The client and its arguments. It runs with $KUBECONFIG pointing at the past state.
@@ -73,24 +76,16 @@ pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
 
 /// Converts WHEN to the server's syntax, in which an age starts with a minus sign.
 fn normalize_moment(when: &str) -> Result<String, Failure> {
-    let age =
-        when.starts_with(|c: char| c.is_ascii_digit()) && when.ends_with(['s', 'm', 'h', 'd']);
-    let written = match when {
-        "now" => "-0s".into(),
-        "yesterday" => "-1d".into(),
-        _ if age => format!("-{when}"),
-        _ => when.to_owned(),
-    };
-    if api::as_of::AsOf::parse(&written).is_none() {
-        let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
-        return Err(Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE));
-    }
-    Ok(written)
+    let parsed = when.parse().map(|When(moment)| moment);
+    parsed.map_err(|error| Failure::new(error, "see `rutter help asof`").with_code(EXIT_USAGE))
 }
 
-/// Parses WHEN.
+/// Parses WHEN where no server can resolve a mark.
 pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
-    Ok(api::as_of::AsOf::parse(&normalize_moment(when)?).expect("a normalized moment is valid"))
+    api::as_of::AsOf::parse(&normalize_moment(when)?).ok_or_else(|| {
+        let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
+        Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE)
+    })
 }
 
 /// The revision of `moment`, from the cluster of the kubeconfig at `path`.
@@ -112,6 +107,7 @@ async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> 
             format!("{} does not serve history", config.server),
             "use the kubeconfig of a Rutter cluster",
         ),
+        400 if is_mark_name(moment) => refusal(status, &body).with_code(EXIT_USAGE),
         400 => Failure::new(message, "give an earlier moment"),
         410 => Failure::new(message, "give a later moment"),
         401 | 403 => Failure::new(
@@ -181,38 +177,5 @@ impl Drop for TemporaryKubeconfig {
     fn drop(&mut self) {
         // The command may have removed it.
         let _ = std::fs::remove_file(&self.0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::normalize_moment;
-
-    #[test]
-    fn moments_are_converted_to_the_syntax_of_the_server() {
-        let time = "2026-12-18T14:02:11+01:00";
-        for (when, want) in [
-            ("48123", "48123"),
-            ("15m", "-15m"),
-            ("-15m", "-15m"),
-            ("1h30m", "-1h30m"),
-            ("now", "-0s"),
-            (time, time),
-        ] {
-            assert_eq!(normalize_moment(when).ok().as_deref(), Some(want), "{when}");
-        }
-        for bad in [
-            "",
-            "a/b",
-            "half past nine",
-            "14:02",
-            "soon",
-            "-1",
-            "99999999999999999999",
-            "2026-13-41T00:00:00Z",
-        ] {
-            let refused = normalize_moment(bad).expect_err("the moment is invalid").to_string();
-            assert!(refused.contains("invalid moment"), "{bad}: {refused}");
-        }
     }
 }

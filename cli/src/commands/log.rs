@@ -1,131 +1,157 @@
-//! `rutter log`: prints log entries with their authors, causes and changes.
-use crate::client::ApiClient;
-use crate::commands::replay;
-use crate::entry_text;
+//! `rutter log`: prints who changed which fields, with the old and the new values.
+mod entries;
+
 use crate::failure::{Failure, Output};
-use crate::flags::cluster::ClusterFlags;
-use crate::output::{self, field};
-use hyper::Method;
-use serde_json::Value;
-use std::time::Duration;
+use crate::flags::object::ObjectArgument;
+use crate::flags::scope::{ScopeFlags, SelectionFlags};
+use crate::flags::when::When;
+use crate::listing::{Listed, Listing};
+use crate::{local_time, output};
+use api::server_side_apply::difference::FieldPath;
+use debugger::changes::log::Change;
+use debugger::changes::selection::Selection;
+use serde_json::json;
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("dir", |flag| flag.help("The directory of `rutter up`, or of one member. If the \
-    cluster is stopped, the log is read from disk")))]
+#[command(mut_arg("words", |words| words.help("One object, as KIND/NAME or KIND NAME, or all of a \
+    KIND. Default: what people and their programs changed in the namespace")))]
 pub(crate) struct Log {
     #[command(flatten)]
-    cluster: ClusterFlags,
-    /// First revision to print. Default: the last 1000 revisions of a running cluster, or the whole
-    /// log of a stopped one.
+    object: ObjectArgument,
+    /// Only changes after this moment: a revision, 15m, 14:02, yesterday, or a mark.
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    since: Option<When>,
+    /// Only changes up to this moment.
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true, conflicts_with = "follow")]
+    until: Option<When>,
+    /// Only changes by this user. `people` leaves out Rutter's components and service accounts.
+    #[arg(long, value_name = "USER")]
+    by: Option<String>,
+    /// Only changes of this field: data.MODE, spec.template.spec.containers.image.
+    #[arg(long, value_name = "PATH")]
+    field: Option<FieldPath>,
+    /// Only deletions. `rutter restore` brings an object back.
     #[arg(long)]
-    from: Option<u64>,
-    /// Last revision to print.
+    deleted: bool,
+    /// Also the status, Events, Leases, and what controllers wrote.
     #[arg(long)]
-    to: Option<u64>,
-    /// Keep printing new entries.
-    #[arg(long, conflicts_with = "to")]
+    all: bool,
+    /// How many of the newest changes to print. Default: 50, or 1000 with --since.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Keep printing new changes.
+    #[arg(long)]
     follow: bool,
+    #[command(flatten)]
+    objects: SelectionFlags,
+    #[command(flatten)]
+    scope: ScopeFlags,
+    #[command(flatten)]
+    entries: entries::EntryFlags,
 }
 
-/// Polling interval of `--follow`.
-const FOLLOW_POLL: Duration = Duration::from_millis(300);
+const LIMIT: usize = 50;
+const LIMIT_WITH_SINCE: usize = 1_000;
 
 pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
-    if let (Some(from), Some(to)) = (flags.from, flags.to)
-        && from > to
-    {
-        return Err(Failure::new(
-            format!("revision {from} comes after {to}"),
-            "--from must not be greater than --to",
-        ));
+    if flags.entries.are_wanted() {
+        return entries::run(&flags.entries, &flags.scope.cluster, flags.follow, output).await;
     }
-    if let Some(dir) = flags.cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
-        if flags.follow {
-            return Err(Failure::new(
-                format!("no cluster runs in {}", dir.display()),
-                "start it, or omit --follow",
-            ));
-        }
-        let mut shown = false;
-        replay::entries(dir, flags.from, flags.to, &mut |entry| {
-            report_skipped(entry);
-            output::print(output, entry, entry_text::format_entry);
-            shown = true;
-        })?;
-        if !shown && output == Output::Text {
-            eprintln!(
-                "no entries in this range; `rutter replay --dir {}` shows the newest revision",
-                dir.display()
-            );
-        }
+    let mut listing =
+        Listing { plural: "changes", selection: flags.selection(), objects: Some(&flags.objects) };
+    let usual = if flags.since.is_some() { LIMIT_WITH_SINCE } else { LIMIT };
+    let limit = flags.limit.map_or(usual, |limit| limit as usize);
+    let mut server = flags.scope.connect().await?;
+    // One more change tells whether any are left out.
+    let mut listed: Listed<Change> = listing.read(&mut server, limit + 1).await?;
+    let omitted = listed.items.get(limit).map(|change| change.origin.revision.to_string());
+    listed.items.truncate(limit);
+
+    let mut table = Table { flags, output, has_header: false };
+    table.print(&listed.items);
+    match omitted.or(listed.next) {
+        _ if output == Output::Json => {}
+        Some(rest) => eprintln!("for earlier changes, add --until {rest}"),
+        None if !listed.items.is_empty() || flags.follow => {}
+        None if flags.all => eprintln!("no changes in the kept history match"),
+        None => eprintln!("no changes match; --all adds the status and what controllers wrote"),
+    }
+    if !flags.follow {
         return Ok(());
     }
-    let mut target = flags.cluster.target()?;
-    let (mut from, mut after, mut shown) = (flags.from, None, 0_u64);
+
     loop {
-        let mut page = fetch_page(&target, from, flags.to, after).await;
-        if page.is_err() && flags.follow {
-            // The token of a credential plug-in or of a token file may have expired.
-            target = flags.cluster.target()?;
-            page = fetch_page(&target, from, flags.to, after).await;
-        }
-        let page = page?;
-        for entry in &page {
-            if shown == 0 && flags.from.is_none() {
-                hint_at_earlier_entries(entry, output);
+        rt::sleep(entries::FOLLOW_POLL).await;
+        listing.selection.since = Some(listed.revision.clone());
+        listed = match listing.read(&mut server, usize::MAX).await {
+            Ok(listed) => listed,
+            Err(_) => {
+                // The connection may be closed, or the token may have expired.
+                server = flags.scope.connect().await?;
+                listing.read(&mut server, usize::MAX).await?
             }
-            report_skipped(entry);
-            output::print(output, entry, entry_text::format_entry);
-            after = entry["index"].as_u64().or(after);
-            from = entry["last"].as_u64().or(from);
-            shown += 1;
-        }
-        if page.is_empty() && !flags.follow {
-            break;
-        }
-        if page.is_empty() {
-            rt::sleep(FOLLOW_POLL).await;
-        }
-    }
-    if shown == 0 && output == Output::Text {
-        eprintln!("no entries in this range; `rutter status` shows the newest revision");
-    }
-    Ok(())
-}
-
-/// Fetches one page of entries, from revision `from` or after the log index `after`.
-async fn fetch_page(
-    target: &ApiClient,
-    from: Option<u64>,
-    to: Option<u64>,
-    after: Option<u64>,
-) -> Result<Vec<Value>, Failure> {
-    let bounds = [("from", from), ("to", to), ("after", after)];
-    let bounds = bounds.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
-    let path = format!("/rutter/v1/log?{}", bounds.collect::<Vec<_>>().join("&"));
-    let (status, body) = target.connect().await?.call(Method::GET, &path, None).await?;
-    if status >= 300 {
-        let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-        return Err(Failure::new(field(&response, "message"), "give a newer revision with --from"));
-    }
-    let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).collect())
-}
-
-/// Prints a hint if the output does not start at the first revision.
-fn hint_at_earlier_entries(entry: &Value, output: Output) {
-    if let (Some(first), Output::Text) =
-        (entry["first"].as_u64().filter(|first| *first > 1), output)
-    {
-        eprintln!("starting at revision {first}; for earlier entries: rutter log --from 1");
+        };
+        table.print(&listed.items);
     }
 }
 
-fn report_skipped(entry: &Value) {
-    if let Some(count) = entry["damagedBefore"].as_u64() {
-        eprintln!(
-            "{count} entries before index {} cannot be shown: the log is damaged",
-            entry["index"]
-        );
+impl Log {
+    fn selection(&self) -> Selection {
+        Selection {
+            object: self.object.text(),
+            // Only a list with a start is continued.
+            since: Some(self.since.clone().map_or_else(|| "0".into(), |when| when.0)),
+            until: self.until.clone().map(|when| when.0),
+            by: self.by.clone(),
+            field: self.field.clone(),
+            deleted: self.deleted,
+            all: self.all,
+        }
+    }
+}
+
+struct Table<'a> {
+    flags: &'a Log,
+    output: Output,
+    has_header: bool,
+}
+
+impl Table<'_> {
+    /// Prints the changes in reverse, so that the newest is nearest to the prompt.
+    fn print(&mut self, changes: &[Change]) {
+        if self.output == Output::Json {
+            let lines = changes.iter().rev().map(|change| format!("{}\n", json!(change)));
+            return output::write(self.output, &lines.collect::<String>());
+        }
+        let mut rows = Vec::new();
+        if !self.has_header && !changes.is_empty() {
+            let header = ["REVISION", "TIME", "NAMESPACE", "OBJECT", "WHO", "WITH", "CHANGED"];
+            rows.push(self.row(header.map(String::from)));
+            self.has_header = true;
+        }
+        for Change { origin, difference, .. } in changes.iter().rev() {
+            rows.push(self.row([
+                origin.revision.to_string(),
+                local_time::format(&origin.time),
+                difference.namespace.clone().unwrap_or_else(|| "-".into()),
+                difference.object.clone(),
+                origin.who.clone(),
+                origin.author.program.clone(),
+                difference.summary.clone(),
+            ]));
+        }
+        output::write(self.output, &output::columns(&rows));
+    }
+
+    /// Leaves out the namespace and the object if all rows have the same.
+    fn row(&self, cells: [String; 7]) -> Vec<String> {
+        let has_namespace = self.flags.objects.all_namespaces;
+        let has_object = self.flags.object.text().is_none_or(|object| !object.contains('/'));
+        let shown = [true, true, has_namespace, has_object, true, true, true];
+        cells
+            .into_iter()
+            .zip(shown)
+            .filter_map(|(cell, is_shown)| is_shown.then_some(cell))
+            .collect()
     }
 }

@@ -38,6 +38,9 @@ impl ClusterFlags {
         if let Some(path) = self.named()?.or_else(kubeconfig::path_from_environment) {
             return Ok(path);
         }
+        if let Some(own) = kubeconfig::path_in_home().filter(|_| is_kubectl_plugin()) {
+            return Ok(own);
+        }
         let local = local_kubeconfig()?;
         // A user who may not read the service's kubeconfig may have merged it into their own.
         let merged = |own: &PathBuf| {
@@ -49,6 +52,13 @@ impl ClusterFlags {
     pub(crate) fn target(&self) -> Result<ApiClient, Failure> {
         ApiClient::new(&kubeconfig::log_in(&self.path()?)?)
     }
+}
+
+/// Whether the program runs as `kubectl rutter`. It then uses the cluster that kubectl would use.
+pub(crate) fn is_kubectl_plugin() -> bool {
+    std::env::args_os()
+        .next()
+        .is_some_and(|program| Path::new(&program).ends_with("kubectl-rutter"))
 }
 
 /// The kubeconfig of the cluster on this machine. The file may not exist.

@@ -76,6 +76,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         strategies do not have"),
     ("apiserver/src/authorization/attributes.rs", "Namespace",
         "a request for a namespace is authorized within that namespace"),
+    ("apiserver/src/authorization/caller.rs", "Namespace",
+        "a namespace is authorized within that namespace"),
     ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old \
         Secret values"),
     ("apiserver/src/authorization/node.rs",
@@ -190,6 +192,9 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
         "the controller for the finalizers of claims and volumes; it watches pods"),
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
+    ("debugger/src/describe.rs", "Event Lease Secret",
+        "hides the values of Secrets, and lists the kinds that change too often to be shown"),
+    ("debugger/src/moment.rs", "ConfigMap", "recognises the one object that holds the marks"),
     ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
         "lists the resources of each feature"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),

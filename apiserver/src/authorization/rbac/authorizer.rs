@@ -6,7 +6,7 @@ use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLE
 use api::user::UserInfo;
 use model::object::Object;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
 use store::view::{ResourceSubset, View};
 
@@ -46,6 +46,13 @@ struct Grant {
 pub struct EffectiveRules {
     pub rules: Vec<Rule>,
     pub missing: Vec<String>,
+}
+
+/// The objects of one resource that a user may read.
+#[derive(Debug)]
+pub(crate) enum ReadableNames {
+    All,
+    Only(BTreeSet<Box<str>>),
 }
 
 impl RbacAuthorizer {
@@ -96,6 +103,34 @@ impl RbacAuthorizer {
             }
             effective.missing.dedup();
             effective
+        })
+    }
+
+    /// The names for which `user` has one of `verbs` in `namespace`; only by cluster-wide rules if
+    /// it is empty.
+    pub(crate) fn readable_names(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        namespace: &str,
+        verbs: &[&str],
+        (group, resource): (&str, &str),
+    ) -> ReadableNames {
+        self.with_index(view, |index| {
+            let (mut seen, mut names) = (BTreeSet::new(), BTreeSet::new());
+            let grants = index.grants(user, namespace);
+            let grants = grants.filter(|(_, grant)| seen.insert((grant.cluster_role, &grant.role)));
+            let roles = grants.filter_map(|(scope, grant)| index.rules(scope, grant));
+            for rule in roles.flat_map(|rules| rules.iter()) {
+                let name = rule.names.first().map_or("", |name| name);
+                if verbs.iter().any(|verb| rule.allows(verb, group, resource, "", name)) {
+                    if rule.names.is_empty() {
+                        return ReadableNames::All;
+                    }
+                    names.extend(rule.names.iter().cloned());
+                }
+            }
+            ReadableNames::Only(names)
         })
     }
 

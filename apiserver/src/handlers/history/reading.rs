@@ -1,10 +1,16 @@
 //! Runs a function of the debugger for a request.
-use crate::authorization::history::{self, CallerAccess};
+use crate::authorization::caller::CallerAccess;
+use crate::authorization::history;
+use crate::request::info::RequestInfo;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
+use crate::state::{ServerState, consistency};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::user::UserInfo;
+use debugger::moment;
 use debugger::past::Past;
+use model::revision::Revision;
+use std::sync::Arc;
 
 /// Calls `answer` on a blocking thread, with the newest view and the caller's rights.
 ///
@@ -18,12 +24,33 @@ pub async fn with_past<T: Send + 'static>(
     let namespace = &request.target.namespace;
     let attributes = AuthorizationAttributes { namespace, ..AuthorizationAttributes::default() };
     history::authorize(&request.state, &request.user, &attributes).await?;
+    read(&request.state, &request.user, answer).await
+}
 
-    let present = consistency::newest(&request.state).await?;
-    let access = CallerAccess::new(request, present.clone());
-    let member = request.state.member();
-    let (kinds, now) = (request.state.kinds(&present), member.now());
+/// Returns the revision of the mark that `target` names, among the marks that `user` may read.
+///
+/// # Errors
+/// As `moment::resolve`; 503 without a quorum.
+pub async fn resolve_mark(
+    state: &Arc<ServerState>,
+    user: &UserInfo,
+    target: &RequestInfo,
+) -> Result<Revision, Status> {
+    let (namespace, name) = (target.namespace.clone(), target.name.clone());
+    read(state, user, move |past| moment::resolve(past, &namespace, &name)).await
+}
+
+async fn read<T: Send + 'static>(
+    state: &Arc<ServerState>,
+    user: &UserInfo,
+    answer: impl FnOnce(Past<'_>) -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    let present = consistency::newest(state).await?;
+    let member = state.member();
+    let (kinds, now) = (state.kinds(&present), member.now());
+    let (state, user) = (state.clone(), user.clone());
     let answered = member.read_history(move |history| {
+        let access = CallerAccess::new(&state, &user, history, &present);
         answer(Past { history, present: &present, kinds: &kinds, now, access: &access })
     });
     answered.await.map_err(|error| Status::unavailable(error.0))?

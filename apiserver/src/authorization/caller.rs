@@ -1,0 +1,122 @@
+//! What a user may learn from the debugger: the objects that they may read today, in the namespaces
+//! whose past they may read.
+use crate::authorization::rbac::authorizer::ReadableNames;
+use crate::state::ServerState;
+use api::history::GROUP;
+use api::typed::core_v1::Namespace;
+use api::user::{MASTERS, UserInfo};
+use debugger::past::ReadAccess;
+use model::object::Object;
+use model::revision::Revision;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use store::history::History;
+use store::history::query::{ChangeQuery, Scope};
+use store::view::View;
+
+/// The rights of one request. RBAC is asked once for each namespace and resource, because an answer
+/// may examine many thousands of objects.
+pub struct CallerAccess<'a> {
+    state: &'a ServerState,
+    user: &'a UserInfo,
+    history: &'a History,
+    present: &'a View,
+    /// By namespace and resource.
+    names: RefCell<BTreeMap<(Arc<str>, Arc<str>), ReadableNames>>,
+    /// By namespace, a revision after which no earlier namespace of the same name existed.
+    predecessors: RefCell<BTreeMap<Arc<str>, Revision>>,
+}
+
+impl<'a> CallerAccess<'a> {
+    #[must_use]
+    pub fn new(
+        state: &'a ServerState,
+        user: &'a UserInfo,
+        history: &'a History,
+        present: &'a View,
+    ) -> Self {
+        let (names, predecessors) = Default::default();
+        Self { state, user, history, present, names, predecessors }
+    }
+
+    /// Whether the user may read the object and the past, by the bindings of `namespace` and those
+    /// of the cluster.
+    fn allows(&self, namespace: Arc<str>, object: &Object) -> bool {
+        let mut names = self.names.borrow_mut();
+        let names = names.entry((namespace, object.key.resource.clone()));
+        let names = names.or_insert_with_key(|(namespace, resource)| {
+            // With `present`, a long answer would move the shared index of roles back.
+            let view = self.state.member().view();
+            let readable = |verbs: &[&str], (resource, group): (&str, &str)| {
+                self.state.rbac.readable_names(
+                    &view,
+                    self.user,
+                    namespace,
+                    verbs,
+                    (group, resource),
+                )
+            };
+            match readable(&["get"], ("moments", GROUP)) {
+                ReadableNames::All => {
+                    readable(&["get", "list"], resource.split_once('.').unwrap_or((resource, "")))
+                }
+                ReadableNames::Only(_) => ReadableNames::Only(BTreeSet::new()),
+            }
+        });
+        match names {
+            ReadableNames::All => true,
+            ReadableNames::Only(names) => names.contains(&*object.key.name),
+        }
+    }
+
+    /// Whether this version was written in the present namespace of that name. Revisions decide,
+    /// because the log's time can be set back.
+    fn is_of_present(&self, name: &Arc<str>, object: &Object) -> bool {
+        let Some(namespace) = self.present.get(Namespace::RESOURCE, "", name) else { return false };
+        let is_current = |now: &Arc<Object>| now.revision == object.revision;
+        if object.revision >= namespace.revision
+            || self.present.get_key(&object.key).is_some_and(is_current)
+        {
+            return true;
+        }
+
+        let mut predecessors = self.predecessors.borrow_mut();
+        let end = predecessors.entry(name.clone()).or_insert_with(|| {
+            let query = ChangeQuery::newest(Scope::object(&namespace.key), 1);
+            let query = ChangeQuery { through: namespace.revision, only_deletions: true, ..query };
+            match self.history.search(&query, &|_| true) {
+                // The deletion may be in a part that was not read.
+                Ok(page) if !page.skipped_damage => {
+                    let deletion = page.items.first().map(|change| change.event.revision);
+                    deletion.or(page.unexamined).unwrap_or_default()
+                }
+                // The answer reads the same log, and reports an error.
+                _ => namespace.revision,
+            }
+        });
+        object.revision > *end
+    }
+}
+
+impl ReadAccess for CallerAccess<'_> {
+    fn may_read(&self, object: &Object) -> bool {
+        let key = &object.key;
+        if self.user.in_group(MASTERS) {
+            return true;
+        }
+        // The API does not serve these objects, so no role can grant them.
+        if &*key.resource == model::cluster::RESOURCE {
+            return false;
+        }
+        let own = if &*key.resource == Namespace::RESOURCE { &key.name } else { &key.namespace };
+        self.allows("".into(), object)
+            || !own.is_empty()
+                && self.allows(own.clone(), object)
+                && self.is_of_present(own, object)
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        self.state.config.keys.open(object).ok()
+    }
+}

@@ -1,0 +1,108 @@
+//! Serves the kinds that say what changed: Change, Version, Difference, Blame and Timeline.
+use crate::encoding::object;
+use crate::handlers::history::reading::with_past;
+use crate::http::request::Response;
+use crate::read::list;
+use crate::request::options::list_options;
+use crate::request::resource::ResourceRequest;
+use api::history::API_VERSION;
+use api::kind::Kind;
+use api::selector::LabelSelector;
+use api::status::Status;
+use debugger::changes::log::Content;
+use debugger::changes::selection::{ListRequest, Page, Selection};
+use debugger::changes::{blame, difference, log, timeline};
+use debugger::past::Past;
+use model::object::key::Key;
+use model::object::{Object, Uid};
+use model::revision::Revision;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// # Errors
+/// 400 for an invalid selector, and the errors of `with_past`.
+pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
+    let (kind, target) = (request.kind.clone(), request.target.clone());
+    let content = if &*kind.plural == "versions" { Content::Included } else { Content::Omitted };
+    if verb == "get" {
+        let item = with_past(request, move |past| {
+            let change = log::get(past, &target.namespace, &target.name, content)?;
+            Ok(encode(past, &kind, &target.namespace, &change))
+        });
+        return object::respond(request, 200, &item.await?);
+    }
+
+    let query = list_request(request)?;
+    // kubectl follows a token to the end, and the history may have millions of changes.
+    let is_bounded = query.selection.since.is_some();
+    let listed = with_past(request, move |past| {
+        let page = match &*kind.plural {
+            "differences" => encode_page(past, &kind, &query, difference::list(past, &query)?),
+            "blames" => encode_page(past, &kind, &query, blame::list(past, &query)?),
+            "timelines" => encode_page(past, &kind, &query, timeline::list(past, &query)?),
+            _ => encode_page(past, &kind, &query, log::list(past, &query, content)?),
+        };
+        Ok((past.present.revision(), page))
+    });
+    let (revision, (items, next)) = listed.await?;
+
+    let mut meta = json!({"resourceVersion": revision.to_string()});
+    let mut warnings = Vec::new();
+    match next {
+        Some(next) if is_bounded => meta["continue"] = next.into(),
+        Some(next) => warnings.push(format!(
+            "the history up to revision {next} is left out; add --field-selector since=MOMENT"
+        )),
+        None => {}
+    }
+    Ok(list::respond(request, meta, items).await?.warn(&warnings))
+}
+
+fn list_request(request: &ResourceRequest) -> Result<ListRequest, Status> {
+    let options = list_options(&request.query, false)?;
+    let mut selection = Selection::parse(&options.fields)?;
+    if let Some(past) = &request.past {
+        selection.until.get_or_insert_with(|| past.revision().to_string());
+    }
+    Ok(ListRequest {
+        namespace: Some(request.target.namespace.clone()).filter(|name| !name.is_empty()),
+        selection,
+        labels: LabelSelector::parse(&options.labels)?,
+        limit: options.limit,
+        from: options.continuing,
+    })
+}
+
+fn encode_page<T: Serialize>(
+    past: Past<'_>,
+    kind: &Kind,
+    query: &ListRequest,
+    page: Page<T>,
+) -> (Vec<Arc<Object>>, Option<String>) {
+    let namespace = query.namespace.as_deref().unwrap_or_default();
+    (page.items.iter().map(|item| encode(past, kind, namespace, item)).collect(), page.next)
+}
+
+/// Adds the kind and metadata to an answer. Its name is its revision, or else its object's.
+fn encode(past: Past<'_>, kind: &Kind, namespace: &str, item: &impl Serialize) -> Arc<Object> {
+    let mut item = serde_json::to_value(item).expect("an answer has only strings as keys");
+    let revision = item["revision"].as_u64().map(Revision);
+    let name = match revision {
+        Some(revision) => revision.to_string(),
+        None => item["object"].as_str().unwrap_or_default().replace('/', "."),
+    };
+    let key = Key::new(&kind.resource, item["namespace"].as_str().unwrap_or(namespace), &name);
+    let time = item.get("time").cloned().unwrap_or_else(|| past.now.rfc3339().into());
+    item["kind"] = Value::from(&*kind.kind);
+    item["metadata"] = json!({"name": name, "creationTimestamp": time});
+    if !key.namespace.is_empty() {
+        item["metadata"]["namespace"] = Value::from(&*key.namespace);
+    }
+
+    // The encoders send an object unchanged if it starts with its `apiVersion`.
+    let bytes = format!("{{\"apiVersion\":\"{API_VERSION}\",{}", &item.to_string()[1..]).into();
+    let (revision, created) = (revision.unwrap_or(past.present.revision()), past.now);
+    let (uid, facet) = (Uid::default(), Arc::default());
+    Arc::new(Object { key, uid, created, revision, bytes, hole: (0, 0), facet, hash: 0 })
+}

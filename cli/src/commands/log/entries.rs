@@ -1,0 +1,144 @@
+//! `rutter log --entries`: prints log entries with their authors, causes and changes.
+use crate::client::ApiClient;
+use crate::commands::replay;
+use crate::entry_text;
+use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
+use crate::output::{self, field};
+use hyper::Method;
+use serde_json::Value;
+use std::time::Duration;
+
+#[derive(Debug, clap::Args)]
+#[group(multiple = true, conflicts_with_all = [
+    "words", "since", "until", "by", "field", "deleted", "all", "limit", "all_namespaces",
+    "selector", "namespace", "context",
+])]
+pub(super) struct EntryFlags {
+    /// Print the entries of the whole log instead: each command, its origin and its cause.
+    #[arg(long)]
+    entries: bool,
+    /// The first revision of the entries. Default: the last 1000 revisions of a running cluster, or
+    /// the whole log of a stopped one.
+    #[arg(long)]
+    from: Option<u64>,
+    /// The last revision of the entries.
+    #[arg(long, conflicts_with = "follow")]
+    to: Option<u64>,
+}
+
+/// Polling interval of `--follow`.
+pub(super) const FOLLOW_POLL: Duration = Duration::from_millis(300);
+
+impl EntryFlags {
+    pub(super) fn are_wanted(&self) -> bool {
+        self.entries || self.from.is_some() || self.to.is_some()
+    }
+}
+
+pub(super) async fn run(
+    flags: &EntryFlags,
+    cluster: &ClusterFlags,
+    follow: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    if let (Some(from), Some(to)) = (flags.from, flags.to)
+        && from > to
+    {
+        return Err(Failure::new(
+            format!("revision {from} comes after {to}"),
+            "--from must not be greater than --to",
+        ));
+    }
+    if let Some(dir) = cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
+        if follow {
+            return Err(Failure::new(
+                format!("no cluster runs in {}", dir.display()),
+                "start it, or omit --follow",
+            ));
+        }
+        let mut shown = false;
+        replay::entries(dir, flags.from, flags.to, &mut |entry| {
+            report_skipped(entry);
+            output::print(output, entry, entry_text::format_entry);
+            shown = true;
+        })?;
+        if !shown && output == Output::Text {
+            eprintln!(
+                "no entries in this range; `rutter replay --dir {}` shows the newest revision",
+                dir.display()
+            );
+        }
+        return Ok(());
+    }
+    let mut target = cluster.target()?;
+    let (mut from, mut after, mut shown) = (flags.from, None, 0_u64);
+    loop {
+        let mut page = fetch_page(&target, from, flags.to, after).await;
+        if page.is_err() && follow {
+            // The token of a credential plug-in or of a token file may have expired.
+            target = cluster.target()?;
+            page = fetch_page(&target, from, flags.to, after).await;
+        }
+        let page = page?;
+        for entry in &page {
+            if shown == 0 && flags.from.is_none() {
+                hint_at_earlier_entries(entry, output);
+            }
+            report_skipped(entry);
+            output::print(output, entry, entry_text::format_entry);
+            after = entry["index"].as_u64().or(after);
+            from = entry["last"].as_u64().or(from);
+            shown += 1;
+        }
+        if page.is_empty() && !follow {
+            break;
+        }
+        if page.is_empty() {
+            rt::sleep(FOLLOW_POLL).await;
+        }
+    }
+    if shown == 0 && output == Output::Text {
+        eprintln!("no entries in this range; `rutter status` shows the newest revision");
+    }
+    Ok(())
+}
+
+/// Fetches one page of entries, from revision `from` or after the log index `after`.
+async fn fetch_page(
+    target: &ApiClient,
+    from: Option<u64>,
+    to: Option<u64>,
+    after: Option<u64>,
+) -> Result<Vec<Value>, Failure> {
+    let bounds = [("from", from), ("to", to), ("after", after)];
+    let bounds = bounds.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+    let path = format!("/rutter/v1/log?{}", bounds.collect::<Vec<_>>().join("&"));
+    let (status, body) = target.connect().await?.call(Method::GET, &path, None).await?;
+    if status >= 300 {
+        let response: Value = serde_json::from_slice(&body).unwrap_or_default();
+        return Err(Failure::new(field(&response, "message"), "give a newer revision with --from"));
+    }
+    let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).collect())
+}
+
+/// Prints a hint if the output does not start at the first revision.
+fn hint_at_earlier_entries(entry: &Value, output: Output) {
+    if let (Some(first), Output::Text) =
+        (entry["first"].as_u64().filter(|first| *first > 1), output)
+    {
+        eprintln!(
+            "starting at revision {first}; for earlier entries: rutter log --entries --from 1"
+        );
+    }
+}
+
+fn report_skipped(entry: &Value) {
+    if let Some(count) = entry["damagedBefore"].as_u64() {
+        eprintln!(
+            "{count} entries before index {} cannot be shown: the log is damaged",
+            entry["index"]
+        );
+    }
+}

@@ -1,0 +1,190 @@
+//! Lists changes with their authors, newest first: the kinds Change and Version.
+use crate::changes::selection::{ListRequest, Page, Selection, Subjects};
+use crate::changes::summary::{Action, ObjectDifference, Versions};
+use crate::describe::{self, Author};
+use crate::limits::REQUESTERS_MAX;
+use crate::operation::change_at;
+use crate::past::Past;
+use crate::scan::Scan;
+use api::status::Status;
+use model::object::Object;
+use model::revision::Revision;
+use model::watch_event::EventType;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
+
+/// The value of `by` that selects all users but Rutter's components and service accounts.
+const PEOPLE: &str = "people";
+const SERVICE_ACCOUNTS: &str = "system:serviceaccount:";
+
+/// When a change was made, and by whom.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub revision: Revision,
+    /// RFC 3339.
+    pub time: String,
+    pub author: Author,
+    /// The author, as sentences name them.
+    pub who: String,
+}
+
+/// One revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    #[serde(flatten)]
+    pub origin: Origin,
+    #[serde(flatten)]
+    pub difference: ObjectDifference,
+    /// The request that began this deletion. Only a list of deletions has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested: Option<Origin>,
+    /// The object after the change, or before its deletion. Only a Version has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Value>,
+}
+
+/// Whether an answer has the whole objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    Omitted,
+    Included,
+}
+
+/// Returns the newest selected changes.
+///
+/// # Errors
+/// 404 for an unknown object, and the errors of `moment::resolve`.
+pub fn list(
+    past: Past<'_>,
+    request: &ListRequest,
+    content: Content,
+) -> Result<Page<Change>, Status> {
+    let (selection, subjects) = (&request.selection, Subjects::of(past, request)?);
+    let (after, through) = request.revisions(past)?;
+    let wanted = |change: &RecordedChange| is_wanted(selection, &subjects, change);
+    let scan = |scope: &Scope| {
+        let query = ChangeQuery {
+            after,
+            through,
+            authors: authors(selection),
+            // A user often only requests a deletion, and a controller completes it.
+            only_deletions: selection.deleted && selection.by.is_none(),
+            without_resources: subjects.without_resources(),
+            ..ChangeQuery::newest(scope.clone(), usize::MAX)
+        };
+        Scan::filtered(past, query, &wanted)
+    };
+    let mut scans: Vec<_> = subjects.scopes.iter().map(scan).collect();
+
+    let mut page = Page::new();
+    while !page.is_full(request)
+        && let Some(change) = Scan::next_of(&mut scans)?
+    {
+        let Some(difference) = versions(&change).describe_selected(past, selection) else {
+            continue;
+        };
+        let mut item = Change::new(&change, difference, content);
+        if selection.deleted && page.items.len() < REQUESTERS_MAX {
+            item.add_requester(past, &change)?;
+        }
+        page.push(item);
+    }
+    page.next = scans.iter().filter_map(Scan::rest).max().map(|rest| rest.to_string());
+    Ok(page)
+}
+
+/// Returns the change whose name is its revision. Its object must be in `namespace`, or in none.
+///
+/// # Errors
+/// 400 for another name, or as `operation::change_at`.
+pub fn get(
+    past: Past<'_>,
+    namespace: &str,
+    name: &str,
+    content: Content,
+) -> Result<Change, Status> {
+    let revision = name.parse().map_err(|_| {
+        let next = "to select an object, list with --field-selector object=KIND/NAME";
+        Status::bad_request(format!("{name:?} is not a revision; {next}"))
+    })?;
+    let change = change_at(past, Revision(revision))?;
+    let own = &*change.event.object.key.namespace;
+    if !own.is_empty() && own != namespace {
+        let message = format!("revision {revision} is in another namespace; add -n {own}");
+        return Err(Status::new(404, "NotFound", message));
+    }
+    let selection = Selection { all: true, ..Selection::default() };
+    Ok(Change::new(&change, versions(&change).describe(past, &selection), content))
+}
+
+impl Origin {
+    pub(super) fn of(change: &RecordedChange) -> Self {
+        let author = Author::of(&change.command);
+        let (revision, time) = (change.event.revision, change.event.time.rfc3339());
+        Self { revision, time, who: author.to_string(), author }
+    }
+}
+
+impl Change {
+    fn new(change: &RecordedChange, difference: ObjectDifference, content: Content) -> Self {
+        let object = &change.event.object;
+        let content =
+            (content == Content::Included).then(|| describe::masked(&object.key, object.value()));
+        Self { origin: Origin::of(change), difference, requested: None, content }
+    }
+
+    fn add_requester(&mut self, past: Past<'_>, deletion: &RecordedChange) -> Result<(), Status> {
+        let object = &deletion.event.object;
+        if self.difference.action != Action::Deleted || object.facet.deleting.is_none() {
+            return Ok(());
+        }
+        let began = |change: &RecordedChange| {
+            change.event.object.uid == object.uid
+                && versions(change).action() == Action::Terminating
+        };
+        let query = ChangeQuery::newest(Scope::object(&object.key), 1);
+        let query = ChangeQuery { through: object.revision, ..query };
+        self.requested = past.search(&query, &began)?.items.first().map(Origin::of);
+        if let Some(Origin { who, revision, .. }) = &self.requested {
+            self.difference.summary = format!("deleted, as {who} requested at revision {revision}");
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn versions(change: &RecordedChange) -> Versions<'_> {
+    let event = &change.event;
+    let new = (event.event_type != EventType::Deleted).then_some(&event.object);
+    Versions { old: event.before.as_ref(), new }
+}
+
+/// An overview shows what clients did. A more specific question is about all authors.
+fn authors(selection: &Selection) -> Authors {
+    let Selection { object, field, deleted, all, .. } = selection;
+    match selection.by.as_deref() {
+        Some(PEOPLE) => Authors::Clients,
+        Some(user) => Authors::User(user.into()),
+        None if object.is_some() || field.is_some() || *deleted || *all => Authors::All,
+        None => Authors::Clients,
+    }
+}
+
+/// The tests that need no decoding.
+fn is_wanted(selection: &Selection, subjects: &Subjects<'_>, change: &RecordedChange) -> bool {
+    let versions = versions(change);
+    if selection.by.as_deref() == Some(PEOPLE) && change.command.actor.starts_with(SERVICE_ACCOUNTS)
+    {
+        return false;
+    }
+    if selection.deleted {
+        let is_deletion = matches!(versions.action(), Action::Deleted | Action::Terminating);
+        if !is_deletion || selection.by.is_none() && subjects.omit_as_owned(versions.last()) {
+            return false;
+        }
+    }
+    // A change that removes a label is of interest to those who select by it.
+    let contain = |object: &std::sync::Arc<Object>| subjects.contain(object);
+    versions.old.into_iter().chain(versions.new).any(contain)
+        && versions.may_differ(selection.detail())
+}
