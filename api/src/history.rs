@@ -2,6 +2,7 @@
 //! and none can be watched or deleted, so that backup tools and the deletion of a namespace skip
 //! them.
 mod changes;
+mod explanation;
 
 use crate::kind::Kind;
 use crate::kinds::custom::from_crd;
@@ -23,8 +24,14 @@ pub struct HistoryKind {
     pub columns: &'static [(&'static str, &'static str)],
 }
 
-const KINDS: &[HistoryKind] =
-    &[changes::BLAME, changes::CHANGE, changes::DIFFERENCE, changes::TIMELINE, changes::VERSION];
+const KINDS: &[HistoryKind] = &[
+    changes::BLAME,
+    changes::CHANGE,
+    changes::DIFFERENCE,
+    changes::TIMELINE,
+    changes::VERSION,
+    explanation::KIND,
+];
 
 /// Returns the kinds of the group. They are defined like custom kinds, because they have no
 /// protobuf encoding.

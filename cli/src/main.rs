@@ -65,9 +65,15 @@ enum Command {
     Diff(commands::diff::Diff),
     /// Gives the present moment a name that the other commands accept: `rutter mark before-upgrade`.
     Mark(commands::mark::Mark),
-    /// Explains why a pod runs on its node, or what would have to change for it to run:
-    /// `rutter why pod/web-0`.
+    /// Explains what is wrong with an object, who caused it, and which command repairs it:
+    /// `rutter why deployment/web`.
+    ///
+    /// Without an object, it finds what is unhealthy in the namespace. A name alone is that of a
+    /// pod. With a revision, it follows that change back to a person.
     Why(why::Why),
+    /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
+    /// version would make differently.
+    Verify(commands::verify::Verify),
     /// Runs a client such as kubectl or k9s against a past state:
     /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
@@ -224,6 +230,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
         Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
+        Command::Verify(verify) => commands::verify::run(verify, cli.output),
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
         Command::Completion { shell } => {

@@ -1,4 +1,4 @@
-//! `rutter why` and preemption, with stock kubectl on a real cluster.
+//! `rutter why`, `rutter verify` and preemption, with stock kubectl on a real cluster.
 use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -28,20 +28,30 @@ fn await_field(cluster: &Cluster, pod: &str, path: &str, value: &str) {
     });
 }
 
-fn assert_why(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) {
+fn assert_why(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) -> String {
+    assert_prints(cluster, &format!("why {arguments}"), code, phrases)
+}
+
+fn assert_prints(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) -> String {
     let mut command = Command::new(rutter());
     let output = command
-        .arg("why")
-        .args(arguments.split(' '))
+        .args(arguments.split_whitespace())
         .env("KUBECONFIG", cluster.kubeconfig())
         .output()
         .expect("runs");
     let printed = text(&output.stdout) + &text(&output.stderr);
-    println!("$ rutter why {arguments}\n{printed}");
+    println!("$ rutter {arguments}\n{printed}");
     assert_eq!(output.status.code(), Some(code));
     for phrase in phrases {
         assert!(printed.contains(phrase), "{phrase:?} is missing");
     }
+    printed
+}
+
+/// Runs the command with which an explanation ends.
+fn repair(cluster: &Cluster, explanation: &str) {
+    let command = explanation.lines().last().and_then(|line| line.strip_prefix("  rutter "));
+    assert_prints(cluster, &format!("{} --yes", command.expect("a command")), 0, &[]);
 }
 
 #[test]
@@ -76,18 +86,18 @@ fn bound_and_pending_pods_are_explained_to_authorized_users() {
         &cluster,
         "pod/web",
         0,
-        &["bound to node large", "Feasible nodes (2 of 3", "Insufficient cpu  small"],
+        &["bound by the built-in scheduler", "Feasible nodes (2 of 3", "Insufficient cpu  small"],
     );
-    assert_eq!(cluster.rutter(&["why", "web"])["explanation"]["node"], "large");
+    assert_eq!(cluster.rutter(&["why", "web"])["scheduling"]["node"], "large");
     assert_why(
         &cluster,
         "pod/huge",
         0,
         &["0/3 nodes are available", "NodeUnschedulable", "What would have to change"],
     );
-    assert_why(&cluster, "pod/gated", 0, &["not bound", "example.com/approval"]);
-    assert_why(&cluster, "pod/pinned", 0, &["created it with spec.nodeName"]);
-    assert_why(&cluster, "pod/foreign", 0, &["not bound", "custom"]);
+    assert_why(&cluster, "pod/gated", 0, &["for a node", "example.com/approval"]);
+    assert_why(&cluster, "pod/pinned", 0, &["created with spec.nodeName"]);
+    assert_why(&cluster, "pod/foreign", 0, &["for a node", "custom"]);
     create(
         &cluster,
         &[json!({
@@ -96,39 +106,61 @@ fn bound_and_pending_pods_are_explained_to_authorized_users() {
             "target": {"name": "small"},
         })],
     );
-    assert_why(
-        &cluster,
-        "pod/foreign",
-        0,
-        &["bound it through the API", "Its scheduler is custom"],
-    );
+    assert_why(&cluster, "pod/foreign", 0, &["has the scheduler custom, and was bound by"]);
     assert_why(
         &cluster,
         "pod/web -n kube-system",
         1,
-        &["not found", "kubectl get pods -n kube-system"],
+        &["pod/web", "kube-system", "oldest kept moment"],
     );
     assert_why(&cluster, "pod web -o json", 0, &[r#""node":"large""#]);
-    assert_why(&cluster, "node/large", 2, &["only pods"]);
-    assert_why(&cluster, "node large", 2, &["only pods"]);
+    assert_why(&cluster, "node large", 0, &["is cordoned", "spec.unschedulable"]);
 
-    cluster.kubectl(&["create", "clusterrole", "nodes", "--verb=list", "--resource=nodes"]);
-    let request = ["get", "--as=ann", "--raw=/rutter/v1/why/pods/default/web"];
-    for (missing, binding, role) in [
-        ("pods", "rolebinding", "view"),
-        ("nodes", "clusterrolebinding", "nodes"),
-        ("moments", "rolebinding", "edit"),
-    ] {
-        let refusal = text(&cluster.try_kubectl(&any_kubectl(), &request).stderr);
-        assert!(refusal.contains(&format!("resource {missing:?}")), "{refusal}");
-        cluster.kubectl(&["create", binding, role, "--clusterrole", role, "--user=ann"]);
+    create(&cluster, &[pod("train", "10", json!({}))]);
+    await_field(&cluster, "train", ".status.conditions[0].reason", "Unschedulable");
+    let phrases = ["uncordon large", "changed node/large", "confirmed", "To repair it"];
+    let explanation = assert_why(&cluster, "train", 0, &phrases);
+    tenants_learn_only_what_they_may_read(&cluster);
+    repair(&cluster, &explanation);
+    await_field(&cluster, "train", ".spec.nodeName", "large");
+}
+
+/// Asks with stock kubectl about the pod `train`, which waits for the cordoned node `large`.
+fn tenants_learn_only_what_they_may_read(cluster: &Cluster) {
+    let path = cluster.path("question.json");
+    let question = json!({
+        "apiVersion": "history.rutter.dev/v1", "kind": "Explanation",
+        "spec": {"object": "pod/train"},
+    });
+    std::fs::write(&path, question.to_string()).expect("writes");
+    let request = ["create", "--as=ann", "-o=json", "-f", &path.to_string_lossy()];
+
+    cluster.kubectl(&["create", "rolebinding", "view", "--clusterrole=view", "--user=ann"]);
+    let refusal = text(&cluster.try_kubectl(&any_kubectl(), &request).stderr);
+    assert!(refusal.contains("forbidden"), "{refusal}");
+
+    cluster.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=ann"]);
+    let answer = cluster.kubectl(&request);
+    assert!(answer.contains("0/3 nodes") && answer.contains("may not read nodes"), "{answer}");
+    assert!(!answer.contains("large"), "{answer}");
+
+    cluster.kubectl(&["create", "clusterrole", "nodes", "--verb=get", "--resource=nodes"]);
+    for role in ["nodes", "edit"] {
+        cluster.kubectl(&[
+            "create",
+            "clusterrolebinding",
+            role,
+            "--clusterrole",
+            role,
+            "--user=ann",
+        ]);
     }
-    assert!(cluster.kubectl(&request).contains("large"));
+    assert!(cluster.kubectl(&request).contains("node/large"));
 }
 
 #[test]
 fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
-    let cluster = Cluster::start(19843, &["--members", "1", "--nodes", "1"]);
+    let mut cluster = Cluster::start(19843, &["--members", "1", "--nodes", "1"]);
     let cpu = cluster.kubectl(&["get", "nodes", "-o=jsonpath={..allocatable.cpu}"]);
     let most = format!(
         "{}m",
@@ -155,7 +187,7 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
         &cluster,
         "pod/high",
         0,
-        &["The built-in scheduler bound it", "Feasible nodes (1 of 1"],
+        &["was bound by the built-in scheduler", "Feasible nodes (1 of 1"],
     );
     assert_why(&cluster, "pod/low", 0, &["PreemptionByScheduler"]);
     cluster.kubectl(&[
@@ -169,9 +201,60 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
     eventually("the victim is deleted", || {
         (cluster.kubectl(&["get", "pods", "-o=name"]) == "pod/high\n").then_some(())
     });
-    assert_why(&cluster, "pod/low", 0, &["no longer exists", "Preempted by pod high on node"]);
+    assert_why(
+        &cluster,
+        "pod/low",
+        0,
+        &["no longer exists", "scheduler deleted pod/low", "created pod/high"],
+    );
     create(&cluster, &[pod("low", "1m", json!({"terminationGracePeriodSeconds": 1}))]);
     await_field(&cluster, "low", ".status.phase", "Running");
     cluster.kubectl(&["delete", "pod", "low"]);
-    assert_why(&cluster, "pod/low", 1, &["not found"]);
+    let explanation = assert_why(&cluster, "pod/low", 0, &["rutter restore -n default pod/low"]);
+    assert!(!explanation.contains("Preempt"), "that was an earlier pod");
+
+    a_crash_is_repaired_with_the_command_of_its_explanation(&cluster);
+    cluster.stop();
+    let verify = format!("verify --dir {}", cluster.home().display());
+    let all = assert_prints(&cluster, &verify, 0, &["none differs"]);
+    assert!(!all.contains("skipped") && !all.contains("made 0 "));
+    assert_prints(&cluster, &format!("{verify} --since now"), 0, &["made 0 decisions"]);
+    let stopped = format!("pod/low --dir {}", cluster.home().display());
+    assert_why(&cluster, &stopped, 0, &["no longer exists"]);
+}
+
+fn a_crash_is_repaired_with_the_command_of_its_explanation(cluster: &Cluster) {
+    let mut template = pod("", "1m", json!({"terminationGracePeriodSeconds": 1}));
+    template["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "web"}}]);
+    let labels = json!({"app": "web"});
+    let deployment = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": template["spec"]},
+        },
+    });
+    cluster.kubectl(&["create", "configmap", "web", "--from-literal=PORT=18080"]);
+    create(cluster, &[deployment]);
+    cluster.kubectl(&["rollout", "status", "deployment/web"]);
+
+    let group = "--as-group=system:masters";
+    cluster.kubectl(&["patch", "cm/web", "--as=bob", group, "-p", r#"{"data":{"PORT":"443"}}"#]);
+    cluster.kubectl(&["rollout", "restart", "deployment/web", "--as=alice", group]);
+    eventually("the new pod has crashed", || {
+        let answer = cluster.rutter(&["why"]);
+        answer["output"].as_str().filter(|text| text.contains("cannot listen")).map(|_| ())
+    });
+    let phrases = [
+        "container c exits with 1",
+        "| cannot listen on port 443",
+        "alice changed deployment/web",
+        "The last good pod",
+        "bob changed configmap/web",
+        "data.PORT: 18080 -> 443",
+    ];
+    let explanation = assert_why(cluster, "deployment/web", 0, &phrases);
+    assert!(!explanation.contains("probably"));
+    repair(cluster, &explanation);
+    assert_eq!(cluster.kubectl(&["get", "cm/web", "-o=jsonpath={.data.PORT}"]), "18080");
 }

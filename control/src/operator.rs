@@ -4,7 +4,6 @@ mod health;
 pub(crate) mod join_tokens;
 pub(crate) mod load_generator;
 pub(crate) mod member_changes;
-pub mod why;
 
 use crate::authority::CurrentAuthority;
 use crate::authority::rotation::{Rotation, Stragglers};
@@ -20,7 +19,7 @@ use crate::submit::Actor;
 use api::parts::Part;
 use api::status::Status;
 use api::typed::core_v1::Node;
-use apiserver::state::operator::{Operation, OperationOutput, explained_pod};
+use apiserver::state::operator::{Operation, OperationOutput};
 use bytes::Bytes;
 use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
@@ -39,7 +38,6 @@ pub struct Operator {
     pub link_server: LinkServer,
     pub peers: Peers,
     pub timings: SchedulerTimings,
-    pub explainer: why::Explainer,
     pub backups: crate::backup::source::BackupSource,
     /// Whether the operation `load` exists.
     pub serves_load_generator: bool,
@@ -54,9 +52,6 @@ impl apiserver::state::operator::Operator for Operator {
 
 impl Operator {
     async fn answer(&self, operation: Operation) -> Result<OperationOutput, Status> {
-        if let Some(pod) = explained_pod(&operation.verb).filter(|_| !operation.change) {
-            return Ok(OperationOutput::Value(value(&self.explainer.report(&pod).await?)));
-        }
         if let Some(part) = operation.verb.strip_prefix("backup/").filter(|_| !operation.change) {
             return self.backups.serve(part, &operation).await;
         }

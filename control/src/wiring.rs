@@ -20,7 +20,6 @@ use crate::link_server::{LinkServer, NodeServices};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use crate::operator::Operator;
-use crate::operator::why::Explainer;
 use crate::peers::Peers;
 use crate::peers::addresses::OwnAddresses;
 use crate::stop::Stop;
@@ -134,7 +133,6 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             link_server,
             peers,
             timings: Default::default(),
-            explainer: Explainer::new(member.clone()),
             serves_load_generator: parts.load_generator,
             backups: crate::backup::source::BackupSource::new(member.clone(), cluster),
         };

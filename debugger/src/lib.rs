@@ -13,3 +13,5 @@ pub mod reconciler;
 pub mod reference;
 pub mod scan;
 pub mod testing;
+pub mod verify;
+pub mod why;

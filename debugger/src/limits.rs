@@ -44,3 +44,65 @@ pub const SIMILAR_NAMES_MAX: usize = 2_000;
 pub const SIMILAR_CHARS_MAX: usize = 64;
 /// The deletions among which a similar name or a deleted kind is searched.
 pub const DELETIONS_SEARCHED_MAX: usize = 128;
+
+/// The work of one explanation, in bytes of the objects that it reads and writes.
+pub const WHY_BYTES_MAX: usize = 384 << 20;
+/// What a look at an object's facet counts as, including the check of the caller's rights.
+pub const WHY_LOOKUP_BYTES: usize = 512;
+/// What a query of the history counts as, without its results.
+pub const WHY_QUERY_BYTES: usize = 512 << 10;
+/// What a repeated decision counts as, without its writes.
+pub const WHY_DECISION_BYTES: usize = 256 << 10;
+/// What each pod and node of the cluster counts as when a scheduler starts.
+pub const WHY_TRIAL_OBJECT_BYTES: usize = 1 << 10;
+/// The length of a line of owners, or of objects that wait for each other.
+pub const WHY_DEPTH_MAX: usize = 8;
+/// The objects that are examined below one object.
+pub const WHY_BRANCHES_MAX: usize = 8;
+/// The references of one object that are followed.
+pub const WHY_REFERENCES_MAX: usize = 32;
+/// The unhealthy objects that an overview lists.
+pub const WHY_OTHERS_MAX: usize = 20;
+/// The versions of one object that are searched.
+pub const WHY_VERSIONS_MAX: usize = 200;
+/// The length of a chain of causes.
+pub const WHY_CAUSES_MAX: usize = 8;
+/// The revisions before a decision, and before its trigger, that are tried as its reason.
+pub const WHY_RECENT_REVISIONS: u64 = 64;
+/// The clients' changes of one object that may become suspects.
+pub const WHY_OWN_CHANGES_MAX: usize = 16;
+/// The clients' changes that are searched in a namespace, and in the whole cluster.
+pub const WHY_CHANGES_MAX: usize = 256;
+/// The changes of unrelated objects that may become suspects.
+pub const WHY_CANDIDATES_MAX: usize = 64;
+/// The fields of one change that are compared.
+pub const WHY_FIELDS_MAX: usize = 64;
+/// The suspects that are tried on a copy of the cluster.
+pub const WHY_TRIALS_MAX: usize = 8;
+/// The decisions and writes of one trial.
+pub const WHY_TRIAL_STEPS_MAX: usize = 4_000;
+/// The suspects in an answer.
+pub const WHY_SUSPECTS_MAX: usize = 5;
+/// The deleted pods of a namespace among which the last good pod is searched.
+pub const WHY_DELETED_PODS_MAX: usize = 128;
+/// The ready pods of a workload, and the deleted ones, whose versions are read.
+pub const WHY_SIBLINGS_MAX: usize = 4;
+/// A container that is ready for this long has started correctly. Its back-off ends then too.
+pub const WHY_STABLE_RUN: Duration = Duration::from_mins(10);
+/// A container has recovered when it has run this much longer than before its failure.
+pub const WHY_SURVIVED_RUN: Duration = Duration::from_secs(5);
+/// The messages, and the configuration, in which names and values are searched.
+pub const WHY_EVIDENCE_BYTES_MAX: usize = 32 << 10;
+/// The length of a finding.
+pub const WHY_SENTENCE_BYTES_MAX: usize = 1_024;
+/// The names or fields that a sentence lists.
+pub const WHY_NAMES_MAX: usize = 5;
+
+/// The log entries by which a verified command may follow the view that it has read.
+pub const VERIFY_VIEWS_MAX: usize = 4_096;
+/// The repeated decisions that are kept for their further commands.
+pub const VERIFY_KNOWN_MAX: usize = 256;
+/// The differences that a verification describes.
+pub const VERIFY_DIFFERENCES_MAX: usize = 100;
+/// The fields that each of them names.
+pub const VERIFY_FIELDS_MAX: usize = 3;

@@ -93,3 +93,15 @@ impl Reconciler {
         }
     }
 }
+
+/// Returns the reconciler and the key that `Command::agent` names.
+pub fn origin<'a>(
+    agent: &str,
+    reconcilers: &'a mut [Reconciler],
+) -> Option<(&'a mut Reconciler, Key)> {
+    let (name, key) = agent.split_once(' ')?;
+    let reconciler = reconcilers.iter_mut().find(|reconciler| reconciler.name() == name)?;
+    let (resource, rest) = key.split_once('/')?;
+    let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
+    Some((reconciler, Key::new(resource, namespace, name)))
+}

@@ -169,6 +169,19 @@ impl State {
     }
 }
 
+/// Returns a copy of `view` in which `key` has exactly this object, with its uid and revision, or
+/// none.
+#[must_use]
+pub fn substitute(view: &View, key: &Key, object: Option<Arc<Object>>) -> View {
+    let mut state = State::from(view.clone());
+    match (object, view.get_key(key)) {
+        (Some(object), current) => state.insert(object, current),
+        (None, Some(current)) => state.remove(current),
+        (None, None) => {}
+    }
+    state.view
+}
+
 /// Updates the index of owners. Unchanged entries are not touched, because each change copies a
 /// path of a shared map.
 fn index_owners(view: &mut View, key: &Key, old: &[Owner], new: &[Owner]) {

@@ -1,5 +1,6 @@
 //! Serves `history.rutter.dev/v1`. The crate debugger makes the answers.
 mod changes;
+mod explanations;
 pub mod reading;
 
 use crate::http::request::Response;
@@ -16,6 +17,7 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
         "blames" | "changes" | "differences" | "timelines" | "versions" => {
             changes::serve(request, verb).await
         }
+        "explanations" => explanations::create(request).await,
         _ => Err(not_allowed()),
     }
 }

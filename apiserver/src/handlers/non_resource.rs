@@ -9,7 +9,7 @@ use crate::metrics::page;
 use crate::request::info::Route;
 use crate::request::options::Parameters;
 use crate::state::ServerState;
-use crate::state::operator::{Operation, OperationOutput, explained_pod};
+use crate::state::operator::{Operation, OperationOutput};
 use crate::{authorization, discovery};
 use api::authorization::AuthorizationAttributes;
 use api::cluster_network::ClusterNetwork;
@@ -17,7 +17,6 @@ use api::status::Status;
 use api::user::UserInfo;
 use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue, VARY};
-use model::object::key::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
@@ -49,9 +48,6 @@ pub async fn authorize(
     method: &Method,
     path: &str,
 ) -> Result<Arc<str>, Status> {
-    if let Some(pod) = trim_path(path).strip_prefix("/rutter/v1/").and_then(explained_pod) {
-        return authorize_why(state, user, &pod).await;
-    }
     if let Some(part) = trim_path(path).strip_prefix("/rutter/v1/backup/") {
         return authorize_backup(state, user, part).await;
     }
@@ -80,28 +76,6 @@ async fn authorize_backup(
     let all = AuthorizationAttributes { verb, group: "*", resource: "*", ..Default::default() };
     let rule = authorization::authorize(state, user, &all).await?;
     authorization::history::authorize(state, user, &all).await?;
-    Ok(rule)
-}
-
-/// The explanation of a pod reveals the pod, its Events, its past and the nodes, so the user must
-/// be allowed to read all of them.
-async fn authorize_why(
-    state: &ServerState,
-    user: &UserInfo,
-    pod: &Key,
-) -> Result<Arc<str>, Status> {
-    let list = |resource, namespace| AuthorizationAttributes {
-        verb: "list",
-        resource,
-        namespace,
-        ..Default::default()
-    };
-    let get =
-        AuthorizationAttributes { verb: "get", name: &pod.name, ..list("pods", &pod.namespace) };
-    let rule = authorization::authorize(state, user, &get).await?;
-    authorization::authorize(state, user, &list("events", &pod.namespace)).await?;
-    authorization::authorize(state, user, &list("nodes", "")).await?;
-    authorization::history::authorize(state, user, &get).await?;
     Ok(rule)
 }
 

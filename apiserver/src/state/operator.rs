@@ -1,11 +1,10 @@
 //! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the
-//! log. `control` implements it. Requests are authorized before they arrive here: `why` and
-//! `backup` by what they reveal, the others as URLs.
+//! log. `control` implements it. Requests are authorized before they arrive here: `backup` by what
+//! it reveals, the others as URLs.
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use model::object::key::Key;
 use serde_json::Value;
 
 /// One administrative request.
@@ -22,13 +21,6 @@ pub struct Operation {
     pub query: Vec<(String, String)>,
     /// The body; null if there is none.
     pub body: Value,
-}
-
-/// Returns the pod of the verb `why/pods/<namespace>/<name>`.
-#[must_use]
-pub fn explained_pod(verb: &str) -> Option<Key> {
-    let (namespace, name) = verb.strip_prefix("why/pods/")?.split_once('/')?;
-    Some(Key::new("pods", namespace, name))
 }
 
 pub enum OperationOutput {

@@ -1,159 +1,166 @@
-//! `rutter why`: why a pod runs on its node, or what would have to change for it to run.
-use crate::client::ApiClient;
-use crate::escape::escape;
-use crate::failure::{EXIT_USAGE, Failure, Output};
-use crate::flags::cluster::ClusterFlags;
-use crate::{kubeconfig, output};
-use api::validation::names;
-use control::operator::why::{Explanation, NodeExplanation, PodReport};
-use hyper::Method;
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+//! `rutter why`: what is wrong with an object, who caused it, and the command that repairs it.
+mod scheduling;
 
-/// The text names this many nodes in each list. The JSON has all of them.
-const NODES_SHOWN: usize = 5;
+use crate::escape::escape;
+use crate::failure::{Failure, Output};
+use crate::flags::object::ObjectArgument;
+use crate::flags::scope::{ScopeFlags, ScopedConnection};
+use crate::{local_time, output};
+use api::history::API_VERSION;
+use debugger::why::answer::{
+    Cause, Certainty, ChangeSummary, Container, Explanation, Question, Suspect,
+};
+use hyper::Method;
+use model::revision::{Millis, Revision};
+use serde::Deserialize;
+use serde_json::json;
+use std::time::Duration;
+
+/// The lines and bytes of a container's output that are fetched.
+const OUTPUT_LINES: usize = 3;
+const OUTPUT_BYTES_MAX: usize = 2_048;
+/// The container's node may not answer.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Why {
-    /// The pod, as `pod/NAME`, `pod NAME` or `NAME`.
-    #[arg(required = true, num_args = 1..=2, value_name = "POD")]
-    words: Vec<String>,
-    /// The pod's namespace. Default: that of the kubeconfig's context.
-    #[arg(short, long, value_parser = valid_name)]
-    namespace: Option<String>,
     #[command(flatten)]
-    cluster: ClusterFlags,
+    object: ObjectArgument,
+    /// Without an object: search all namespaces, and the nodes.
+    #[arg(short = 'A', long, conflicts_with = "words")]
+    all_namespaces: bool,
+    #[command(flatten)]
+    scope: ScopeFlags,
 }
 
-fn pod_name(text: &str) -> Result<String, String> {
-    let name = ["pod/", "pods/", "po/"]
-        .iter()
-        .find_map(|prefix| text.strip_prefix(prefix))
-        .unwrap_or(text);
-    if name.contains('/') {
-        Err("only pods can be explained: write pod/NAME".into())
-    } else {
-        valid_name(name)
-    }
-}
-
-fn valid_name(name: &str) -> Result<String, String> {
-    names::subdomain(name).pop().map_or_else(|| Ok(name.into()), Err)
-}
-
-pub(crate) async fn run(why: &Why, output: Output) -> Result<(), Failure> {
-    let pod = pod_name(&why.words.join("/"))
-        .map_err(|error| Failure::new(error, "see `rutter help why`").with_code(EXIT_USAGE))?;
-    let config = kubeconfig::log_in(&why.cluster.path()?)?;
-    let namespace = why.namespace.as_ref().unwrap_or(&config.namespace);
-    let path = format!("/rutter/v1/why/pods/{namespace}/{pod}");
-    let (status, body) =
-        ApiClient::new(&config)?.connect().await?.call(Method::GET, &path, None).await?;
-    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if let (200, Ok(report)) = (status, serde_json::from_slice(&body)) {
-        output::print(output, &answer, |_| report_text(&report));
-        return Ok(());
-    }
-    let next = match status {
-        401 | 403 => {
-            "ask an administrator for access, or read the pod's conditions with `kubectl describe`"
-                .into()
-        }
-        404 => format!(
-            "`kubectl get pods -n {namespace}` lists the pods; -n selects another namespace"
-        ),
-        _ => "see `rutter status`, and use the same version of rutter as the members".into(),
-    };
-    Err(Failure::new(
-        answer["message"]
-            .as_str()
-            .unwrap_or(&format!("unexpected response with HTTP status {status}")),
-        next,
-    ))
-}
-
-fn report_text(report: &PodReport) -> String {
-    let mut lines = report.summary.clone();
-    let mut sections = Vec::new();
-    if let (Some(explanation), Some(revision)) = (&report.explanation, report.revision) {
-        lines.extend(outcome(explanation, report.node.as_ref()));
-        let (feasible, refused): (Vec<_>, Vec<_>) =
-            explanation.nodes.iter().partition(|node| node.refused_by.is_none());
-        let share =
-            |some: usize| format!("{some} of {} at revision {revision}", explanation.nodes.len());
-        if !feasible.is_empty() {
-            sections.push(format!(
-                "Feasible nodes ({}), best first:\n{}",
-                share(feasible.len()),
-                scores(&feasible)
-            ));
-        }
-        if !refused.is_empty() {
-            sections.push(format!(
-                "Refused nodes ({}):\n{}",
-                share(refused.len()),
-                refusals(&refused)
-            ));
-        }
-        if !explanation.remedies.is_empty() {
-            sections.push(format!(
-                "What would have to change:\n- {}\n",
-                join_escaped(&explanation.remedies, "\n- ")
-            ));
+pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
+    let mut question = Question { all_namespaces: why.all_namespaces, ..Question::default() };
+    if let Some(word) = why.object.text() {
+        match word.parse() {
+            Ok(revision) => question.revision = Some(Revision(revision)),
+            Err(_) if word.contains('/') => question.object = Some(word),
+            Err(_) => question.object = Some(format!("pod/{word}")),
         }
     }
-    sections.insert(0, join_escaped(&lines, "\n") + "\n");
+    let mut server = why.scope.connect().await?;
+    let mut answer = ask(&mut server, &question).await?;
+
+    if let Some(container) = &answer.container {
+        question.output = last_output(&mut server, container).await;
+    }
+    // The output can tell which of several suspects is the cause.
+    if question.output.is_some() && answer.suspects.len() > 1 {
+        let again = ask(&mut server, &question).await?;
+        // Otherwise the output is that of another container.
+        if again.container == answer.container {
+            answer = again;
+        }
+    }
+
+    let mut value = json!(answer);
+    value["output"] = json!(question.output);
+    output::print(format, &value, |_| text(&answer, question.output.as_deref()));
+    Ok(())
+}
+
+async fn ask(server: &mut ScopedConnection, question: &Question) -> Result<Explanation, Failure> {
+    #[derive(Deserialize)]
+    struct Answered {
+        status: Explanation,
+    }
+    let object = json!({"apiVersion": API_VERSION, "kind": "Explanation", "spec": question});
+    Ok(server.create::<Answered>("explanations", &object).await?.status)
+}
+
+/// `None` if there is no output, the caller may not read it, or the node does not answer.
+async fn last_output(server: &mut ScopedConnection, container: &Container) -> Option<String> {
+    let Container { namespace, pod, name, previous } = container;
+    let path = format!(
+        "/api/v1/namespaces/{namespace}/pods/{pod}/log?container={name}&previous={previous}\
+         &tailLines={OUTPUT_LINES}&limitBytes={OUTPUT_BYTES_MAX}"
+    );
+    let fetching = server.connection.call(Method::GET, &path, None);
+    let (status, body) = rt::timeout(OUTPUT_TIMEOUT, fetching).await?.ok()?;
+    let text = String::from_utf8_lossy(&body).trim().to_owned();
+    (status == 200 && !text.is_empty()).then_some(text)
+}
+
+fn text(answer: &Explanation, container_output: Option<&str>) -> String {
+    let mut state: String = answer.findings.iter().map(|one| line("", &one.text)).collect();
+    state.extend(container_output.iter().flat_map(|it| it.lines()).map(|it| line("  | ", it)));
+    if state.is_empty() && answer.causes.is_empty() {
+        state = "No object reports a problem.\n".into();
+    }
+
+    let mut sections = vec![state];
+    sections.extend(answer.scheduling.iter().flat_map(scheduling::sections));
+    sections.push(answer.causes.iter().enumerate().map(cause).collect());
+    sections.push(suspects(answer));
+    if !answer.others.is_empty() {
+        let rows = answer.others.iter().map(|other| {
+            let namespace = other.namespace.as_ref().map(|name| format!("-n {name} "));
+            let command = format!("  rutter why {}{}", namespace.unwrap_or_default(), other.object);
+            vec![command, other.text.clone()]
+        });
+        sections.push(format!("Also unhealthy:\n{}", output::columns(&rows.collect::<Vec<_>>())));
+    }
+    sections.push(answer.omissions.iter().map(|omission| line("", omission)).collect());
+    if let Some(repair) = &answer.repair {
+        let commands: String = repair.commands.iter().map(|it| line("  ", it)).collect();
+        sections.push(format!("{}:\n{commands}", escape(&repair.text)));
+    }
+    sections.retain(|section| !section.is_empty());
     sections.join("\n")
 }
 
-fn join_escaped(lines: &[String], separator: &str) -> String {
-    lines.iter().map(|line| escape(line)).collect::<Vec<_>>().join(separator)
+fn cause((position, cause): (usize, &Cause)) -> String {
+    let link = match cause.certainty {
+        _ if position == 0 => "",
+        Certainty::Recorded | Certainty::Proved => "  because ",
+        Certainty::Probable => "  probably because ",
+    };
+    change(link, &cause.change)
 }
 
-/// Says what the scheduler decided, unless that is the node to which the pod is bound.
-fn outcome(explanation: &Explanation, bound: Option<&String>) -> impl Iterator<Item = String> {
-    let Explanation { node, message, nominated_node, victims, .. } = explanation;
-    let lines = [
-        node.as_ref()
-            .filter(|node| Some(*node) != bound)
-            .map(|node| format!("The scheduler would choose node {node}.")),
-        (!message.is_empty()).then(|| format!("Reason: {message}")),
-        nominated_node.as_ref().map(|node| format!("Nominated node: {node}")),
-        (!victims.is_empty()).then(|| format!("Victims of preemption: {}", victims.join(", "))),
-    ];
-    lines.into_iter().flatten()
+fn suspects(answer: &Explanation) -> String {
+    let since = answer.last_good.as_ref().map(|good| {
+        let (pod, time) = (escape(&good.pod), time(good.time));
+        format!("The last good pod, {pod}, started at {time} (revision {}).", good.revision)
+    });
+    let title = match (since, answer.suspects.is_empty()) {
+        (None, true) => return String::new(),
+        (Some(since), true) => return format!("{since} No change since then is a suspect.\n"),
+        (Some(since), false) => format!("{since} Suspects:"),
+        (None, false) if answer.healthy => "Recent changes that are still in effect:".into(),
+        (None, false) => "Suspects:".into(),
+    };
+    let suspect = |(position, suspect): (usize, &Suspect)| {
+        let mut text = change("  ", &suspect.change);
+        if suspect.confirmed {
+            text += "      confirmed: without this change, a copy of the cluster has no problem\n";
+        }
+        let commands = answer.repair.iter().flat_map(|repair| &repair.commands);
+        if position > 0 || !{ commands }.any(|command| *command == suspect.command) {
+            text += &line("      to take it back: ", &suspect.command);
+        }
+        text
+    };
+    format!("{title}\n{}", answer.suspects.iter().enumerate().map(suspect).collect::<String>())
 }
 
-/// A table of the best nodes with the weighted score of each plugin.
-fn scores(nodes: &[&NodeExplanation]) -> String {
-    let best = &nodes[..nodes.len().min(NODES_SHOWN)];
-    let plugins: BTreeSet<&str> =
-        best.iter().flat_map(|node| node.scores.keys()).map(String::as_str).collect();
-    let mut rows =
-        vec![["NODE", "TOTAL"].iter().chain(&plugins).map(ToString::to_string).collect()];
-    for node in best {
-        let scores =
-            plugins.iter().map(|plugin| node.scores.get(*plugin).unwrap_or(&0).to_string());
-        rows.push([node.name.clone(), node.total.to_string()].into_iter().chain(scores).collect());
-    }
-    output::columns(&rows)
+fn change(prefix: &str, change: &ChangeSummary) -> String {
+    let ChangeSummary { revision, text, fields, .. } = change;
+    let program = change.program.as_ref().filter(|program| !program.is_empty());
+    let program = program.map(|program| format!(", {program}")).unwrap_or_default();
+    let title =
+        line(prefix, &format!("{text} (revision {revision}, {}{program})", time(change.time)));
+    fields.iter().fold(title, |all, field| all + &line("      ", field))
 }
 
-/// A table of the refused nodes, grouped by filter and reason.
-fn refusals(nodes: &[&NodeExplanation]) -> String {
-    let mut groups: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    for node in nodes {
-        groups
-            .entry((node.refused_by.clone().unwrap_or_default(), node.reasons.join(", ")))
-            .or_default()
-            .push(&node.name);
-    }
-    let mut rows = vec![["FILTER", "REASON", "NODES"].map(String::from).to_vec()];
-    for ((filter, reason), names) in groups {
-        let (shown, rest) = names.split_at(names.len().min(NODES_SHOWN));
-        let more =
-            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-        rows.push(vec![filter, reason, shown.join(", ") + &more]);
-    }
-    output::columns(&rows)
+fn time(time: Millis) -> String {
+    local_time::format(&time.rfc3339())
+}
+
+fn line(prefix: &str, text: &str) -> String {
+    format!("{prefix}{}\n", escape(text))
 }

@@ -1,17 +1,10 @@
 //! Every decision in the log is reproducible: the same controller returns the same writes for the
 //! same key and view. Explanations and forecasts depend on this.
-//!
-//! The answers of webhooks and policies come from the command's note and writes.
-//!
-//! A command of format 2 names the view that it read. One of format 1 records only the revision.
-//! Entries without writes advance the time but not the revision, so the check then tries each view
-//! of that revision.
 use crate::evidence::Evidence;
-use debugger::reconciler::Reconciler;
+use debugger::reconciler::{Reconciler, origin};
+use debugger::verify::{decide_again, views_read};
 use model::answers::Answers;
 use model::command::{Change, Command, Write};
-use model::object::key::Key;
-use model::revision::Millis;
 use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
@@ -29,7 +22,7 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
     for record in &log.records {
         let Some(entry) = &record.entry else { continue };
         for command in &entry.commands {
-            let Some((reconciler, key)) = origin(command, reconcilers) else { continue };
+            let Some((reconciler, key)) = origin(&command.agent, reconcilers) else { continue };
             // The decision's view is older than the start of this run.
             if command.read.0 < evidence.members.reference.begun.1 {
                 continue;
@@ -37,11 +30,18 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
             let command =
                 &with_whole_objects(command, &evidence.members.reference.at(command.read_index));
             let asked = (command.read.0, command.read_index, command.agent.to_string());
-            let mut again =
-                |answers| reproduce(reconciler, &key, views, (command, answers), record.index);
+            let mut again = || {
+                // The leader used its long-lived cache, so this also compares the cache with the
+                // plain scheduler.
+                let decide = |context: Context<'_>| match reconciler.is_scheduler() {
+                    true => scheduler::decide_plainly(context),
+                    false => reconciler.decide(context, &key),
+                };
+                decide_again(command, views_read(views, command, record.index), decide)
+            };
             let drafts = match Answers::of_command(command) {
-                Some(answers) => &again(Some(answers)),
-                None => &*known.entry(asked).or_insert_with(|| again(None)),
+                Some(_) => &again(),
+                None => &*known.entry(asked).or_insert_with(again),
             };
             if !drafts.contains(&command.writes) {
                 return Err(format!(
@@ -59,24 +59,6 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
     Ok(())
 }
 
-/// Returns the controller and key of a command, or `None` if no controller issued it.
-fn origin<'a>(
-    command: &Command,
-    reconcilers: &'a mut [Reconciler],
-) -> Option<(&'a mut Reconciler, Key)> {
-    let (name, key) = command.agent.split_once(' ')?;
-    let reconciler = reconcilers.iter_mut().find(|reconciler| reconciler.name() == name)?;
-    let mut parts = key.splitn(3, '/');
-    let (resource, second) = (parts.next()?, parts.next()?);
-    Some((
-        reconciler,
-        parts.next().map_or_else(
-            || Key::new(resource, "", second),
-            |name| Key::new(resource, second, name),
-        ),
-    ))
-}
-
 /// Expands the splices of a controller's command. `read` is the view that it read, so this also
 /// works for a command that was refused.
 fn with_whole_objects(command: &Command, read: &View) -> Command {
@@ -91,41 +73,6 @@ fn with_whole_objects(command: &Command, read: &View) -> Command {
     command
 }
 
-/// Repeats a decision on each view below the index `before` that `command` may have read, and
-/// returns all commands' writes.
-fn reproduce(
-    reconciler: &mut Reconciler,
-    key: &Key,
-    views: &BTreeMap<u64, View>,
-    (command, answers): (&Command, Option<(Answers, Millis)>),
-    before: u64,
-) -> Vec<Vec<Write>> {
-    let (read, is_exact) = (command.read, command.read_index > 0);
-    let before = if is_exact { command.read_index + 1 } else { before };
-    let mut all = Vec::new();
-    for view in
-        views.range(..before).rev().map(|(_, view)| view).skip_while(|view| view.revision() > read)
-    {
-        if view.revision() < read {
-            break;
-        }
-        // The leader used its long-lived cache, so this also compares the cache with the plain
-        // scheduler.
-        let decision = match (reconciler.name(), &answers) {
-            (scheduler::NAME, _) => scheduler::decide_plainly(Context::of(view)),
-            (_, Some((answers, now))) => {
-                reconciler.decide(Context { view, now: *now, answers }, key)
-            }
-            _ => reconciler.decide(Context::of(view), key),
-        };
-        all.extend(decision.commands.into_iter().map(|draft| draft.writes));
-        if is_exact {
-            break;
-        }
-    }
-    all
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,6 +80,7 @@ mod tests {
     use controllers::framework::controller::Controller;
     use controllers::framework::objects::EncodeError;
     use model::decision::Decision;
+    use model::object::key::Key;
 
     fn nothing(_: Context<'_>, _: &Key) -> Result<Decision, EncodeError> {
         Ok(Decision::idle())

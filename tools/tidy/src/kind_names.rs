@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const PLUGIN: &str =
     "an admission plug-in selects the requests that it applies to, as in Kubernetes";
 const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
+const EXPLAINS: &str = "`rutter why` knows how objects of these kinds fail";
 const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
 
 /// A file, the kinds that it may compare with, and the reason.
@@ -133,7 +134,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         never enter `api`"),
     ("control/src/encryption/operations.rs", "Secret", "an operation has this name"),
     ("control/src/operator.rs", "Secret", "an operation has this name"),
-    ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
         "CSIDriver ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod \
         RuntimeClass Secret Service ServiceCIDR VolumeAttachment",
@@ -195,6 +195,33 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("debugger/src/describe.rs", "Event Lease Secret",
         "hides the values of Secrets, and lists the kinds that change too often to be shown"),
     ("debugger/src/moment.rs", "ConfigMap", "recognises the one object that holds the marks"),
+    ("debugger/src/verify.rs", "Event", "names an Event only if no other write differs"),
+    ("debugger/src/why.rs", "Namespace Pod Service", EXPLAINS),
+    ("debugger/src/why/chain.rs", "Pod", EXPLAINS),
+    ("debugger/src/why/inquiry.rs",
+        "CronJob DaemonSet Deployment Job Pod ReplicaSet ReplicationController \
+        StatefulSet", EXPLAINS),
+    ("debugger/src/why/overview.rs",
+        "Ingress Namespace Node PersistentVolumeClaim Pod Service", EXPLAINS),
+    ("debugger/src/why/problem.rs",
+        "CSIDriver IngressClass LimitRange NetworkPolicy Node PersistentVolume \
+        PriorityClass ResourceQuota StorageClass", EXPLAINS),
+    ("debugger/src/why/relation.rs",
+        "ClusterRole ClusterRoleBinding ConfigMap Event Lease Namespace Pod Role \
+        RoleBinding", EXPLAINS),
+    ("debugger/src/why/repair.rs",
+        "ConfigMap DaemonSet Deployment Job Pod Secret StatefulSet", EXPLAINS),
+    ("debugger/src/why/rules.rs",
+        "CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
+        PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \
+        StatefulSet", EXPLAINS),
+    ("debugger/src/why/rules/deletion.rs",
+        "CustomResourceDefinition Namespace PersistentVolume PersistentVolumeClaim \
+        Pod", EXPLAINS),
+    ("debugger/src/why/rules/pod.rs", "ConfigMap PersistentVolumeClaim", EXPLAINS),
+    ("debugger/src/why/rules/routing.rs", "Ingress", EXPLAINS),
+    ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
+    ("debugger/src/why/suspects.rs", "Namespace Node", EXPLAINS),
     ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
         "lists the resources of each feature"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),

@@ -1,0 +1,138 @@
+//! What a change did to its object, and the write that takes it back.
+use crate::describe::{self, Author, Detail, VisibleField};
+use crate::limits::{WHY_FIELDS_MAX, WHY_NAMES_MAX};
+use crate::why::answer::ChangeSummary;
+use crate::why::inquiry::Inquiry;
+use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
+use api::typed::AnyObject;
+use controllers::framework::writes::{remove, replace};
+use model::command::{self, Condition, Write};
+use model::object::{Object, raw};
+use model::watch_event::{EventType, WatchEvent};
+use serde_json::Value;
+use std::sync::Arc;
+use store::history::query::RecordedChange;
+use store::view::View;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    Creation,
+    Update,
+    /// Only the status has changed.
+    Status,
+    /// The deletion began. The object may stay for its finalizers or its grace period.
+    Deletion,
+    /// The end of a deletion that began earlier.
+    Removal,
+}
+
+impl Effect {
+    pub(super) fn of(event: &WatchEvent) -> Self {
+        let (Some(old), new) = (&event.before, &event.object) else { return Self::Creation };
+        let is_same = |field| raw::get(&old.bytes, &[field]) == raw::get(&new.bytes, &[field]);
+        match (event.event_type, old.facet.deleting, new.facet.deleting) {
+            (EventType::Deleted, Some(_), _) => Self::Removal,
+            (EventType::Deleted, None, _) | (_, None, Some(_)) => Self::Deletion,
+            _ if !is_same("status") && is_same("spec") && old.facet.labels == new.facet.labels => {
+                Self::Status
+            }
+            _ => Self::Update,
+        }
+    }
+}
+
+pub(super) fn summarize(inquiry: Inquiry<'_>, change: &RecordedChange) -> ChangeSummary {
+    let (event, author) = (&change.event, Author::of(&change.command));
+    let (verb, detail) = match Effect::of(event) {
+        Effect::Creation => ("created", None),
+        Effect::Update => ("changed", Some(Detail::Usual)),
+        Effect::Status => ("changed the status of", Some(Detail::Status)),
+        Effect::Deletion => ("deleted", None),
+        Effect::Removal => ("finished the deletion of", None),
+    };
+    let fields = detail.map(|detail| describe::fields(inquiry.past, change, detail));
+
+    let (key, object) = (&event.object.key, inquiry.name(&event.object.key));
+    ChangeSummary {
+        revision: event.revision,
+        time: event.time,
+        text: format!("{author} {verb} {object}"),
+        user: author.user,
+        program: change.command.is_of_client().then_some(author.program),
+        object,
+        namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),
+        fields: first_fields(&fields.unwrap_or_default()),
+    }
+}
+
+/// As `summarize`, but compares an object that was deleted and created again with `old`.
+pub(super) fn summarize_suspect(
+    inquiry: Inquiry<'_>,
+    change: &RecordedChange,
+    old: Option<&Arc<Object>>,
+) -> ChangeSummary {
+    let summary = summarize(inquiry, change);
+    let Some(old) = old.filter(|_| change.event.before.is_none()) else { return summary };
+    let mut fields =
+        describe::fields_between(inquiry.past, old, &change.event.object, Detail::Usual);
+    fields.retain(|field| !field.path.starts_with(&FieldPath::of(&["metadata"])));
+    ChangeSummary {
+        text: format!("{} anew", summary.text),
+        fields: first_fields(&fields),
+        ..summary
+    }
+}
+
+fn first_fields(fields: &[VisibleField]) -> Vec<String> {
+    let mut shown: Vec<_> = fields.iter().take(WHY_NAMES_MAX).map(ToString::to_string).collect();
+    if fields.len() > shown.len() {
+        shown.push(format!("and {} more", fields.len() - shown.len()));
+    }
+    shown
+}
+
+/// Decodes an object without its status. The values of a Secret are open, and must not be shown.
+pub(super) fn content(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Value {
+    let opened = inquiry.past.access.open(object).unwrap_or_else(|| object.clone());
+    let mut value = describe::without_hidden(inquiry.decode(&opened), Detail::Usual);
+    AnyObject::FIELD.metadata().uid().remove(&mut value);
+    AnyObject::FIELD.metadata().creation_timestamp().remove(&mut value);
+    value
+}
+
+/// The first fields in which the contents of two versions differ.
+pub(super) fn changed_fields(
+    inquiry: Inquiry<'_>,
+    old: &Arc<Object>,
+    new: &Arc<Object>,
+) -> Vec<FieldChange> {
+    let schema = describe::schema(inquiry.past.kinds, &new.key);
+    let mut fields = difference(schema, &content(inquiry, old), &content(inquiry, new));
+    fields.truncate(WHY_FIELDS_MAX);
+    fields
+}
+
+/// Returns the write that turns `new` back into `old` in `view`, and keeps later changes of other
+/// fields. It is only for a copy of the cluster: nothing admits it.
+pub(super) fn reversal(
+    inquiry: Inquiry<'_>,
+    view: &View,
+    old: Option<&Arc<Object>>,
+    new: &Arc<Object>,
+) -> Option<Write> {
+    match (old, view.get_key(&new.key)) {
+        (None, current) => current.map(|current| remove(current)),
+        (Some(old), None) => {
+            let change = command::Change::Put(old.body());
+            Some(Write { key: old.key.clone(), condition: Condition::Absent, change })
+        }
+        (Some(old), Some(current)) => {
+            let mut value = inquiry.decode(current);
+            for field in changed_fields(inquiry, old, new) {
+                // A field whose list item was removed later needs no reversal.
+                let _ = field.path.set(&mut value, field.old);
+            }
+            replace(current, &value).ok().flatten()
+        }
+    }
+}

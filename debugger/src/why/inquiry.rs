@@ -1,0 +1,219 @@
+//! Reads objects and changes for one explanation. It returns only what the caller may read, and
+//! ends all reads when they have cost too much.
+use crate::describe;
+use crate::limits::{WHY_BYTES_MAX, WHY_DEPTH_MAX, WHY_LOOKUP_BYTES, WHY_QUERY_BYTES};
+use crate::past::Past;
+use crate::scan::{Scan, bytes_of};
+use api::kinds::registry::KindRegistry;
+use api::typed::AnyObject;
+use api::typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use api::typed::batch_v1::{CronJob, Job};
+use api::typed::core_v1::{Event, Pod, ReplicationController};
+use api::typed::meta_v1::{Condition, OwnerReference};
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::object::{Body, Object, Uid};
+use model::revision::{Millis, Revision};
+use serde_json::{Value, json};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::history::query::{ChangeQuery, RecordedChange, Scope};
+
+/// The resources that have a pod template.
+pub(super) const WORKLOADS: [&str; 7] = [
+    Deployment::RESOURCE,
+    StatefulSet::RESOURCE,
+    DaemonSet::RESOURCE,
+    CronJob::RESOURCE,
+    Job::RESOURCE,
+    ReplicaSet::RESOURCE,
+    ReplicationController::RESOURCE,
+];
+
+/// The cost of an explanation so far, and what it had to leave out.
+#[derive(Default)]
+pub(super) struct Account {
+    bytes: Cell<usize>,
+    pub(super) omissions: RefCell<BTreeSet<String>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Inquiry<'a> {
+    pub(super) past: Past<'a>,
+    pub(super) account: &'a Account,
+}
+
+impl<'a> Inquiry<'a> {
+    /// Counts work, in bytes of objects. Returns false if the work must not be done.
+    pub(super) fn spend(self, bytes: usize) -> bool {
+        let is_allowed = !self.is_exhausted();
+        self.account.bytes.set(self.account.bytes.get().saturating_add(bytes));
+        is_allowed
+    }
+
+    pub(super) fn is_exhausted(self) -> bool {
+        self.account.bytes.get() > WHY_BYTES_MAX
+    }
+
+    pub(super) fn omit(self, sentence: impl Into<String>) {
+        self.account.omissions.borrow_mut().insert(sentence.into());
+    }
+
+    pub(super) fn name(self, key: &Key) -> String {
+        describe::short_name(self.past.kinds, key)
+    }
+
+    /// The time from then to now, such as `12m`.
+    pub(super) fn since(self, time: Millis) -> String {
+        match self.past.now.since(time).as_secs() {
+            seconds @ ..120 => format!("{seconds}s"),
+            seconds @ ..7_200 => format!("{}m", seconds / 60),
+            seconds @ ..172_800 => format!("{}h", seconds / 3_600),
+            seconds => format!("{}d", seconds / 86_400),
+        }
+    }
+
+    pub(super) fn decode(self, object: &Object) -> Value {
+        self.spend(object.bytes.len());
+        object.value()
+    }
+
+    pub(super) fn decode_at(self, object: &Object, path: &[&str]) -> Value {
+        self.spend(object.bytes.len() / 8);
+        object.value_at(path)
+    }
+
+    pub(super) fn get(self, key: &Key) -> Option<Arc<Object>> {
+        self.past.present.get_key(key).filter(|found| self.past.access.may_read(found)).cloned()
+    }
+
+    /// Whether no object has the key, and the caller could read one that had.
+    pub(super) fn is_missing(self, key: &Key) -> bool {
+        self.past.present.get_key(key).is_none() && self.could_read(key)
+    }
+
+    /// Whether the caller could read an object that was created now with this key.
+    pub(super) fn could_read(self, key: &Key) -> bool {
+        let value = json!({"apiVersion": "", "kind": "", "metadata": {"name": &*key.name}});
+        Body::new(&value, Facet::default()).is_ok_and(|body| {
+            let revision = self.past.present.revision();
+            self.past.access.may_read(&body.join(key.clone(), Uid(0), self.past.now, revision))
+        })
+    }
+
+    pub(super) fn list(
+        self,
+        resource: &str,
+        namespace: Option<&str>,
+    ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
+        self.readable(self.past.present.list(resource, namespace))
+    }
+
+    /// The objects whose controller is `owner`.
+    pub(super) fn owned_by(
+        self,
+        owner: &Object,
+    ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
+        let (uid, namespace) = (owner.uid, owner.key.namespace.clone());
+        self.readable(self.past.present.list_by_owner(uid)).filter(move |object| {
+            object.facet.controller().is_some_and(|controller| controller.uid == uid.0)
+                && (namespace.is_empty() || object.key.namespace == namespace)
+        })
+    }
+
+    /// The pods of a workload, and of its ReplicaSets or Jobs.
+    pub(super) fn pods_of(self, workload: &Object) -> Vec<Arc<Object>> {
+        let is_pod = |object: &&Arc<Object>| &*object.key.resource == Pod::RESOURCE;
+        let (pods, between): (Vec<_>, Vec<_>) = self.owned_by(workload).partition(is_pod);
+        let below = between.into_iter().flat_map(|owner| self.owned_by(owner)).filter(is_pod);
+        pods.into_iter().chain(below).cloned().collect()
+    }
+
+    pub(super) fn pods_on(self, node: &str) -> Vec<Arc<Object>> {
+        let pods = self.past.present.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
+        self.readable(pods).cloned().collect()
+    }
+
+    /// Returns the object, its controller, the controller of that, and so on.
+    pub(super) fn with_owners(self, object: &Arc<Object>) -> Vec<Arc<Object>> {
+        let owners = std::iter::successors(Some(object.clone()), |owned| self.controller(owned));
+        owners.take(WHY_DEPTH_MAX).collect()
+    }
+
+    pub(super) fn top_owner(self, object: &Arc<Object>) -> Arc<Object> {
+        self.with_owners(object).pop().unwrap_or_else(|| object.clone())
+    }
+
+    /// Whether a pod or a node has the condition `Ready`.
+    pub(super) fn is_ready(self, object: &Object) -> bool {
+        let conditions = self.decode_at(object, &Pod::FIELD.status().conditions());
+        let mut conditions = conditions.as_array().into_iter().flatten().map(Condition::new);
+        conditions.any(|one| one.r#type() == "Ready" && one.status().is_true())
+    }
+
+    /// The message of the newest Warning about the object with one of `reasons`, or with any if
+    /// there is none.
+    pub(super) fn newest_warning(self, about: &Object, reasons: &[&str]) -> Option<String> {
+        // The name of an Event starts with that of its object, and a dot.
+        let (namespace, start) = (&*about.key.namespace, format!("{}.", about.key.name));
+        let events = self.past.present;
+        let events = events.list_after(Event::RESOURCE, Some(namespace), Some((namespace, &start)));
+        let uid = about.uid.to_string();
+        let warnings = self.readable(events.take_while(|event| event.key.name.starts_with(&start)));
+        let warnings = warnings.filter(|event| {
+            let field = |name| event.facet.field(name).unwrap_or_default();
+            (field("type"), field("involvedObject.uid")) == ("Warning", &uid)
+                && (reasons.is_empty() || reasons.contains(&field("reason")))
+        });
+        let newest = self.decode(warnings.max_by_key(|event| event.revision)?);
+        Some(Event::new(&newest).message().into())
+    }
+
+    /// The matching changes, newest first. If the log cannot be read, the answer says so.
+    pub(super) fn changes(self, query: ChangeQuery) -> impl Iterator<Item = RecordedChange> + 'a {
+        let scan = self.spend(WHY_QUERY_BYTES).then(|| Scan::new(self.past, query));
+        scan.into_iter().flatten().map_while(move |change| match change {
+            Ok(change) => self.spend(bytes_of(&change)).then_some(change),
+            Err(error) => {
+                self.omit(format!("A part of the history is left out: {}.", error.message));
+                None
+            }
+        })
+    }
+
+    /// At most `limit` changes of the objects with this key, from `through` backwards.
+    pub(super) fn versions(
+        self,
+        key: &Key,
+        through: Revision,
+        limit: usize,
+    ) -> impl Iterator<Item = RecordedChange> + use<'a> {
+        self.changes(ChangeQuery { through, ..ChangeQuery::newest(Scope::object(key), limit) })
+    }
+
+    fn readable<I: Iterator<Item = &'a Arc<Object>>>(
+        self,
+        objects: I,
+    ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a, I> {
+        let affordable = objects.take_while(move |_| self.spend(WHY_LOOKUP_BYTES));
+        affordable.filter(move |object| self.past.access.may_read(object))
+    }
+
+    fn controller(self, object: &Object) -> Option<Arc<Object>> {
+        let uid = object.facet.controller()?.uid;
+        let references = self.decode_at(object, &AnyObject::FIELD.metadata().owner_references());
+        let mut references = references.as_array()?.iter().map(OwnerReference::new);
+        let owner = references.find(|reference| reference.controller() == Some(true))?;
+        let kind = self.past.kinds.by_api_version(owner.api_version(), owner.kind())?;
+        let namespace = if kind.namespaced { &*object.key.namespace } else { "" };
+        self.get(&Key::new(&kind.resource, namespace, owner.name())).filter(|it| it.uid.0 == uid)
+    }
+}
+
+/// The pod template of a workload; null for another kind.
+pub(super) fn pod_template<'v>(kinds: &KindRegistry, key: &Key, value: &'v Value) -> &'v Value {
+    let kind = kinds.by_resource(&key.resource);
+    let path = kind.and_then(|kind| api::kinds::strategy(kind).pod_template);
+    path.map_or(&Value::Null, |path| path.split('.').fold(value, |value, field| &value[field]))
+}

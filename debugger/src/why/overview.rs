@@ -1,0 +1,51 @@
+//! Finds the unhealthy objects of a namespace or of the cluster.
+use crate::limits::WHY_OTHERS_MAX;
+use crate::why::diagnosis::Diagnosis;
+use crate::why::inquiry::{Inquiry, WORKLOADS};
+use crate::why::problem::Problem;
+use crate::why::rules;
+use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service};
+use api::typed::networking_v1::Ingress;
+use std::collections::BTreeSet;
+
+/// Returns one diagnosis for each problem. Problems that somebody may have wanted, such as a
+/// workload without pods, come last.
+pub(super) fn unhealthy<'a>(inquiry: Inquiry<'a>, namespace: Option<&str>) -> Vec<Diagnosis<'a>> {
+    let applications = [Ingress::RESOURCE, Service::RESOURCE].into_iter().chain(WORKLOADS);
+    let resources = applications.chain([Pod::RESOURCE, PersistentVolumeClaim::RESOURCE]);
+    let resources = resources.chain([Node::RESOURCE, Namespace::RESOURCE]);
+    let objects = resources.flat_map(|resource| inquiry.list(resource, namespace));
+    // The rule of a built-in controller descends to its objects.
+    let objects = objects.filter(|object| {
+        object.facet.controller().is_none() || {
+            let owner = inquiry.top_owner(object);
+            owner.uid == object.uid || !WORKLOADS.contains(&&*owner.key.resource)
+        }
+    });
+    let own = namespace.map(|name| inquiry.past.present.resources().map(move |all| (all, name)));
+    let all = own.into_iter().flatten().flat_map(|(all, name)| inquiry.list(all, Some(name)));
+    let terminating =
+        all.filter(|object| object.facet.deleting.is_some() && object.facet.finalizers);
+
+    let mut explained = BTreeSet::new();
+    let mut found = Vec::new();
+    for object in objects.chain(terminating) {
+        if explained.contains(&object.key) {
+            continue;
+        }
+        let diagnosis = rules::diagnose(inquiry, object);
+        let is_new = diagnosis.path.last().is_some_and(|last| !explained.contains(&last.key));
+        if diagnosis.problem.is_some() && is_new {
+            explained.extend(diagnosis.path.iter().map(|object| object.key.clone()));
+            found.push(diagnosis);
+        }
+        if found.len() > WHY_OTHERS_MAX {
+            inquiry.omit("More objects may be unhealthy.");
+            break;
+        }
+    }
+    found.sort_by_key(|one| {
+        matches!(one.problem, Some(Problem::Stopped | Problem::Cordon | Problem::Eviction))
+    });
+    found
+}

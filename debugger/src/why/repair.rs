@@ -1,0 +1,140 @@
+//! Chooses the commands with which an explanation ends.
+use crate::why::answer::Repair;
+use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::effect::Effect;
+use crate::why::inquiry::Inquiry;
+use crate::why::problem::Problem;
+use crate::why::suspects::{Candidate, FITTING, RELATED, Search, Suspects};
+use crate::why::text::command;
+use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
+use api::typed::batch_v1::Job;
+use api::typed::core_v1::{ConfigMap, Pod, Secret};
+use model::object::Object;
+use std::sync::Arc;
+
+/// The command that takes back one change.
+pub(super) fn take_back(inquiry: Inquiry<'_>, candidate: &Candidate) -> String {
+    let (key, revision) = (candidate.key(), candidate.revision());
+    let restore = |arguments: &[&str]| {
+        command("rutter restore", &key.namespace, &inquiry.name(key), arguments)
+    };
+    match &candidate.old {
+        _ if candidate.effect == Effect::Deletion => restore(&[]),
+        Some(old) if old.uid != candidate.change.event.object.uid => {
+            restore(&["--at", &old.revision.to_string()])
+        }
+        _ => {
+            let force = if candidate.is_overwritten { &["--force"][..] } else { &[] };
+            command("rutter undo", &key.namespace, &revision.to_string(), force)
+        }
+    }
+}
+
+pub(super) fn choose(search: &Search<'_>, suspects: &Suspects) -> Option<Repair> {
+    let diagnosis = search.diagnosis;
+    let score_min = match diagnosis.problem {
+        None => i32::MIN,
+        Some(problem) if problem.is_of_container() && search.cutoff().is_some() => i32::MIN,
+        Some(problem) if problem.is_of_container() => RELATED - 1,
+        Some(Problem::Other | Problem::Admission) => RELATED,
+        Some(_) => FITTING,
+    };
+    let best = suspects.ranked.first().filter(|best| best.is_confirmed || best.score >= score_min);
+    let is_repaired = suspects.has_reverted && best.is_none_or(|best| best.score < RELATED);
+    match best {
+        Some(best) if best.is_confirmed || !is_repaired => {
+            Some(of_suspect(search, best, &suspects.ranked))
+        }
+        _ => without_suspect(search, is_repaired),
+    }
+}
+
+fn of_suspect(search: &Search<'_>, best: &Candidate, all: &[Candidate]) -> Repair {
+    let diagnosis = search.diagnosis;
+    // The last good pod had the value from before the first change of the field.
+    let has_cutoff = search.cutoff().is_some();
+    let earlier = all.iter().filter(|other| has_cutoff && other.overlaps(best));
+    let first = earlier.min_by_key(|other| other.revision()).unwrap_or(best);
+    let is_covered =
+        best.fields.iter().all(|own| first.fields.iter().any(|it| it.path == own.path));
+    let changes = if is_covered { vec![first] } else { vec![best, first] };
+    let mut commands: Vec<_> = changes.iter().map(|it| take_back(diagnosis.inquiry, it)).collect();
+    commands.extend(restart(search, best));
+
+    let is_certain = best.is_confirmed || (diagnosis.missing.is_some() && best.score > FITTING + 3);
+    let text = match diagnosis.problem {
+        None => "Nothing reports a problem. If there is one, try to take back the first change",
+        Some(_) if is_certain && best.effect == Effect::Deletion => "To bring it back",
+        Some(_) if is_certain => "To repair it",
+        Some(_) => "If the first suspect is the cause, this repairs it",
+    };
+    Repair { text: text.into(), commands }
+}
+
+/// The command that makes the pods use the repair, unless that happens by itself.
+fn restart(search: &Search<'_>, repaired: &Candidate) -> Option<String> {
+    let (diagnosis, subject) = (search.diagnosis, search.subject.as_ref()?);
+    let (inquiry, resource) = (diagnosis.inquiry, &*subject.key.resource);
+    let run = |program, object: &Object| {
+        command(program, &object.key.namespace, &inquiry.name(&object.key), &[])
+    };
+    // A StatefulSet waits for its pod to be ready before it replaces it.
+    if resource == StatefulSet::RESOURCE && *repaired.key() == subject.key {
+        return failing_pod(diagnosis).map(|pod| run("kubectl delete", pod));
+    }
+
+    // A container that does not fail keeps its variables.
+    let is_configuration =
+        matches!(&*repaired.key().resource, ConfigMap::RESOURCE | Secret::RESOURCE)
+            && diagnosis.related.get(repaired.key()) >= Some(&Relation::Used);
+    let is_running = matches!(diagnosis.problem, None | Some(Problem::Probe));
+    let can_restart =
+        [Deployment::RESOURCE, StatefulSet::RESOURCE, DaemonSet::RESOURCE].contains(&resource);
+    let has_read_it =
+        || inquiry.pods_of(subject).iter().any(|pod| pod.created >= repaired.change.event.time);
+    (is_configuration
+        && is_running
+        && can_restart
+        && repaired.effect == Effect::Update
+        && has_read_it())
+    .then(|| run("kubectl rollout restart", subject))
+}
+
+fn without_suspect(search: &Search<'_>, is_repaired: bool) -> Option<Repair> {
+    let (diagnosis, problem) = (search.diagnosis, search.diagnosis.problem?);
+    let advise = |text: &str, program, object: &Object| {
+        let name = diagnosis.inquiry.name(&object.key);
+        let commands = vec![command(program, &object.key.namespace, &name, &[])];
+        Repair { text: text.into(), commands }
+    };
+    let subject = search.subject.as_ref();
+    let replaced = failing_pod(diagnosis).filter(|pod| {
+        pod.facet.controller().is_some()
+            && subject.is_some_and(|it| &*it.key.resource != Job::RESOURCE)
+    });
+
+    Some(match (replaced, &diagnosis.advice) {
+        (Some(pod), _) if is_repaired && problem.is_of_container() => {
+            advise("A change was taken back. To start the pod anew at once", "kubectl delete", pod)
+        }
+        _ if diagnosis.missing.is_some() && diagnosis.advice.is_none() => {
+            advise("Create the missing object, or correct its name here", "kubectl edit", subject?)
+        }
+        (_, Some(advice)) => advice.clone(),
+        _ if matches!(problem, Problem::Scheduling | Problem::Creation | Problem::Image) => advise(
+            "No change is known to have caused it. To adapt the object",
+            "kubectl edit",
+            subject?,
+        ),
+        _ => advise(
+            "No change is known to have caused it. To see more",
+            "kubectl describe",
+            diagnosis.path.last()?,
+        ),
+    })
+}
+
+pub(super) fn failing_pod<'a>(diagnosis: &'a Diagnosis<'_>) -> Option<&'a Arc<Object>> {
+    let mut pods = diagnosis.path.iter().filter(|object| &*object.key.resource == Pod::RESOURCE);
+    diagnosis.problem.and(pods.next_back())
+}

@@ -1,0 +1,85 @@
+//! Examines the state of an object, and descends to the object that it waits for.
+//!
+//! A rule reads only the view, so it also judges a copy of the cluster. It states its findings, and
+//! returns the objects on which its object depends.
+mod claim;
+mod conditions;
+mod deletion;
+mod node;
+mod pod;
+mod routing;
+mod workload;
+
+use crate::limits::{WHY_BRANCHES_MAX, WHY_DEPTH_MAX};
+use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::inquiry::Inquiry;
+use api::typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
+use api::typed::batch_v1::{CronJob, Job};
+use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod, ReplicationController, Service};
+use api::typed::networking_v1::Ingress;
+use model::object::Object;
+use model::object::key::Key;
+use std::sync::Arc;
+
+pub(super) fn diagnose<'a>(inquiry: Inquiry<'a>, object: &Arc<Object>) -> Diagnosis<'a> {
+    descend(inquiry, object, &mut Vec::new())
+}
+
+/// Examines the last state of a deleted pod.
+pub(super) fn add_last_state(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) {
+    if &*object.key.resource == Pod::RESOURCE {
+        pod::report_disruption(diagnosis, object);
+    }
+}
+
+/// `above` has the objects that wait for this one.
+fn descend<'a>(inquiry: Inquiry<'a>, object: &Arc<Object>, above: &mut Vec<Key>) -> Diagnosis<'a> {
+    let mut diagnosis = Diagnosis::new(inquiry);
+    diagnosis.path.push(object.clone());
+    for owned in inquiry.with_owners(object) {
+        diagnosis.relate(owned.key.clone(), Relation::Own);
+        workload::relate_autoscalers(&mut diagnosis, &owned.key);
+    }
+    let mut needed = examine(&mut diagnosis, object);
+
+    above.push(object.key.clone());
+    needed.retain(|next| !above.contains(&next.key));
+    for next in needed.iter().take(WHY_BRANCHES_MAX) {
+        if above.len() >= WHY_DEPTH_MAX || inquiry.is_exhausted() {
+            break;
+        }
+        let branch = descend(inquiry, next, above);
+        if branch.problem.is_some() {
+            diagnosis.continue_with(branch);
+            break;
+        }
+        diagnosis.add_relations(&branch);
+    }
+    above.pop();
+    diagnosis
+}
+
+fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
+    if object.facet.deleting.is_some() {
+        add_last_state(diagnosis, object);
+        return deletion::examine(diagnosis, object);
+    }
+    let rule = match &*object.key.resource {
+        Pod::RESOURCE => pod::examine,
+        Deployment::RESOURCE
+        | ReplicaSet::RESOURCE
+        | ReplicationController::RESOURCE
+        | StatefulSet::RESOURCE
+        | DaemonSet::RESOURCE => workload::examine,
+        Job::RESOURCE => workload::examine_job,
+        CronJob::RESOURCE => workload::examine_cron_job,
+        HorizontalPodAutoscaler::RESOURCE => workload::examine_autoscaler,
+        Service::RESOURCE => routing::examine_service,
+        Ingress::RESOURCE => routing::examine_ingress,
+        PersistentVolumeClaim::RESOURCE => claim::examine,
+        Node::RESOURCE => node::examine,
+        _ => conditions::examine,
+    };
+    rule(diagnosis, object)
+}

@@ -1,0 +1,66 @@
+//! The rule for all kinds that have none of their own: it reads their conditions.
+use crate::limits::WHY_NAMES_MAX;
+use crate::why::diagnosis::Diagnosis;
+use crate::why::problem::Problem;
+use api::typed::ConditionStatus;
+use api::typed::meta_v1::Condition;
+use model::object::Object;
+use std::sync::Arc;
+
+/// Parts of the types of conditions that are false while an object is healthy.
+const NEGATIVE: [&str; 11] = [
+    "Dangling",
+    "Degraded",
+    "Error",
+    "Fail",
+    "Limited",
+    "Paused",
+    "Pressure",
+    "Reconciling",
+    "Stalled",
+    "Suspended",
+    "Unavailable",
+];
+
+pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
+    if !report(diagnosis, object, Problem::Other) {
+        diagnosis.state(&object.key, "exists, and no condition reports a problem");
+    }
+    Vec::new()
+}
+
+/// Reports the conditions that show a problem, and returns whether there is one.
+pub(super) fn report(diagnosis: &mut Diagnosis<'_>, object: &Object, problem: Problem) -> bool {
+    report_if(diagnosis, object, problem, is_bad)
+}
+
+/// Reports the failures of a deletion.
+pub(super) fn report_failures(diagnosis: &mut Diagnosis<'_>, object: &Object) {
+    report_if(diagnosis, object, Problem::Deletion, |one| one.status().is_true() && is_bad(one));
+}
+
+fn report_if(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Object,
+    problem: Problem,
+    is_bad: fn(Condition<'_>) -> bool,
+) -> bool {
+    let conditions = diagnosis.inquiry.decode_at(object, &["status", "conditions"]);
+    let conditions = conditions.as_array().into_iter().flatten().map(Condition::new);
+    let bad: Vec<_> = conditions.filter(|one| is_bad(*one)).take(WHY_NAMES_MAX).collect();
+    for condition in &bad {
+        let (name, status) = (condition.r#type(), condition.status().as_str());
+        let details = [condition.message(), condition.reason()];
+        let details = diagnosis.quote(details.iter().find(|text| !text.is_empty()).unwrap_or(&""));
+        diagnosis.report(&object.key, problem, format!("has {name}={status}{details}"));
+    }
+    !bad.is_empty()
+}
+
+fn is_bad(condition: Condition<'_>) -> bool {
+    if NEGATIVE.iter().any(|word| condition.r#type().contains(word)) {
+        condition.status().is_true()
+    } else {
+        matches!(condition.status(), ConditionStatus::False | ConditionStatus::Unknown)
+    }
+}

@@ -1,0 +1,243 @@
+//! The rule for a pod.
+use crate::limits::{WHY_REFERENCES_MAX, WHY_STABLE_RUN, WHY_SURVIVED_RUN};
+use crate::why::answer::Container;
+use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::problem::Problem;
+use crate::why::rules::conditions;
+use crate::why::text::{count, enumerate, mentions};
+use api::kinds::core::pod::conditions::{DISRUPTION_TARGET, POD_SCHEDULED};
+use api::kinds::core::pod::references;
+use api::typed::PodPhase;
+use api::typed::core_v1::{
+    ConfigMap, ContainerStatus, Node, PersistentVolumeClaim, Pod, Secret, ServiceAccount,
+};
+use api::typed::node_v1::RuntimeClass;
+use api::typed::scheduling_v1::PriorityClass;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Millis;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The reasons for which a container waits although nothing has failed.
+const STARTING: [&str; 3] = ["", "ContainerCreating", "PodInitializing"];
+const CRASH_LOOP: &str = "CrashLoopBackOff";
+
+pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let (key, value) = (&object.key, inquiry.decode(object));
+    let (pod, age) = (Pod::new(&value), inquiry.since(object.created));
+    let used = relate_references(diagnosis, &key.namespace, &value);
+    let (status, node) = (pod.status(), pod.spec().node_name());
+
+    if status.phase() == PodPhase::Succeeded {
+        diagnosis.state(key, "has completed");
+        return Vec::new();
+    }
+    if node.is_empty() {
+        let condition = status.conditions().iter().find(|one| one.r#type() == POD_SCHEDULED);
+        let details = diagnosis.quote(condition.map_or("", |condition| condition.message()));
+        diagnosis.report(key, Problem::Scheduling, format!("has waited {age} for a node{details}"));
+        state_what_it_awaits(diagnosis, key, pod);
+        return claims(diagnosis, &used);
+    }
+
+    let node_key = Key::new(Node::RESOURCE, "", node);
+    let lost_node = inquiry.get(&node_key).filter(|node| !inquiry.is_ready(node));
+    if report_disruption(diagnosis, object) {
+        diagnosis.relate(node_key, Relation::Used);
+        diagnosis.advise("It never runs again. To remove it", "kubectl delete", key, &[]);
+        return Vec::new();
+    }
+    if let Some(lost) = lost_node {
+        diagnosis.report(key, Problem::Node, format!("is on node {node}, which is not ready"));
+        return vec![lost];
+    }
+
+    let has_completed =
+        |init: &ContainerStatus<'_>| init.state().terminated().exit_code() == Some(0);
+    let initializing = status.init_container_statuses().iter().filter(|init| !has_completed(init));
+    let mut containers = initializing.chain(status.container_statuses());
+    if let Some(container) = containers.find(|one| has_failed(*one, inquiry.past.now)) {
+        report_container(diagnosis, object, container);
+    } else if inquiry.is_ready(object) {
+        diagnosis.state(key, format!("is ready on node {node}"));
+        return Vec::new();
+    } else {
+        report_unready(diagnosis, object, pod);
+    }
+
+    if diagnosis.problem != Some(Problem::Start) {
+        return Vec::new();
+    }
+    // Other references may be optional.
+    let is_named = |key: &&Key| mentions(&diagnosis.evidence, &key.name) && inquiry.is_missing(key);
+    if let Some(missing) = used.iter().find(is_named) {
+        diagnosis.require(missing.clone(), Problem::Start);
+    }
+    claims(diagnosis, &used)
+}
+
+/// Reports that the pod was evicted, preempted or rejected by its node, if it was.
+pub(super) fn report_disruption(diagnosis: &mut Diagnosis<'_>, object: &Object) -> bool {
+    let value = diagnosis.inquiry.decode(object);
+    let status = Pod::new(&value).status();
+    let mut conditions = status.conditions().iter();
+    let disruption =
+        conditions.find(|one| one.r#type() == DISRUPTION_TARGET && one.status().is_true());
+    let (reason, message) = match disruption {
+        _ if !status.reason().is_empty() && status.phase() == PodPhase::Failed => {
+            (status.reason(), status.message())
+        }
+        Some(condition) => (condition.reason(), condition.message()),
+        None => return false,
+    };
+    let text = format!("was terminated ({reason}){}", diagnosis.quote(message));
+    diagnosis.report(&object.key, Problem::Eviction, text);
+    true
+}
+
+/// Relates and returns the objects that a pod or a pod template refers to.
+pub(super) fn relate_references(
+    diagnosis: &mut Diagnosis<'_>,
+    namespace: &str,
+    pod: &Value,
+) -> BTreeSet<Key> {
+    let spec = Pod::new(pod).spec();
+    let key = |resource, name: &str| Key::new(resource, namespace, name);
+    let account = Some(spec.service_account_name()).filter(|name| !name.is_empty());
+    let account = key(ServiceAccount::RESOURCE, account.unwrap_or("default"));
+    diagnosis.accounts.insert(account.clone());
+
+    let classes = [
+        Key::new(PriorityClass::RESOURCE, "", spec.priority_class_name()),
+        Key::new(RuntimeClass::RESOURCE, "", spec.runtime_class_name()),
+    ];
+    let claims = references::volume_claims(pod);
+    let used: BTreeSet<Key> = (classes.into_iter().chain([account]))
+        .chain(claims.map(|claim| key(PersistentVolumeClaim::RESOURCE, &claim.name)))
+        .chain(references::config_maps(pod).map(|name| key(ConfigMap::RESOURCE, name)))
+        .chain(references::secrets(pod).map(|name| key(Secret::RESOURCE, name)))
+        .filter(|key| !key.name.is_empty())
+        .take(WHY_REFERENCES_MAX)
+        .collect();
+
+    for container in spec.init_containers().iter().chain(spec.containers()) {
+        let variables = container.env().iter().map(|variable| variable.value());
+        for text in container.command().iter().chain(container.args()).chain(variables) {
+            diagnosis.add_configuration(text);
+        }
+    }
+    for key in &used {
+        diagnosis.relate(key.clone(), Relation::Used);
+        if &*key.resource == ConfigMap::RESOURCE
+            && let Some(object) = diagnosis.inquiry.get(key)
+        {
+            let value = diagnosis.inquiry.decode(&object);
+            for (_, text) in ConfigMap::new(&value).data().iter() {
+                diagnosis.add_configuration(text);
+            }
+        }
+    }
+    used
+}
+
+fn claims(diagnosis: &mut Diagnosis<'_>, used: &BTreeSet<Key>) -> Vec<Arc<Object>> {
+    let claims = used.iter().filter(|key| &*key.resource == PersistentVolumeClaim::RESOURCE);
+    claims.filter_map(|key| diagnosis.require(key.clone(), Problem::Storage)).collect()
+}
+
+/// Names the gates or the scheduler for which an unbound pod waits.
+fn state_what_it_awaits(diagnosis: &mut Diagnosis<'_>, key: &Key, pod: Pod<'_>) {
+    let (gates, scheduler) = (pod.spec().scheduling_gates(), pod.spec().scheduler_name());
+    if !gates.is_empty() {
+        let names = enumerate(gates.iter().map(|gate| gate.name()));
+        diagnosis.state(key, format!("has the scheduling gate {names}"));
+        let patch = ["--type=merge", "-p", r#"{"spec":{"schedulingGates":null}}"#];
+        diagnosis.advise("To schedule it now", "kubectl patch", key, &patch);
+    } else if pod.status().conditions().is_empty() {
+        diagnosis.state(key, format!("has no answer from its scheduler {scheduler}"));
+        diagnosis.quote(scheduler);
+    }
+}
+
+/// A container that runs again counts until it has outlasted its failed run.
+fn has_failed(container: ContainerStatus<'_>, now: Millis) -> bool {
+    let state = container.state();
+    if let Some(ended) = state.terminated().present() {
+        return ended.exit_code() != Some(0)
+            || container.last_state().terminated().present().is_some();
+    }
+    let Some(started) = state.running().started_at().millis() else {
+        return !STARTING.contains(&state.waiting().reason());
+    };
+    let last = container.last_state().terminated();
+    let times = last.started_at().millis().zip(last.finished_at().millis());
+    times.is_some_and(|(began, ended)| {
+        now.since(started) < (ended.since(began) + WHY_SURVIVED_RUN).min(WHY_STABLE_RUN)
+    })
+}
+
+fn report_container(diagnosis: &mut Diagnosis<'_>, pod: &Object, container: ContainerStatus<'_>) {
+    let (key, name, waiting) = (&pod.key, container.name(), container.state().waiting());
+    let reason = waiting.reason();
+    if reason != CRASH_LOOP && !STARTING.contains(&reason) {
+        let problem = if reason.contains("Image") { Problem::Image } else { Problem::Start };
+        // The message of a back-off lacks the error.
+        let warning = diagnosis.inquiry.newest_warning(pod, &["Failed"]);
+        let warning = warning.filter(|text| reason.ends_with("BackOff") && text.contains(' '));
+        let details = diagnosis.quote(warning.as_deref().unwrap_or(waiting.message()));
+        let text = format!("cannot start container {name} ({reason}){details}");
+        return diagnosis.report(key, problem, text);
+    }
+
+    let current = container.state().terminated().present();
+    let ended = current.unwrap_or(container.last_state().terminated());
+    let probe = diagnosis.inquiry.newest_warning(pod, &["Unhealthy"]);
+    let probe = probe.filter(|message| !message.starts_with("Readiness"));
+    let code = ended.exit_code().unwrap_or(0);
+    let (problem, end) = match probe {
+        _ if ended.reason() == "OOMKilled" => (Problem::Memory, "runs out of memory".into()),
+        Some(probe) if matches!(code, 0 | 137 | 143) => {
+            (Problem::Probe, format!("is stopped by its probe{}", diagnosis.quote(&probe)))
+        }
+        _ => (Problem::Crash, format!("exits with {code}{}", diagnosis.quote(ended.message()))),
+    };
+    let text = match container.restart_count().unwrap_or(0) {
+        0 => format!("fails: container {name} {end}"),
+        restarts => format!("has restarted {}: container {name} {end}", count(restarts, "time")),
+    };
+    diagnosis.report(key, problem, text);
+    add_output(diagnosis, key, name, current.is_none());
+}
+
+fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) {
+    let (inquiry, key, status) = (diagnosis.inquiry, &object.key, pod.status());
+    let containers = status.init_container_statuses().iter().chain(status.container_statuses());
+    let mut running = containers.filter(|one| one.state().running().present().is_some());
+
+    if let Some(container) = running.find(|container| container.ready() != Some(true)) {
+        let warning = inquiry.newest_warning(object, &["Unhealthy"]).unwrap_or_default();
+        let (name, details) = (container.name(), diagnosis.quote(&warning));
+        let text = format!("runs, but container {name} is not ready{details}");
+        diagnosis.report(key, Problem::Probe, text);
+        add_output(diagnosis, key, name, false);
+    } else if status.phase() == PodPhase::Pending {
+        let warning = inquiry.newest_warning(object, &[]).unwrap_or_default();
+        let (node, details) = (pod.spec().node_name(), diagnosis.quote(&warning));
+        let age = inquiry.since(object.created);
+        let text = format!("has not started on node {node} after {age}{details}");
+        diagnosis.report(key, Problem::Start, text);
+    } else if !conditions::report(diagnosis, object, Problem::Probe) {
+        diagnosis.report(key, Problem::Other, "is not ready");
+    }
+}
+
+fn add_output(diagnosis: &mut Diagnosis<'_>, key: &Key, name: &str, previous: bool) {
+    let (namespace, pod) = (key.namespace.to_string(), key.name.to_string());
+    diagnosis.container = Some(Container { namespace, pod, name: name.into(), previous });
+    let arguments = ["-c", name, "--previous"];
+    let arguments = if previous { &arguments[..] } else { &arguments[..2] };
+    diagnosis.advise("To read the container's output", "kubectl logs", key, arguments);
+}

@@ -1,0 +1,220 @@
+//! The rules for a Service and an Ingress.
+use crate::limits::WHY_REFERENCES_MAX;
+use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::inquiry::{WORKLOADS, pod_template};
+use crate::why::problem::Problem;
+use crate::why::text::{count, enumerate};
+use api::selector::LabelSelector;
+use api::typed::ServiceType;
+use api::typed::core_v1::{Endpoints, Pod, PodTemplateSpec, Secret, Service, ServicePort};
+use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::{Ingress, IngressClass, IngressServiceBackend, NetworkPolicy};
+use model::object::Object;
+use model::object::key::Key;
+use std::sync::Arc;
+
+pub(super) fn examine_service(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let (key, value) = (&object.key, inquiry.decode(object));
+    let (service, spec) = (Service::new(&value), Service::new(&value).spec());
+    if spec.r#type() == ServiceType::ExternalName {
+        diagnosis.state(key, format!("is another name for {}", spec.external_name()));
+        return Vec::new();
+    }
+    if spec.selector().is_empty() {
+        examine_manual_endpoints(diagnosis, key);
+        return Vec::new();
+    }
+
+    let selector = LabelSelector::of_map(spec.selector().json());
+    let pods = inquiry.list(Pod::RESOURCE, Some(&key.namespace));
+    let selected = pods.filter(|pod| pod.facet.deleting.is_none() && selector.matches(&pod.facet));
+    let (ready, unready): (Vec<_>, Vec<_>) =
+        selected.cloned().partition(|pod| inquiry.is_ready(pod));
+    let labels = enumerate(spec.selector().iter().map(|(name, text)| format!("{name}={text}")));
+
+    if let Some(pod) = ready.first() {
+        diagnosis.state(key, format!("leads to {}", count(ready.len(), "ready pod")));
+        check_ports(diagnosis, key, service, pod);
+        state_policies(diagnosis, pod);
+        if spec.r#type() == ServiceType::LoadBalancer
+            && service.status().load_balancer().ingress().is_empty()
+        {
+            let details = diagnosis.quote(&inquiry.newest_warning(object, &[]).unwrap_or_default());
+            diagnosis.report(key, Problem::Other, format!("has no external address{details}"));
+        }
+    } else if unready.is_empty() {
+        let text = format!("has no endpoints: no pod has the labels {labels}");
+        diagnosis.report(key, Problem::Routing, text);
+        diagnosis.add_configuration(&labels);
+        diagnosis.advise("To correct its selector", "kubectl edit", key, &[]);
+        return workloads_with_labels(diagnosis, &key.namespace, &selector);
+    } else {
+        let text = format!("has no endpoints: no pod with the labels {labels} is ready");
+        diagnosis.report(key, Problem::Other, text);
+    }
+
+    let pods = if ready.is_empty() { unready } else { ready };
+    let mut owners: Vec<_> =
+        pods.iter().take(WHY_REFERENCES_MAX).map(|pod| inquiry.top_owner(pod)).collect();
+    owners.dedup_by_key(|owner| owner.uid);
+    // A problem of the Service itself is not hidden by one of a single pod.
+    if diagnosis.problem == Some(Problem::Routing) {
+        for owner in owners.drain(..) {
+            diagnosis.relate(owner.key.clone(), Relation::Used);
+        }
+    }
+    owners
+}
+
+pub(super) fn examine_ingress(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let (key, value) = (&object.key, inquiry.decode(object));
+    let spec = Ingress::new(&value).spec();
+    let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
+    let backends = paths.map(|path| path.backend()).chain([spec.default_backend()]);
+    let backends = backends.filter_map(|backend| backend.service().present());
+    let backends: Vec<_> = backends.take(WHY_REFERENCES_MAX).collect();
+
+    let mut names: Vec<_> = backends.iter().map(|backend| backend.name()).collect();
+    names.sort_unstable();
+    names.dedup();
+    diagnosis.state(key, format!("sends requests to the Service {}", enumerate(&names)));
+
+    let class = Key::new(IngressClass::RESOURCE, "", spec.ingress_class_name());
+    let secrets = spec.tls().iter().take(WHY_REFERENCES_MAX);
+    let secrets = secrets.map(|tls| Key::new(Secret::RESOURCE, &key.namespace, tls.secret_name()));
+    for needed in secrets.chain([class]).filter(|needed| !needed.name.is_empty()) {
+        diagnosis.require(needed, Problem::Routing);
+    }
+
+    let service = |name: &&str| Key::new(Service::RESOURCE, &key.namespace, name);
+    let services = names.iter().map(service);
+    let services: Vec<_> =
+        services.filter_map(|key| diagnosis.require(key, Problem::Routing)).collect();
+    for service in &services {
+        let value = inquiry.decode(service);
+        let mut own = backends.iter().filter(|backend| backend.name() == &*service.key.name);
+        if let Some(port) = own.find_map(|backend| unknown_port(Service::new(&value), *backend)) {
+            diagnosis.report(&service.key, Problem::Routing, format!("has no port {port}"));
+        }
+    }
+    if diagnosis.problem.is_some() {
+        diagnosis.advise("To correct it", "kubectl edit", key, &[]);
+        return Vec::new();
+    }
+    services
+}
+
+fn unknown_port(service: Service<'_>, backend: IngressServiceBackend<'_>) -> Option<String> {
+    let (name, number) = (backend.port().name(), backend.port().number());
+    let is_wanted = |port: ServicePort<'_>| match name {
+        "" => port.port() == number,
+        _ => port.name() == name,
+    };
+    let spec = service.spec();
+    let is_known = spec.r#type() == ServiceType::ExternalName || spec.ports().iter().any(is_wanted);
+    let port = if name.is_empty() { number.unwrap_or(0).to_string() } else { name.into() };
+    (!is_known).then_some(port)
+}
+
+fn examine_manual_endpoints(diagnosis: &mut Diagnosis<'_>, key: &Key) {
+    let inquiry = diagnosis.inquiry;
+    diagnosis.relate(Key::new(Endpoints::RESOURCE, &key.namespace, &key.name), Relation::Used);
+    let slices = inquiry.list(EndpointSlice::RESOURCE, Some(&key.namespace));
+    let mut endpoints = 0;
+    for slice in
+        slices.filter(|one| one.facet.label("kubernetes.io/service-name") == Some(&key.name))
+    {
+        diagnosis.relate(slice.key.clone(), Relation::Used);
+        endpoints += EndpointSlice::new(&inquiry.decode(slice)).endpoints().len();
+    }
+    match endpoints {
+        0 => diagnosis.report(key, Problem::Routing, "has neither a selector nor endpoints"),
+        _ => diagnosis.state(key, format!("has no selector, and {}", count(endpoints, "endpoint"))),
+    }
+}
+
+/// Reports a target port that the pod does not declare. A pod need not declare a port number, but
+/// one that declares any usually declares all.
+fn check_ports(diagnosis: &mut Diagnosis<'_>, key: &Key, service: Service<'_>, pod: &Object) {
+    let value = diagnosis.inquiry.decode(pod);
+    let spec = Pod::new(&value).spec();
+    let containers = spec.containers().iter().chain(spec.init_containers());
+    let declared: Vec<_> =
+        containers.flat_map(|one| one.ports()).take(WHY_REFERENCES_MAX).collect();
+    let pod = diagnosis.inquiry.name(&pod.key);
+
+    for port in service.spec().ports().iter().take(WHY_REFERENCES_MAX) {
+        let target = port.target_port();
+        let number = target.as_i64().or(port.port());
+        let text = match target.as_str() {
+            Some(name) if declared.iter().all(|port| port.name() != name) => {
+                format!("sends to the port named {name}, which {pod} does not have")
+            }
+            None if !declared.is_empty()
+                && declared.iter().all(|port| port.container_port() != number) =>
+            {
+                let numbers = declared.iter().filter_map(|port| port.container_port());
+                let numbers = enumerate(numbers.map(|number| number.to_string()));
+                format!("sends to port {}, but {pod} declares only {numbers}", number.unwrap_or(0))
+            }
+            _ => continue,
+        };
+        diagnosis.report(key, Problem::Routing, text);
+        return diagnosis.advise("To correct its port", "kubectl edit", key, &[]);
+    }
+}
+
+/// Names the NetworkPolicies that limit the connections to `pod`.
+fn state_policies(diagnosis: &mut Diagnosis<'_>, pod: &Object) {
+    let inquiry = diagnosis.inquiry;
+    let mut limiting = Vec::new();
+    for object in inquiry.list(NetworkPolicy::RESOURCE, Some(&pod.key.namespace)) {
+        let value = inquiry.decode(object);
+        let spec = NetworkPolicy::new(&value).spec();
+        let selector = LabelSelector::of(spec.pod_selector().json());
+        if selector.is_ok_and(|selector| selector.matches(&pod.facet))
+            && spec.policy_types().contains("Ingress")
+        {
+            limiting.push((object, spec.ingress().is_empty()));
+        }
+    }
+
+    let admits_none = limiting.iter().all(|(_, has_no_rule)| *has_no_rule);
+    for (policy, _) in limiting.iter().take(WHY_REFERENCES_MAX) {
+        diagnosis
+            .relate(policy.key.clone(), if admits_none { Relation::Named } else { Relation::Used });
+    }
+    let Some((first, _)) = limiting.first() else { return };
+    let pod = inquiry.name(&pod.key);
+    if admits_none {
+        diagnosis.report(&first.key, Problem::Routing, format!("admits no connection to {pod}"));
+        diagnosis.advise("To admit all connections", "kubectl delete", &first.key, &[]);
+    } else {
+        diagnosis.state(&first.key, format!("admits only some connections to {pod}"));
+    }
+}
+
+/// Returns the workloads whose pods `selector` would match.
+fn workloads_with_labels(
+    diagnosis: &Diagnosis<'_>,
+    namespace: &str,
+    selector: &LabelSelector,
+) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let all = WORKLOADS.iter().flat_map(|resource| inquiry.list(resource, Some(namespace)));
+    let matching =
+        all.filter(|workload| workload.facet.controller().is_none()).filter(|workload| {
+            let value = inquiry.decode(workload);
+            let template = pod_template(inquiry.past.kinds, &workload.key, &value);
+            selector.matches_map(PodTemplateSpec::new(template).metadata().labels().json())
+        });
+    matching.cloned().collect()
+}

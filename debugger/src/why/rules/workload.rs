@@ -1,0 +1,247 @@
+//! The rules for the kinds that own pods, and for their autoscalers.
+use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::inquiry::{Inquiry, pod_template};
+use crate::why::problem::Problem;
+use crate::why::rules::{conditions, pod};
+use crate::why::text::{count, mentions};
+use api::admission::configuration::RESOURCES as ADMISSION;
+use api::kinds::conditions::{find, is_true};
+use api::typed::admissionregistration_v1::ValidatingWebhookConfiguration;
+use api::typed::apps_v1::{DaemonSet, Deployment};
+use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
+use api::typed::batch_v1::{CronJob, Job};
+use api::typed::core_v1::{Namespace, Pod, Service};
+use api::typed::meta_v1::Condition;
+use model::object::Object;
+use model::object::key::Key;
+use serde_json::Value;
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+const FAILED_CREATE: &str = "FailedCreate";
+
+/// The pods of a workload, by its status.
+struct Counts {
+    wanted: i64,
+    ready: i64,
+    /// Those of the newest template.
+    updated: i64,
+}
+
+pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
+    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let pods = pods_to_examine(diagnosis, object, &value);
+    let Counts { wanted, ready, updated } = counts(key, &value);
+
+    if wanted == 0 && &*key.resource == DaemonSet::RESOURCE {
+        diagnosis.report(key, Problem::Scheduling, "has no node that matches and is tolerated");
+        return Vec::new();
+    }
+    if wanted == 0 {
+        diagnosis.report(key, Problem::Stopped, "is scaled to 0 pods");
+        diagnosis.advise("To start a pod", "kubectl scale", key, &["--replicas=1"]);
+        return Vec::new();
+    }
+    let summary = format!("has {ready} of {} ready", count(wanted, "pod"));
+    if ready >= wanted && updated >= wanted {
+        diagnosis.state(key, summary);
+        return pods;
+    }
+
+    if Deployment::new(&value).spec().paused() && updated < wanted {
+        diagnosis.report(key, Problem::Stopped, format!("{summary}, and its rollout is paused"));
+        diagnosis.advise("To continue the rollout", "kubectl rollout resume", key, &[]);
+        return Vec::new();
+    }
+    let rollout = format!("; its rollout has reached {updated}");
+    let is_rolling = updated < wanted.min(i64::try_from(pods.len()).unwrap_or(i64::MAX));
+    diagnosis.report(key, Problem::Other, summary + if is_rolling { &rollout } else { "" });
+    report_refusal(diagnosis, object, &value, &pods).unwrap_or(pods)
+}
+
+pub(super) fn examine_job(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
+    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let pods = pods_to_examine(diagnosis, object, &value);
+    let job = Job::new(&value);
+
+    if is_true(&value, "Complete") {
+        diagnosis.state(key, "is complete");
+        return Vec::new();
+    }
+    if is_true(&value, "Suspended") {
+        return report_suspended(diagnosis, key);
+    }
+    if is_true(&value, "Failed") {
+        let message = find(&value, "Failed").map_or("", |found| Condition::new(found).message());
+        let details = diagnosis.quote(message);
+        diagnosis.report(key, Problem::Other, format!("has failed{details}"));
+        return pods;
+    }
+
+    let active = job.status().active().unwrap_or(0);
+    let failed = job.status().failed().unwrap_or(0);
+    diagnosis.state(key, format!("runs {}, and {failed} failed", count(active, "pod")));
+    let refusal = (active == 0).then(|| report_refusal(diagnosis, object, &value, &pods));
+    refusal.flatten().unwrap_or(pods)
+}
+
+pub(super) fn examine_cron_job(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let (key, value) = (&object.key, inquiry.decode(object));
+    relate_template(diagnosis, key, &value);
+    let spec = CronJob::new(&value).spec();
+    if spec.suspend() == Some(true) {
+        return report_suspended(diagnosis, key);
+    }
+
+    let newest = inquiry.owned_by(object).max_by_key(|job| job.created);
+    let last = newest.map_or("has no Job yet".into(), |job| {
+        format!("created its last Job {} ago", inquiry.since(job.created))
+    });
+    diagnosis.state(key, format!("has the schedule {:?}, and {last}", spec.schedule()));
+    let refusal = newest.is_none().then(|| report_refusal(diagnosis, object, &value, &[]));
+    refusal.flatten().unwrap_or_else(|| newest.into_iter().cloned().collect())
+}
+
+pub(super) fn examine_autoscaler(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+) -> Vec<Arc<Object>> {
+    conditions::examine(diagnosis, object);
+    let target = scale_target(diagnosis.inquiry, object);
+    target.and_then(|target| diagnosis.require(target, Problem::Other)).into_iter().collect()
+}
+
+pub(super) fn relate_autoscalers(diagnosis: &mut Diagnosis<'_>, key: &Key) {
+    let inquiry = diagnosis.inquiry;
+    for autoscaler in inquiry.list(HorizontalPodAutoscaler::RESOURCE, Some(&key.namespace)) {
+        let field = HorizontalPodAutoscaler::FIELD.spec().scale_target_ref();
+        if autoscaler.mentions(&field, &key.name)
+            && scale_target(inquiry, autoscaler).as_ref() == Some(key)
+        {
+            diagnosis.relate(autoscaler.key.clone(), Relation::Used);
+        }
+    }
+}
+
+fn scale_target(inquiry: Inquiry<'_>, autoscaler: &Object) -> Option<Key> {
+    let value = inquiry.decode(autoscaler);
+    let target = HorizontalPodAutoscaler::new(&value).spec().scale_target_ref();
+    let kind = inquiry.past.kinds.by_api_version(target.api_version(), target.kind())?;
+    Some(Key::new(&kind.resource, &autoscaler.key.namespace, target.name()))
+}
+
+fn counts(key: &Key, value: &Value) -> Counts {
+    if &*key.resource == DaemonSet::RESOURCE {
+        let status = DaemonSet::new(value).status();
+        return Counts {
+            wanted: status.desired_number_scheduled().unwrap_or(0),
+            ready: status.number_ready().unwrap_or(0),
+            updated: status.updated_number_scheduled().unwrap_or(0),
+        };
+    }
+    // The other kinds have these fields too. Only a Deployment must update all its pods.
+    let (spec, status) = (Deployment::new(value).spec(), Deployment::new(value).status());
+    let wanted = spec.replicas().unwrap_or(1);
+    let is_deployment = &*key.resource == Deployment::RESOURCE;
+    let updated = if is_deployment { status.updated_replicas().unwrap_or(0) } else { wanted };
+    Counts { wanted, ready: status.ready_replicas().unwrap_or(0), updated }
+}
+
+fn relate_template(diagnosis: &mut Diagnosis<'_>, key: &Key, value: &Value) {
+    let template = pod_template(diagnosis.inquiry.past.kinds, key, value);
+    pod::relate_references(diagnosis, &key.namespace, template);
+}
+
+/// Returns the workload's pods: those that fail first, then those that wait, and the newest first.
+fn pods_to_examine(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+    value: &Value,
+) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    relate_template(diagnosis, &object.key, value);
+    let is_job = &*object.key.resource == Job::RESOURCE;
+    let mut pods = inquiry.pods_of(object);
+    // The controllers keep evicted pods, but have replaced them.
+    pods.retain(|pod| is_job || pod.facet.field("status.phase") != Some("Failed"));
+    // A terminating pod matters only if its name is needed.
+    if pods.iter().any(|pod| pod.facet.deleting.is_none() && inquiry.is_ready(pod)) {
+        pods.retain(|pod| pod.facet.deleting.is_none_or(|_| is_overdue(inquiry, pod)));
+    }
+    pods.sort_by_cached_key(|pod| {
+        let has_failed = pod.mentions(&Pod::FIELD.status(), "\"terminated\"")
+            || pod.mentions(&Pod::FIELD.status(), "BackOff");
+        let is_terminating = pod.facet.deleting.is_some();
+        (is_terminating, inquiry.is_ready(pod), !has_failed, Reverse(pod.created))
+    });
+    pods
+}
+
+fn is_overdue(inquiry: Inquiry<'_>, pod: &Object) -> bool {
+    pod.facet.deleting().is_some_and(|due| due < inquiry.past.now)
+}
+
+fn report_suspended(diagnosis: &mut Diagnosis<'_>, key: &Key) -> Vec<Arc<Object>> {
+    diagnosis.report(key, Problem::Stopped, "is suspended");
+    let patch = ["--type=merge", "-p", r#"{"spec":{"suspend":false}}"#];
+    diagnosis.advise("To resume it", "kubectl patch", key, &patch);
+    Vec::new()
+}
+
+/// Reports why the controller cannot create pods, if that is so. Returns the Service of a webhook
+/// that has refused them.
+fn report_refusal(
+    diagnosis: &mut Diagnosis<'_>,
+    object: &Arc<Object>,
+    value: &Value,
+    pods: &[Arc<Object>],
+) -> Option<Vec<Arc<Object>>> {
+    let inquiry = diagnosis.inquiry;
+    let condition = find(value, "ReplicaFailure").map(|found| Condition::new(found).message());
+    // An Event stays after its problem has ended, so a failing pod is the better evidence.
+    let are_ready = pods.iter().all(|pod| pod.facet.deleting.is_some() || inquiry.is_ready(pod));
+    let message = condition.map(String::from).or_else(|| {
+        let owned = inquiry.owned_by(object).filter(|one| &*one.key.resource != Pod::RESOURCE);
+        let creators = [object].into_iter().chain(owned);
+        let mut messages = creators.filter_map(|one| inquiry.newest_warning(one, &[FAILED_CREATE]));
+        if are_ready { messages.next() } else { None }
+    })?;
+
+    let details = diagnosis.quote(&message);
+    diagnosis.report(&object.key, Problem::Creation, format!("cannot create a pod{details}"));
+    // Its labels select the level of pod security.
+    diagnosis.relate(Key::new(Namespace::RESOURCE, "", &object.key.namespace), Relation::Used);
+    let is_named = |key: &&Key| mentions(&message, &key.name) && inquiry.is_missing(key);
+    if let Some(missing) = diagnosis.related.keys().find(is_named).cloned() {
+        diagnosis.require(missing, Problem::Creation);
+    }
+    Some(relate_admission(diagnosis, &message))
+}
+
+/// Relates the webhooks and policies that `message` names, and returns the Services of webhooks.
+fn relate_admission(diagnosis: &mut Diagnosis<'_>, message: &str) -> Vec<Arc<Object>> {
+    let inquiry = diagnosis.inquiry;
+    let mut services = Vec::new();
+    // The caller may read the message, even if not the configurations.
+    for object in ADMISSION.iter().flat_map(|resource| inquiry.past.present.list(resource, None)) {
+        let value = inquiry.decode(object);
+        // A MutatingWebhookConfiguration has these fields too.
+        let mut webhooks = ValidatingWebhookConfiguration::new(&value).webhooks().iter();
+        let webhook = webhooks.find(|webhook| mentions(message, webhook.name()));
+        if webhook.is_none() && !message.contains(&format!("'{}'", object.key.name)) {
+            continue;
+        }
+        diagnosis.problem = Some(Problem::Admission);
+        if inquiry.past.access.may_read(object) {
+            diagnosis.relate(object.key.clone(), Relation::Named);
+            let service = webhook.and_then(|webhook| webhook.client_config().service().present());
+            services
+                .extend(service.map(|to| Key::new(Service::RESOURCE, to.namespace(), to.name())));
+        }
+    }
+    services.into_iter().filter_map(|key| diagnosis.require(key, Problem::Admission)).collect()
+}

@@ -1,0 +1,89 @@
+//! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler
+//! makes its decision again, on the view that the bind had read or on the newest view.
+use crate::describe::Author;
+use crate::limits::{WHY_TRIAL_OBJECT_BYTES, WHY_VERSIONS_MAX};
+use crate::reconciler::SCHEDULER_ACTOR;
+use crate::why::answer::Scheduling;
+use crate::why::diagnosis::Diagnosis;
+use crate::why::inquiry::Inquiry;
+use api::typed::core_v1::{Node, Pod};
+use model::note::Note;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
+use store::context::Context;
+use store::history::query::{CommandHeader, Scope};
+use store::view::View;
+
+/// Replaces the name of a victim that the caller may not read.
+const HIDDEN_VICTIM: &str = "a pod in another namespace";
+
+pub(super) fn of_waiting(inquiry: Inquiry<'_>, pod: &Object) -> Option<Scheduling> {
+    if !may_read_nodes(inquiry) {
+        inquiry.omit("You may not read nodes, so their state and their changes are left out.");
+        return None;
+    }
+    decide(inquiry, inquiry.past.present, &pod.key)
+}
+
+/// Also states who has bound the pod.
+pub(super) fn of_bound(diagnosis: &mut Diagnosis<'_>, pod: &Object) -> Option<Scheduling> {
+    let (inquiry, key) = (diagnosis.inquiry, &pod.key);
+    let mut versions = inquiry.versions(key, pod.revision, WHY_VERSIONS_MAX);
+    let bind =
+        versions.find(|change| change.event.before.as_deref().and_then(node_of).is_none())?;
+    let (author, revision) = (Author::of(&bind.command), bind.event.revision);
+    let profile = pod.facet.field("spec.schedulerName").unwrap_or_default();
+
+    let rules = rules_version(&bind.command);
+    let text = match (rules, &bind.event.before) {
+        (Some(_), _) => format!("was bound by the built-in scheduler, with the profile {profile}"),
+        (None, None) => format!("was created with spec.nodeName by {author}"),
+        (None, Some(_)) => format!("has the scheduler {profile}, and was bound by {author}"),
+    };
+    diagnosis.state(key, format!("{text} (revision {revision})"));
+    if rules? != u64::from(scheduler::RULES_VERSION) {
+        inquiry.omit("Another version of the scheduler bound the pod; this one may differ.");
+    }
+    if !may_read_nodes(inquiry) {
+        return None;
+    }
+    // The findings stand without the scores.
+    let view = inquiry.past.view_at(bind.command.read, &[Scope::default()]).ok()?;
+    decide(inquiry, &view, key)
+}
+
+pub(super) fn node_of(pod: &Object) -> Option<&str> {
+    pod.facet.field("spec.nodeName").filter(|name| !name.is_empty())
+}
+
+/// A right to some nodes only is a right by name, which no empty name matches.
+fn may_read_nodes(inquiry: Inquiry<'_>) -> bool {
+    inquiry.could_read(&Key::new(Node::RESOURCE, "", ""))
+}
+
+fn decide(inquiry: Inquiry<'_>, view: &View, pod: &Key) -> Option<Scheduling> {
+    if !inquiry.spend(view.count(Pod::RESOURCE, None) * WHY_TRIAL_OBJECT_BYTES) {
+        return None;
+    }
+    let mut placement = scheduler::explain(Context::of(view), pod)?;
+    for victim in &mut placement.victims {
+        let found =
+            victim.split_once('/').and_then(|(home, name)| view.get(Pod::RESOURCE, home, name));
+        if !found.is_some_and(|pod| inquiry.past.access.may_read(pod)) {
+            *victim = HIDDEN_VICTIM.into();
+        }
+    }
+    Some(Scheduling { revision: view.revision(), placement })
+}
+
+/// Returns the version of the rules if the built-in scheduler made the command. Older logs have no
+/// version, which gives 0.
+fn rules_version(command: &CommandHeader) -> Option<u64> {
+    // A client's request has no cause.
+    let built_in = &*command.actor == SCHEDULER_ACTOR && command.cause != Revision(0);
+    built_in.then(|| match Note::parse(&command.note) {
+        Note::Scheduling { rules, .. } => rules,
+        _ => 0,
+    })
+}

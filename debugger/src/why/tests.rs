@@ -1,0 +1,584 @@
+//! Incidents in a shop, and the commands with which their explanations end.
+use super::answer::{Certainty, Explanation, Question};
+use super::explain;
+use crate::past::ReadAccess;
+use crate::testing::{TestCluster, objects};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONTAINER: &str = "/spec/template/spec/containers/0";
+
+/// Two nodes, and in `shop` an Ingress, the Services and Deployments `web` and `db`, and more.
+struct Shop {
+    cluster: TestCluster,
+}
+
+fn object(api_version: &str, kind: &str, name: &str, mut rest: Value) -> Value {
+    (rest["apiVersion"], rest["kind"]) = (api_version.into(), kind.into());
+    rest["metadata"]["name"] = name.into();
+    if !matches!(kind, "PriorityClass" | "StorageClass" | "ValidatingWebhookConfiguration") {
+        rest["metadata"]["namespace"] = "shop".into();
+    }
+    rest
+}
+
+impl Shop {
+    fn new() -> Self {
+        let mut web = objects::deployment("shop", "web", 2);
+        web["spec"]["template"]["spec"]["serviceAccountName"] = "clerk".into();
+        web["spec"]["template"]["spec"]["containers"][0] = json!({
+            "name": "web", "image": "web:1", "ports": [{"containerPort": 80}],
+            "resources": {"requests": {"cpu": "1"}},
+            "envFrom": [{"configMapRef": {"name": "settings"}}, {"secretRef": {"name": "login"}}],
+        });
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let binding = json!({
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "reader"},
+            "subjects": [{"kind": "ServiceAccount", "namespace": "shop", "name": "clerk"}],
+        });
+        let settings = json!({"data": {"MODE": "good", "LEVEL": "info", "DB": "db.shop:80"}});
+        let mut shop = Self { cluster: TestCluster::new(2) };
+        for object in [
+            objects::namespace("shop"),
+            object("v1", "ServiceAccount", "clerk", json!({})),
+            object("rbac.authorization.k8s.io/v1", "RoleBinding", "reads", binding),
+            object("v1", "ConfigMap", "settings", settings),
+            object("v1", "ConfigMap", "unused", json!({"data": {"a": "1"}})),
+            object("v1", "Secret", "login", json!({"data": {"password": "b2xk"}})),
+            objects::deployment("shop", "db", 1),
+            objects::service("shop", "db"),
+            web,
+            objects::service("shop", "web"),
+            object(
+                "networking.k8s.io/v1",
+                "Ingress",
+                "front",
+                json!({"spec": {"defaultBackend": backend}}),
+            ),
+        ] {
+            shop.create("alice", object);
+        }
+        shop.cluster.advance(Duration::from_hours(1));
+        shop
+    }
+
+    fn key(&self, text: &str) -> Key {
+        crate::reference::resolve(self.cluster.past(), "shop", text).expect("a known kind")
+    }
+
+    fn settle(&mut self, revision: Revision) -> Revision {
+        self.cluster.advance(Duration::from_secs(1));
+        revision
+    }
+
+    fn create(&mut self, user: &str, object: Value) -> Revision {
+        let revision = self.cluster.apply(user, "kubectl", object);
+        self.settle(revision)
+    }
+
+    /// bob sets the field at a JSON pointer.
+    fn set(&mut self, object: &str, pointer: &str, value: impl Into<Value>) -> Revision {
+        let revision = self.cluster.edit("bob", "helm", &self.key(object), |object| {
+            let steps = pointer.split('/').skip(1);
+            *steps.fold(object, |at, step| match step.parse::<usize>() {
+                Ok(index) => &mut at[index],
+                Err(_) => &mut at[step],
+            }) = value.into();
+        });
+        self.settle(revision)
+    }
+
+    fn delete(&mut self, object: &str) -> Revision {
+        let revision = self.cluster.delete("erin", "kubectl", &self.key(object));
+        self.settle(revision)
+    }
+
+    fn pods(&self, app: &str) -> Vec<Arc<Object>> {
+        let pods = self.cluster.view().list("pods", Some("shop"));
+        let mut pods: Vec<_> =
+            pods.filter(|pod| pod.facet.label("app") == Some(app)).cloned().collect();
+        pods.sort_by_key(|pod| pod.created);
+        pods
+    }
+
+    /// alice restarts `web`. The new pod does not start by itself.
+    fn restart(&mut self) -> Revision {
+        self.cluster.set_pods_start(false);
+        let now = self.cluster.now().rfc3339();
+        let revision = self.cluster.edit("alice", "kubectl", &self.key("deploy/web"), |web| {
+            web["spec"]["template"]["metadata"]["annotations"] = json!({"restartedAt": now});
+        });
+        self.settle(revision)
+    }
+
+    fn newest_pod(&self) -> Key {
+        self.pods("web").pop().expect("web has a pod").key.clone()
+    }
+
+    fn crash(&mut self) {
+        let revision = self.cluster.crash_pod(&self.newest_pod(), 1);
+        self.settle(revision);
+    }
+
+    /// The node reports why the container of the newest pod waits.
+    fn wait(&mut self, reason: &str, message: &str) {
+        let state = json!({"waiting": {"reason": reason, "message": message}});
+        let revision = self.cluster.overwrite("system:node:n1", "", &self.newest_pod(), |pod| {
+            pod["status"]["containerStatuses"] = json!([{"name": "web", "state": state}]);
+        });
+        self.settle(revision);
+    }
+
+    fn ask(&self, question: &Question) -> Explanation {
+        let answer = explain(self.cluster.past(), "shop", question).expect("it is answered");
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&Explanation { scheduling: None, ..answer.clone() })
+                .expect("JSON")
+        );
+        answer
+    }
+
+    fn why(&self, object: &str) -> Explanation {
+        self.ask(&Question { object: Some(object.into()), ..Question::default() })
+    }
+
+    /// Checks that the repair is the same for each of `objects`, and without any.
+    #[track_caller]
+    fn assert_repair(&self, objects: &[&str], commands: &[&str]) -> Explanation {
+        let mut answers: Vec<_> = objects.iter().map(|object| self.why(object)).collect();
+        answers.push(self.ask(&Question::default()));
+        for answer in &answers {
+            assert_eq!(answer.repair.as_ref().expect("a repair").commands, commands);
+        }
+        answers.swap_remove(0)
+    }
+
+    #[track_caller]
+    fn assert_undo(&self, objects: &[&str], revision: Revision) -> Explanation {
+        self.assert_repair(objects, &[&format!("rutter undo -n shop {revision}")])
+    }
+}
+
+fn chain(answer: &Explanation) -> Vec<(&str, Certainty)> {
+    let causes = answer.causes.iter();
+    causes
+        .map(|cause| (cause.change.text.split('/').next().unwrap_or(""), cause.certainty))
+        .collect()
+}
+
+#[track_caller]
+fn assert_finds(answer: &Explanation, phrase: &str) {
+    assert!(answer.findings.iter().any(|it| it.text.contains(phrase)), "no {phrase:?}");
+}
+
+#[test]
+fn a_crash_leads_to_the_restart_and_suspects_the_config_map() {
+    let mut shop = Shop::new();
+    shop.set("cm/settings", "/data/LEVEL", "warn");
+    shop.restart();
+    for _ in 0..2 {
+        let revision = shop.cluster.start_pod(&shop.newest_pod());
+        shop.settle(revision);
+    }
+    let edit = shop.set("cm/settings", "/data/MODE", "fast");
+    shop.set("cm/unused", "/data/a", "2");
+    let restart = shop.restart();
+    shop.crash();
+
+    let pod = format!("pod/{}", shop.newest_pod().name);
+    let answer = shop.assert_undo(&[&pod, "deploy/web", "svc/web", "ingress/front"], edit);
+    assert_finds(&answer, "has restarted 1 time: container web exits with 1");
+    let expected = [
+        ("replica_set controller created pod", Certainty::Recorded),
+        ("deployment controller created replicaset", Certainty::Proved),
+        ("alice changed deployment", Certainty::Proved),
+    ];
+    assert_eq!(chain(&answer), expected);
+    assert_eq!(answer.causes[2].change.revision, restart);
+    let [suspect] = &answer.suspects[..] else { panic!("only one change is a suspect") };
+    assert_eq!(suspect.change.fields, ["data.MODE: good -> fast"]);
+    assert!(!suspect.confirmed && !answer.healthy);
+
+    shop.set("cm/settings", "/data/MODE", "good");
+    let answer = shop.assert_repair(&["deploy/web"], &[&format!("kubectl delete -n shop {pod}")]);
+    assert!(answer.suspects.iter().all(|suspect| suspect.change.object != "configmap/settings"));
+}
+
+#[test]
+fn a_later_pod_of_a_rollout_leads_to_the_person_and_not_to_a_node() {
+    let mut shop = Shop::new();
+    let edit = shop.set("cm/settings", "/data/MODE", "fast");
+    let restart = shop.restart();
+    // Without a probe, a pod is ready until it crashes, so the rollout removes all good pods.
+    for _ in 0..2 {
+        let revision = shop.cluster.start_pod(&shop.newest_pod());
+        shop.settle(revision);
+    }
+    for pod in shop.pods("web") {
+        shop.cluster.crash_pod(&pod.key, 1);
+    }
+    shop.cluster.settle();
+
+    for pod in shop.pods("web") {
+        let answer = shop.assert_undo(&[&format!("pod/{}", pod.key.name)], edit);
+        let root = answer.causes.last().expect("a chain");
+        assert_eq!((root.change.revision, root.certainty), (restart, Certainty::Proved));
+        assert!(answer.last_good.is_some_and(|good| good.revision < edit));
+    }
+}
+
+#[test]
+fn the_output_chooses_among_suspects_and_the_first_change_of_a_field_is_undone() {
+    let mut shop = Shop::new();
+    let first = shop.set("cm/settings", "/data/MODE", "fast");
+    shop.set("cm/settings", "/data/MODE", "faster");
+    let password = shop.set("secret/login", "/data/password", "bmV3");
+    shop.restart();
+    shop.crash();
+
+    let answer = shop.assert_undo(&["deploy/web"], password);
+    assert!(!serde_json::to_string(&answer).expect("JSON").contains("b2xk"));
+    let with_output = |output: &str| {
+        let answer = shop.ask(&Question { output: Some(output.into()), ..Question::default() });
+        answer.repair.expect("a repair").commands
+    };
+    assert_eq!(with_output("bad MODE"), [format!("rutter undo -n shop {first} --force")]);
+    // The order must not confirm a guess of a Secret's value.
+    assert_eq!(with_output("bad MODE bmV3"), with_output("bad MODE other"));
+}
+
+#[test]
+fn a_bad_image_is_found_behind_a_restart_and_a_newer_good_pod() {
+    let mut shop = Shop::new();
+    shop.set("deploy/web", &format!("{CONTAINER}/image"), "web:2");
+    shop.cluster.set_pods_start(false);
+    let edit = shop.set("deploy/web", &format!("{CONTAINER}/image"), "web:typo");
+    let old = shop.pods("web").remove(0);
+    shop.delete(&format!("pod/{}", old.key.name));
+    let revision = shop.cluster.start_pod(&shop.newest_pod());
+    shop.settle(revision);
+    shop.restart();
+    shop.wait("ErrImagePull", "web:typo is not found");
+
+    let answer = shop.assert_undo(&["deploy/web"], edit);
+    assert!(answer.last_good.is_some_and(|good| good.revision > edit));
+}
+
+#[test]
+fn a_crash_suspects_what_the_pod_needs_without_referring_to_it() {
+    let policy = json!({"spec": {"podSelector": {}, "policyTypes": ["Egress"]}});
+    let policy = object("networking.k8s.io/v1", "NetworkPolicy", "closed", policy);
+    let undo = |revision| format!("rutter undo -n shop {revision}");
+    let restore = |shop: &mut Shop, object: &str| {
+        shop.delete(object);
+        format!("rutter restore -n shop {object}")
+    };
+    let incidents: [&dyn Fn(&mut Shop) -> String; 4] = [
+        &|shop| undo(shop.create("bob", policy.clone())),
+        &|shop| undo(shop.set("deploy/db", "/spec/replicas", 0)),
+        &|shop| restore(shop, "service/db"),
+        &|shop| restore(shop, "rolebinding/reads"),
+    ];
+    for incident in incidents {
+        let mut shop = Shop::new();
+        let command = incident(&mut shop);
+        shop.set("cm/unused", "/data/a", "2");
+        shop.set("deploy/web", "/metadata/labels", json!({"team": "red"}));
+        shop.crash();
+        shop.assert_repair(&["deploy/web"], &[&command]);
+    }
+}
+
+#[test]
+fn a_missing_secret_is_restored_and_a_replaced_config_map_is_set_back() {
+    let mut shop = Shop::new();
+    shop.delete("secret/login");
+    shop.restart();
+    shop.wait("CreateContainerConfigError", "secret \"login\" not found");
+    let answer = shop.assert_repair(&["deploy/web"], &["rutter restore -n shop secret/login"]);
+    assert_finds(&answer, "secret/login does not exist");
+    assert_eq!(chain(&answer), [("erin deleted secret", Certainty::Recorded)]);
+
+    let mut shop = Shop::new();
+    let before = shop.cluster.view().revision();
+    shop.delete("cm/settings");
+    shop.create("bob", object("v1", "ConfigMap", "settings", json!({"data": {"MODE": "fast"}})));
+    shop.crash();
+    let answer = shop.why("deploy/web");
+    let command = &answer.repair.expect("a repair").commands[0];
+    let at = command.strip_prefix("rutter restore -n shop configmap/settings --at ");
+    let at = Revision(at.expect("a restore").parse().expect("a revision"));
+    let object = |at| shop.cluster.past().object_at(&shop.key("cm/settings"), at).expect("is kept");
+    assert_eq!(object(at), object(before));
+    assert!(answer.suspects[0].change.fields.contains(&"data.MODE: good -> fast".into()));
+}
+
+#[test]
+fn a_pending_pod_leads_to_the_change_without_which_it_would_fit() {
+    let taint = json!([{"key": "repair", "effect": "NoSchedule"}]);
+    for (pointer, value) in [("/spec/unschedulable", json!(true)), ("/spec/taints", taint)] {
+        let mut shop = Shop::new();
+        let edit = shop.set("node/n2", pointer, value);
+        shop.set("node/n1", "/metadata/labels/rack", "7");
+        shop.set("deploy/web", "/spec/replicas", 7);
+        let answer = shop.assert_repair(&["deploy/web"], &[&format!("rutter undo {edit}")]);
+        let confirmed: Vec<_> = answer.suspects.iter().map(|it| it.confirmed).collect();
+        assert_eq!(confirmed, [true, true, false], "the node, the scaling, the label");
+        assert_eq!(answer.scheduling.expect("nodes").placement.nodes.len(), 2);
+        assert_eq!(shop.why("node/n2").repair, answer.repair);
+    }
+
+    let mut shop = Shop::new();
+    let edit = shop.set("deploy/web", &format!("{CONTAINER}/resources/requests/cpu"), "40");
+    assert!(shop.assert_undo(&["deploy/web"], edit).suspects[0].confirmed);
+}
+
+#[test]
+fn a_preempted_pod_leads_to_the_author_of_the_preemptor() {
+    let mut shop = Shop::new();
+    let class = object("scheduling.k8s.io/v1", "PriorityClass", "high", json!({"value": 9}));
+    shop.create("dave", class);
+    let victim = shop.newest_pod();
+    let mut train = objects::deployment("default", "train", 2);
+    train["spec"]["template"]["spec"]["priorityClassName"] = "high".into();
+    train["spec"]["template"]["spec"]["containers"][0]["resources"] =
+        json!({"requests": {"cpu": "3500m"}});
+    let created = shop.create("dave", train);
+
+    let answer = shop.why(&format!("pod/{}", victim.name));
+    assert_finds(&answer, "PreemptionByScheduler");
+    assert_eq!(answer.causes.last().expect("a chain").change.revision, created);
+    assert_eq!(answer.repair.expect("a repair").commands, ["rutter why -n shop deployment/web"]);
+    shop.assert_repair(&["deploy/web"], &[&format!("rutter undo -n default {created}")]);
+}
+
+#[test]
+fn an_eviction_by_a_timer_leads_to_the_taint() {
+    let mut shop = Shop::new();
+    let toleration = json!([{"key": "repair", "operator": "Exists", "tolerationSeconds": 600}]);
+    shop.set("deploy/web", "/spec/template/spec/tolerations", toleration);
+    let pod = shop.pods("web").remove(0);
+    let node = format!("node/{}", pod.facet.field("spec.nodeName").expect("it is bound"));
+    let now = shop.cluster.now().rfc3339();
+    let taint = json!([{"key": "repair", "effect": "NoExecute", "timeAdded": now}]);
+    shop.set(&node, "/spec/taints", taint);
+    shop.set(&node, "/spec/unschedulable", true);
+    shop.cluster.advance(Duration::from_mins(11));
+
+    let expected = [
+        ("node_lifecycle controller deleted pod", Certainty::Recorded),
+        ("bob changed node", Certainty::Proved),
+    ];
+    assert_eq!(chain(&shop.why(&format!("pod/{}", pod.key.name))), expected);
+}
+
+#[test]
+fn a_refused_pod_leads_to_the_quota_or_the_missing_account() {
+    let quota = object("v1", "ResourceQuota", "small", json!({"spec": {"hard": {"pods": "3"}}}));
+    let mut shop = Shop::new();
+    let created = shop.create("bob", quota);
+    shop.set("deploy/web", &format!("{CONTAINER}/image"), "web:2");
+    let answer = shop.assert_undo(&["deploy/web"], created);
+    assert_finds(&answer, "exceeded quota: small");
+    assert!(answer.suspects[0].confirmed);
+
+    let mut shop = Shop::new();
+    shop.delete("sa/clerk");
+    shop.set("deploy/web", "/spec/replicas", 3);
+    shop.assert_repair(&["deploy/web"], &["rutter restore -n shop serviceaccount/clerk"]);
+}
+
+#[test]
+fn a_refusal_by_a_webhook_leads_to_its_stopped_server() {
+    let mut shop = Shop::new();
+    let service = json!({"service": {"namespace": "shop", "name": "db"}});
+    let webhooks = json!({"webhooks": [{"name": "check.example.com", "clientConfig": service}]});
+    let kind = "ValidatingWebhookConfiguration";
+    let created =
+        shop.create("bob", object("admissionregistration.k8s.io/v1", kind, "checks", webhooks));
+    // No webhook is called in this cluster, so the refusal is written here.
+    let refuse = |shop: &mut Shop| {
+        let message = "failed calling webhook \"check.example.com\": no endpoints available";
+        let condition = json!({"type": "ReplicaFailure", "status": "True", "message": message});
+        shop.cluster.overwrite(
+            "system:controller:deployment",
+            "",
+            &shop.key("deploy/web"),
+            |web| {
+                web["status"] = json!({"conditions": [condition]});
+            },
+        );
+        shop.why("deploy/web")
+    };
+    let answer = refuse(&mut shop);
+    assert_eq!(answer.repair.expect("a repair").commands, [format!("rutter undo {created}")]);
+    assert!(!answer.suspects[0].confirmed);
+
+    let stopped = shop.set("deploy/db", "/spec/replicas", 0);
+    let repair = refuse(&mut shop).repair.expect("a repair");
+    assert_eq!(repair.commands, [format!("rutter undo -n shop {stopped}")]);
+}
+
+#[test]
+fn requests_that_reach_no_pod_lead_to_a_confirmed_change() {
+    let closed = json!({"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}});
+    let closed = object("networking.k8s.io/v1", "NetworkPolicy", "closed", closed);
+    let incidents: [&dyn Fn(&mut Shop) -> Revision; 7] = [
+        &|shop| shop.set("svc/web", "/spec/selector/app", "wbe"),
+        &|shop| shop.set("svc/web", "/spec/ports/0/targetPort", 81),
+        &|shop| shop.set("svc/web", "/spec/ports/0/targetPort", "http"),
+        &|shop| shop.set("svc/web", "/spec/ports/0/port", 81),
+        &|shop| shop.set("ingress/front", "/spec/defaultBackend/service/name", "wbe"),
+        &|shop| shop.set("deploy/web", "/spec/replicas", 0),
+        &|shop| shop.create("bob", closed.clone()),
+    ];
+    for incident in incidents {
+        let mut shop = Shop::new();
+        let revision = incident(&mut shop);
+        shop.set("svc/web", "/metadata/labels", json!({"team": "red"}));
+        assert!(shop.assert_undo(&["ingress/front"], revision).suspects[0].confirmed);
+    }
+
+    for object in ["deployment/web", "service/web"] {
+        let mut shop = Shop::new();
+        shop.delete(object);
+        shop.assert_repair(
+            &["ingress/front", object],
+            &[&format!("rutter restore -n shop {object}")],
+        );
+    }
+}
+
+#[test]
+fn a_pause_is_blamed_and_not_the_rollout_that_it_stops() {
+    let mut shop = Shop::new();
+    let paused = shop.set("deploy/web", "/spec/paused", true);
+    shop.set("deploy/web", &format!("{CONTAINER}/image"), "web:2");
+    assert_finds(&shop.assert_undo(&["deploy/web"], paused), "its rollout is paused");
+}
+
+#[test]
+fn a_claim_leads_to_its_deleted_class() {
+    let mut shop = Shop::new();
+    let class = json!({"provisioner": "example.com/disk"});
+    shop.create("alice", object("storage.k8s.io/v1", "StorageClass", "fast", class));
+    shop.delete("sc/fast");
+    let spec = json!({
+        "storageClassName": "fast", "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1Gi"}},
+    });
+    shop.create("alice", object("v1", "PersistentVolumeClaim", "data", json!({"spec": spec})));
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let mounted = shop.set("deploy/web", "/spec/template/spec/volumes", volumes);
+    let restore = "rutter restore storageclass/fast";
+    assert_eq!(shop.why("pvc/data").repair.expect("a repair").commands, [restore]);
+    assert_eq!(shop.assert_undo(&["deploy/web"], mounted).suspects[1].command, restore);
+}
+
+#[test]
+fn a_namespace_that_stays_leads_to_the_program_of_the_finalizer() {
+    let mut shop = Shop::new();
+    let mut cleaner = objects::deployment("ops", "cleaner", 1);
+    cleaner["spec"]["template"]["spec"]["serviceAccountName"] = "cleaner".into();
+    let mut account = object("v1", "ServiceAccount", "cleaner", json!({}));
+    account["metadata"]["namespace"] = "ops".into();
+    for object in [objects::namespace("ops"), account, cleaner] {
+        shop.create("alice", object);
+    }
+    let user = "system:serviceaccount:ops:cleaner";
+    shop.cluster.edit(user, "cleaner", &shop.key("cm/unused"), |map| {
+        map["metadata"]["finalizers"] = json!(["example.com/cleanup"]);
+    });
+    shop.delete("ns/shop");
+    let patch = r#"--type=merge -p '{"metadata":{"finalizers":[]}}'"#;
+    shop.assert_repair(&["ns/shop"], &[&format!("kubectl patch -n shop configmap/unused {patch}")]);
+
+    shop.cluster.delete("erin", "kubectl", &Key::new("deployments.apps", "ops", "cleaner"));
+    shop.cluster.advance(Duration::from_hours(49));
+    let answer = shop.assert_repair(&["ns/shop"], &["rutter restore -n ops deployment/cleaner"]);
+    assert_finds(&answer, "namespace/shop has been terminating for 2d");
+    assert_finds(&answer, "from service account ops/cleaner");
+    assert_eq!(chain(&answer), [("erin deleted namespace", Certainty::Recorded)]);
+
+    shop.set("cm/unused", "/metadata/finalizers", json!([]));
+    let restore = ["rutter restore namespace/shop"];
+    let answer = shop.assert_repair(&["deploy/web", "cm/settings", "ns/shop"], &restore);
+    assert_eq!(chain(&answer)[1], ("erin deleted namespace", Certainty::Proved));
+}
+
+#[test]
+fn a_lost_node_is_named_and_no_change_is_blamed() {
+    let mut shop = Shop::new();
+    let pod = shop.pods("web").remove(0);
+    let node = format!("node/{}", pod.facet.field("spec.nodeName").expect("it is bound"));
+    shop.set(&node, "/metadata/labels/rack", "7");
+    let revision = shop.cluster.overwrite("system:rutter:control", "", &shop.key(&node), |node| {
+        node["status"]["conditions"][0]["status"] = "Unknown".into();
+    });
+    shop.settle(revision);
+    let answer = shop.assert_repair(&["deploy/web", &node], &["systemctl restart rutter-node"]);
+    assert_finds(&answer, "has Ready=Unknown");
+}
+
+#[test]
+fn a_healthy_object_lists_its_recent_changes() {
+    let mut shop = Shop::new();
+    let answer = shop.why("deploy/web");
+    assert!(answer.healthy && answer.suspects.is_empty() && answer.repair.is_none());
+
+    let edit = shop.set("cm/settings", "/data/MODE", "fast");
+    assert!(shop.assert_undo(&["deploy/web"], edit).healthy);
+    shop.set("cm/settings", "/data/MODE", "good");
+    assert!(shop.why("deploy/web").repair.is_none());
+}
+
+/// Reads `shop`, but not its Secrets.
+struct Tenant;
+
+impl ReadAccess for Tenant {
+    fn may_read(&self, object: &Object) -> bool {
+        &*object.key.namespace == "shop" && &*object.key.resource != "secrets"
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        Some(object.clone())
+    }
+}
+
+#[test]
+fn a_tenant_learns_nothing_about_objects_that_it_may_not_read() {
+    let mut shop = Shop::new();
+    let mut hidden = Vec::new();
+    for (object, pointer, value) in [
+        ("secret/login", "/data/password", json!("bmV3")),
+        ("node/n2", "/spec/taints", json!([{"key": "confidential", "effect": "NoExecute"}])),
+    ] {
+        hidden.push(shop.set(object, pointer, value));
+    }
+    let mut rival = objects::deployment("default", "rival", 1);
+    rival["spec"]["template"]["spec"]["containers"][0]["resources"] =
+        json!({"requests": {"cpu": "1500m"}});
+    hidden.push(shop.create("bob", rival));
+    shop.restart();
+
+    let about = |object: &str| Question { object: Some(object.into()), ..Question::default() };
+    let all = Question { all_namespaces: true, ..Question::default() };
+    let ask = |question: &Question| explain(shop.cluster.past_for(&Tenant), "shop", question);
+    let words = ["bob", "confidential", "rival", "node/n2", "secret/login"];
+    let full = json!([shop.why("deploy/web"), shop.why("secret/login")]).to_string();
+    assert!(words.iter().all(|word| full.contains(word)));
+    for question in [about("deploy/web"), all] {
+        let answer = json!(ask(&question).expect("it is answered")).to_string();
+        assert!(answer.contains("You may not read nodes"));
+        assert!(words.iter().all(|word| !answer.contains(word)), "{answer}");
+    }
+    let revisions = hidden.iter().map(|it| Question { revision: Some(*it), ..Question::default() });
+    for question in revisions.chain([about("node/n2"), about("secret/login")]) {
+        assert_eq!(ask(&question).expect_err("it is hidden").code, 404);
+    }
+}

@@ -1,0 +1,76 @@
+//! Builds the sentences and the commands of an explanation.
+use crate::limits::{WHY_NAMES_MAX, WHY_SENTENCE_BYTES_MAX};
+
+/// Returns `PROGRAM -n NAMESPACE OBJECT ARGUMENTS` for a POSIX shell. A tenant chooses names, and
+/// that of a Role may have any character.
+pub(super) fn command(program: &str, namespace: &str, object: &str, arguments: &[&str]) -> String {
+    let flag = if namespace.is_empty() { &[][..] } else { &["-n", namespace] };
+    let words = flag.iter().chain([&object]).chain(arguments).map(|word| quote(word));
+    words.fold(program.to_owned(), |line, word| format!("{line} {word}"))
+}
+
+fn quote(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
+    if word.chars().all(is_plain) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+/// Whether `text` has `name`, and not only as a part of a longer name.
+pub(super) fn mentions(text: &str, name: &str) -> bool {
+    let continues = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
+    !name.is_empty()
+        && text.match_indices(name).any(|(at, _)| {
+            !text[..at].ends_with(continues) && !text[at + name.len()..].starts_with(continues)
+        })
+}
+
+/// The longest beginning of `text` that has at most `bytes`.
+pub(super) fn prefix(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
+}
+
+pub(super) fn shorten(text: &str) -> String {
+    let kept = prefix(text, WHY_SENTENCE_BYTES_MAX);
+    if kept.len() < text.len() { format!("{kept}…") } else { text.into() }
+}
+
+/// Such as `1 pod` or `2 pods`.
+pub(super) fn count<T: std::fmt::Display>(number: T, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
+}
+
+/// Such as `a, b, c and 2 more`.
+pub(super) fn enumerate<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<T> = names.by_ref().take(WHY_NAMES_MAX).collect();
+    let first = first.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_add_to_a_command() {
+        let line = command("rutter restore", "shop", "role/a'; rm -r $HOME", &["--at", "7"]);
+        assert_eq!(line, r"rutter restore -n shop 'role/a'\''; rm -r $HOME' --at 7");
+        assert_eq!(command("kubectl uncordon", "", "node/n1", &[]), "kubectl uncordon node/n1");
+    }
+
+    #[test]
+    fn only_whole_names_are_mentioned() {
+        for (text, expected) in
+            [("db", true), ("http://db.shop:80", true), ("mongodb db-0 DB", false), ("", false)]
+        {
+            assert_eq!(mentions(text, "db"), expected, "{text}");
+        }
+    }
+}
