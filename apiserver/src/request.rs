@@ -6,3 +6,4 @@ pub(crate) mod metadata;
 pub mod options;
 pub(crate) mod resolve;
 pub(crate) mod resource;
+pub(crate) mod scopes;

@@ -32,6 +32,7 @@ use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
 use crate::request::resolve;
 use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::request::scopes;
 use crate::state::consistency;
 use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
@@ -326,7 +327,7 @@ async fn filter(
 
     let past = match &as_of {
         Some(moment) if reads_history => {
-            Some(Box::pin(history::view_at(state, moment, &user, &attributes)).await?)
+            Some(Box::pin(history::view_at(state, moment, &target, &user, &attributes)).await?)
         }
         Some(_) => Some(state.member().view()),
         None => None,
@@ -415,7 +416,8 @@ async fn serve_non_resource(
             if !authorization::allows_anonymous(path)
                 && history::allowed_in_any_namespace(state, &user) =>
         {
-            timeout::within(limit, consistency::past(state, moment)).await.ok()
+            let past = consistency::past(state, moment, scopes::of_discovery());
+            timeout::within(limit, past).await.ok()
         }
         _ => None,
     };

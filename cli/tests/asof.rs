@@ -1,7 +1,7 @@
 //! `rutter asof` with stock kubectl on a real cluster, at a revision before the objects were
 //! deleted.
 
-use crate::cluster::{Cluster, any_kubectl, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
 use std::process::{Command, Output};
 
 /// kubectl's arguments, the expected exit code, and text that the output must contain.
@@ -27,14 +27,28 @@ fn as_of(cluster: &Cluster, when: &str, command: &[&str]) -> Output {
     rutter.output().expect("rutter runs")
 }
 
+fn metric(cluster: &Cluster, name: &str) -> u64 {
+    let metrics = cluster.kubectl(&["get", "--raw", "/metrics"]);
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("{name} is not reported"))
+}
+
 #[test]
 fn asof_runs_a_client_against_a_past_revision() {
-    let cluster = Cluster::start(18643, &["--members", "1", "--nodes", "0"]);
+    let mut cluster = Cluster::start(18643, &["--members", "1", "--nodes", "0"]);
     cluster.kubectl(&["create", "namespace", "shop"]);
     cluster.kubectl(&["create", "configmap", "was", "--from-literal=a=1"]);
     let then =
         cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
     cluster.kubectl(&["delete", "configmap/was", "namespace/shop"]);
+    // The member rebuilds a deleted index, and then reads the past through it.
+    cluster.stop();
+    std::fs::remove_dir_all(cluster.home().join("members/m1/index")).expect("it has an index");
+    cluster.up();
+    let revision: u64 = then.trim().parse().expect("a revision");
+    eventually("the index is rebuilt", || {
+        (metric(&cluster, "rutter_history_indexed_revision") > revision).then_some(())
+    });
     let kubectl = any_kubectl().display().to_string();
     for (line, code, expected) in COMMANDS {
         let command: Vec<&str> = [kubectl.as_str()].into_iter().chain(line.split(' ')).collect();
@@ -46,6 +60,7 @@ fn asof_runs_a_client_against_a_past_revision() {
             output.status
         );
     }
+    assert!(metric(&cluster, "rutter_history_index_reads_total") >= COMMANDS.len() as u64);
     let now = as_of(&cluster, "now", &[&kubectl, "get", "configmaps"]);
     assert!(now.status.success() && !text(&now.stdout).contains("was"), "{}", text(&now.stdout));
     let own = rutter().display().to_string();

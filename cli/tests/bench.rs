@@ -117,6 +117,16 @@ fn failover() {
 }
 
 #[test]
+fn history() {
+    let found = bench(&["history", "--revisions", "4000", "--pods", "100"]);
+    assert_numbers(&found, &["index_bytes_per_revision", "index_cpu_us_per_revision"]);
+    for row in [&found["get"]["oldest"], &found["changes"]["50_versions"], &found["list"]["pods"]] {
+        assert_numbers(row, &["p50_ms", "p99_ms"]);
+    }
+    assert_eq!(found["index_failures"], 0, "{found}");
+}
+
+#[test]
 fn state() {
     let found = bench(&["state", "--objects", "1000", "--api-port", "16743"]);
     let memory = [

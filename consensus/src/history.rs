@@ -3,6 +3,7 @@
 //! entries may still be truncated.
 pub(crate) mod entries;
 pub(crate) mod fetch;
+pub(crate) mod indexing;
 pub(crate) mod maintenance;
 
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
@@ -11,8 +12,10 @@ use crate::state::MemberState;
 use model::command::Command;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
+use std::cmp::Ordering;
 use std::sync::Arc;
 use store::history::History;
+use store::history::query::{Point, Scope};
 use store::log::error::LogError;
 use store::log_replay::{HistoryError, LogReplay};
 use store::replay::{Line, Lines};
@@ -70,30 +73,25 @@ pub(crate) async fn read_history<T: Send + 'static>(
     rebuild(shared, history, move |history| Ok(read(history))).await?.ok_or_else(missing)
 }
 
-pub(crate) async fn view_at(
+pub(crate) async fn scoped_view(
     shared: &MemberState,
-    revision: Revision,
+    point: Point,
+    scopes: Vec<Scope>,
 ) -> Result<Option<Arc<View>>, Unavailable> {
     let now = shared.published.view();
-    if revision >= now.revision() {
-        return Ok(Some(now).filter(|view| view.revision() == revision));
+    let order = match point {
+        Point::Revision(revision) => revision.cmp(&now.revision()),
+        Point::Index(index) => index.cmp(&now.index()),
+        // Only a jump lowers the time, so no ordinary entry can change the view of an earlier time.
+        Point::Time(time) => time.cmp(&now.time()).min(Ordering::Equal),
+    };
+    if order.is_ge() {
+        return Ok(order.is_eq().then_some(now));
     }
     let Some(history) = shared.history() else { return Ok(None) };
-    let found = rebuild(shared, history, move |history| history.view_at(revision)).await?;
+    let found =
+        rebuild(shared, history, move |history| history.scoped_view(point, &scopes)).await?;
     Ok(found.flatten().map(Arc::new))
-}
-
-pub(crate) async fn view_at_time(
-    shared: &MemberState,
-    time: Millis,
-) -> Result<Option<Arc<View>>, Unavailable> {
-    let now = shared.published.view();
-    // Only a jump lowers the time, so no ordinary entry can change the view of an earlier time.
-    if time >= now.time() {
-        return Ok(Some(now));
-    }
-    let Some(history) = shared.history() else { return Ok(None) };
-    Ok(rebuild(shared, history, move |history| history.view_at_time(time)).await?.map(Arc::new))
 }
 
 pub(crate) async fn find_change(
@@ -354,7 +352,7 @@ mod tests {
         let places = u32::try_from(REBUILDS_MAX).expect("few");
         let others =
             shared.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
-        let mut past = Box::pin(view_at(&shared, Revision(1)));
+        let mut past = Box::pin(scoped_view(&shared, Point::Revision(Revision(1)), Vec::new()));
         assert!(past.as_mut().now_or_never().is_none(), "all permits are taken");
         drop(others);
         let found = past.await.expect("the log is read").expect("it is kept");

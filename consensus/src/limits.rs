@@ -19,6 +19,10 @@ pub(crate) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Past states that are rebuilt at once. Each needs a thread and its own copy of the state.
 pub(crate) const REBUILDS_MAX: usize = 2;
+/// How often the history index takes the applied entries. Later ones are folded for a read.
+pub(crate) const INDEX_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause after the history index has failed.
+pub(crate) const INDEX_RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Pause before a retry. A change of leader ends it early.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of a batch that is forwarded to the leader.

@@ -6,7 +6,7 @@ pub(crate) mod start;
 
 use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
-use crate::history::{Watch, find_change, lines, oldest, read_history, view_at, view_at_time};
+use crate::history::{Watch, find_change, lines, oldest, read_history, scoped_view};
 use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
 use crate::member::start::{Options, StartError};
@@ -27,6 +27,7 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
+use store::history::query::{Point, Scope};
 use store::log::frame::ChainHash;
 use store::replay::Line;
 use store::time_jumps::TimeJump;
@@ -255,7 +256,19 @@ impl Member {
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at(&self, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at(&self.shared, revision).await
+        self.scoped_view(Point::Revision(revision), vec![Scope::default()]).await
+    }
+
+    /// Like `view_at`, but the view is exact only for the objects in `scopes`, and costs less.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub async fn scoped_view(
+        &self,
+        point: Point,
+        scopes: Vec<Scope>,
+    ) -> Result<Option<Arc<View>>, Unavailable> {
+        scoped_view(&self.shared, point, scopes).await
     }
 
     /// Calls `read` on a blocking thread. Only a few such calls run at a time.
@@ -330,7 +343,7 @@ impl Member {
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at_time(&self, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at_time(&self.shared, time).await
+        self.scoped_view(Point::Time(time), vec![Scope::default()]).await
     }
 
     /// Returns the revision that was newest at `time` or up to a minute earlier, without reading

@@ -142,6 +142,12 @@ impl Directory {
         self.path.join("state")
     }
 
+    /// The directory of the history index, which can be rebuilt from the log.
+    #[must_use]
+    pub fn index(&self) -> PathBuf {
+        self.path.join("index")
+    }
+
     /// Reads the identity and credentials; `None` for a new directory.
     ///
     /// # Errors
@@ -269,6 +275,7 @@ impl Directory {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
         self.remove_folder("log")?;
         self.remove_folder("state")?;
+        self.remove_folder("index")?;
         [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, NETWORK, IDENTITY]
             .into_iter()
             .try_for_each(|name| self.remove(name))

@@ -101,6 +101,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             log,
             disk,
             checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
+            index: Some(Arc::new(store::history::index::RocksDbIndex::new(directory.index()))),
             sessions: Arc::new(endpoint.clone()),
             tuning: tuning(config),
             addresses: config.addresses.clone(),

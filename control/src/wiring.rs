@@ -40,6 +40,7 @@ use link::sessions::Sessions;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::Disk;
+use store::history::index::IndexStore;
 use store::log::Log;
 
 /// The inputs of `wire`.
@@ -53,6 +54,8 @@ pub struct MemberParts {
     pub disk: Arc<dyn Disk>,
     /// `None`: a restart folds the log from its beginning.
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
+    /// `None`: each read of the past folds the log.
+    pub index: Option<Arc<dyn IndexStore>>,
     pub sessions: Arc<dyn Sessions>,
     pub tuning: Tuning,
     pub addresses: AddressSettings,
@@ -96,11 +99,12 @@ pub struct WiredMember {
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
-        let MemberParts { tuning, addresses, pid, .. } = parts;
+        let MemberParts { tuning, addresses, pid, index, .. } = parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
-        let options = Options { info: info.clone(), log, disk, checkpoints, transport, tuning };
+        let options =
+            Options { info: info.clone(), log, disk, checkpoints, index, transport, tuning };
         let member = Member::start(options).await?;
         let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
         let keys = parts.keys.keys.clone();

@@ -400,6 +400,7 @@ impl Harness {
             log,
             disk,
             checkpoints: None,
+            index: None,
             sessions,
             tuning: self.with_verification(self.tuning(node)),
             addresses: self.address_settings(),

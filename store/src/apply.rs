@@ -234,7 +234,7 @@ fn unchanged(before: &Object, body: &Body) -> bool {
 
 /// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every
 /// member and in every replay.
-fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
+pub(crate) fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
     let index = if injected(Bug::UidNotUnique) { 0 } else { index };
     let mut hasher = blake3::Hasher::new();
     for part in [time.0, index, number as u64, position as u64] {

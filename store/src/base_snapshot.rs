@@ -9,6 +9,7 @@ use crate::log_replay::HistoryError;
 use crate::snapshot::{self, SnapshotError};
 use crate::state::State;
 use crate::view::View;
+use model::object::key::Key;
 use model::revision::Revision;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -124,6 +125,17 @@ pub(crate) fn read_position(
 ) -> Result<View, HistoryError> {
     let mut stream = Stream::new(disk.clone(), position.name());
     snapshot::read_position(&mut stream).map_err(|error| position.error(error))
+}
+
+/// Calls `visit` with the key, the offset in the file and the encoded bytes of each object.
+pub(crate) fn locate_objects(
+    disk: &Arc<dyn Disk>,
+    position: BasePosition,
+    visit: &mut dyn FnMut(&Key, u64, &[u8]),
+) -> Result<(), HistoryError> {
+    let mut stream =
+        io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
+    snapshot::locate_objects(&mut stream, visit).map_err(|error| position.error(error))
 }
 
 /// Verifies all checksums of the file. The caller's metadata has the format of a block.

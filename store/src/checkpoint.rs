@@ -74,18 +74,7 @@ impl Checkpoint {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache(CHECKPOINT_CACHE_BYTES));
         table.set_bloom_filter(10.0, false);
-        let mut options = Options::default();
-        options.create_if_missing(true);
-        options.set_block_based_table_factory(&table);
-        options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
-        options.set_max_background_jobs(2);
-        // Debian's build of RocksDB aborts the process if it cannot write its own log file. At this
-        // level it writes there only while it opens the database, and `open_or_recreate` checks
-        // that there is space for that.
-        options.set_log_level(LogLevel::Header);
-        options.set_keep_log_file_num(2);
-        options.set_max_open_files(256);
-        let database = DB::open(&options, path)?;
+        let database = DB::open(&database_options(&table), path)?;
         Ok(Self { database, saved: State::default() })
     }
 
@@ -265,7 +254,22 @@ impl Writer<'_> {
     }
 }
 
-fn unlogged() -> WriteOptions {
+pub(crate) fn database_options(table: &BlockBasedOptions) -> Options {
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.set_block_based_table_factory(table);
+    options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
+    options.set_max_background_jobs(2);
+    // Debian's build of RocksDB aborts the process if it cannot write its own log file. At this
+    // level it writes there only while it opens the database, and the caller checks
+    // that there is space for that.
+    options.set_log_level(LogLevel::Header);
+    options.set_keep_log_file_num(2);
+    options.set_max_open_files(256);
+    options
+}
+
+pub(crate) fn unlogged() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
     options

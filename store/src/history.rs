@@ -1,8 +1,10 @@
-//! Reads the past: the view at any retained revision or time, and the events after it. It replays
-//! the log from the nearest cached state or base snapshot. The cache is bounded.
+//! Reads the past: the view at any retained revision or time, and the events after it. It uses the
+//! history index if there is one, and otherwise replays the log from the nearest cached state or
+//! base snapshot. The cache is bounded.
 mod bases;
 mod changes;
 mod counts;
+pub mod index;
 pub mod query;
 mod views;
 mod walk;
@@ -30,6 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct History {
     reader: Reader,
     cache: Arc<Mutex<StateCache>>,
+    index: Option<Arc<index::Index>>,
 }
 
 #[derive(Default)]
@@ -65,6 +68,7 @@ impl History {
         Ok(Self {
             reader,
             cache: Arc::new(Mutex::new(StateCache { bases, ..StateCache::default() })),
+            index: None,
         })
     }
 

@@ -41,6 +41,38 @@ pub const STEP_WORK_BYTES: u64 = 4 * 1024;
 pub const PAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Minutes in one page of counts: a week.
 pub const PAGE_MINUTES_MAX: usize = 7 * 24 * 60;
+/// Entries plus changes that wait for the indexer. If more are applied, it folds them again.
+pub const INDEX_QUEUE_ITEMS_MAX: usize = 256 * 1024;
+/// Entries plus changes in one batch of the history index.
+pub const INDEX_BATCH_ITEMS: usize = 16 * 1024;
+/// Bytes after which a row of entries or changes is closed.
+pub const INDEX_ROW_BYTES: usize = 384;
+/// Lists whose last rows the indexer keeps in memory, to extend them.
+pub const INDEX_OPEN_LISTS_MAX: usize = 32 * 1024;
+/// Rows of a list that are read at once.
+pub const INDEX_SCAN_ROWS_MAX: usize = 64;
+/// The work that counts for one row of the index, beside its value.
+pub const INDEX_ROW_WORK_BYTES: u64 = 256;
+/// Splices that are followed for one version. Only a client that defeats `SPLICE_CHAIN_LENGTH` on
+/// purpose makes more, and the read then folds.
+pub const INDEX_CHAIN_LENGTH_MAX: usize = 512;
+/// Rows are expired when retention has deleted one of this many parts of their entries.
+pub const INDEX_EXPIRED_PARTS: u64 = 8;
+/// Steps of the indexer for which fetched history must be unchanged before it is indexed, and after
+/// which one built view is dropped.
+pub const INDEX_SETTLE_STEPS: u64 = 240;
+/// A view for which this many objects were read is kept, as the start for the next one.
+pub const INDEX_BUILT_OBJECTS_MIN: usize = 16;
+/// If more objects of a view differ, and a cached state is near, the view is folded from that.
+pub const INDEX_RECENT_OBJECTS_MAX: usize = 64;
+/// A kept view is the start for one that is at most this many revisions later.
+pub const INDEX_FORWARD_REVISIONS_MAX: u64 = 16 * 1024;
+/// Bytes of the index's block cache.
+pub const INDEX_CACHE_BYTES: usize = 8 * 1024 * 1024;
+/// Bytes of each of its write buffers.
+pub const INDEX_BUFFER_BYTES: usize = 8 * 1024 * 1024;
+/// Of this many keys in its files, one is stored whole.
+pub const INDEX_RESTART_INTERVAL: i32 = 64;
 /// Minutes for which the timeline knows the newest revision.
 pub const TIMELINE_MINUTES: u64 = 60;
 /// Changed fields that a listing of the log shows for one object.

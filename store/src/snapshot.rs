@@ -10,6 +10,7 @@ use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::{StateHash, View};
 use model::command::CommandId;
+use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::io::{self, BufRead, Read, Write};
 use std::sync::Arc;
@@ -18,6 +19,8 @@ const MAGIC: [u8; 8] = *b"RUTTERSN";
 /// Version 1 has no timestamps for outcomes. They get the snapshot's time.
 const VERSION: u32 = 2;
 const FIRST_VERSION: u32 = 1;
+const LEAD_BYTES: usize = 16;
+const BLOCK_HEAD_BYTES: usize = 8;
 /// Bytes after which a block is closed.
 const BLOCK_BYTES: usize = 256 * 1024;
 
@@ -160,6 +163,33 @@ pub(crate) fn read_position(input: &mut dyn Read) -> Result<View, SnapshotError>
     Ok(view)
 }
 
+/// Calls `visit` with the key, the offset and the encoded bytes of each object.
+pub(crate) fn locate_objects(
+    input: &mut dyn Read,
+    visit: &mut dyn FnMut(&Key, u64, &[u8]),
+) -> Result<(), SnapshotError> {
+    read_lead(input)?;
+    let summary = read_block(input)?;
+    let mut parts = Decoder(&summary);
+    // The position and two hashes precede the number of objects.
+    parts.take(3 * size_of::<u64>() + 2 * size_of::<u128>())?;
+    let mut left = parts.u64()?;
+
+    let mut end = LEAD_BYTES + BLOCK_HEAD_BYTES + summary.len();
+    while left > 0 {
+        let block = read_block(input)?;
+        end += BLOCK_HEAD_BYTES + block.len();
+        let mut parts = Decoder(&block);
+        while !parts.0.is_empty() {
+            let rest = parts.0;
+            let object = encoding::object(&mut parts)?;
+            visit(&object.key, (end - rest.len()) as u64, &rest[..rest.len() - parts.0.len()]);
+            left = left.checked_sub(1).ok_or(Malformed)?;
+        }
+    }
+    Ok(())
+}
+
 /// Verifies the checksums of all blocks up to the end of `input`, without building the state.
 pub(crate) fn verify(input: &mut dyn BufRead) -> Result<(), SnapshotError> {
     read_lead(input)?;
@@ -171,7 +201,7 @@ pub(crate) fn verify(input: &mut dyn BufRead) -> Result<(), SnapshotError> {
 
 /// Checks the magic number and the version. Returns whether outcomes have timestamps.
 fn read_lead(input: &mut dyn Read) -> Result<bool, SnapshotError> {
-    let mut lead = [0; 16];
+    let mut lead = [0; LEAD_BYTES];
     input.read_exact(&mut lead)?;
     let timed = lead[8..12] == VERSION.to_le_bytes();
     if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
@@ -208,7 +238,7 @@ fn read_items(
 }
 
 fn read_block(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
-    let mut head = [0; 8];
+    let mut head = [0; BLOCK_HEAD_BYTES];
     input.read_exact(&mut head)?;
     let (length, sum) = head.split_at(4);
     let length = u32::from_le_bytes(length.try_into().expect("four bytes were taken"));

@@ -9,6 +9,7 @@ use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
 use crate::request::info::{RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
+use crate::request::scopes;
 use crate::state::ServerState;
 use crate::state::consistency;
 use api::as_of::AsOf;
@@ -167,7 +168,7 @@ async fn same_namespace(
         && authorization::evaluate(state, user, &moments("")).await?.is_ok())
 }
 
-/// The view for a request under `/asof/`.
+/// The view for a request under `/asof/`. It is exact only for what that request reads.
 ///
 /// # Errors
 /// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks
@@ -175,10 +176,11 @@ async fn same_namespace(
 pub async fn view_at(
     state: &ServerState,
     moment: &AsOf,
+    target: &RequestInfo,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<View>, Status> {
-    let past = consistency::past(state, moment).await?;
+    let past = consistency::past(state, moment, scopes::of_request(state, target)).await?;
     if same_namespace(state, user, attributes, &past).await? {
         return Ok(past);
     }
@@ -365,7 +367,7 @@ pub async fn resolve_moment(
     target: &RequestInfo,
     moment: &AsOf,
 ) -> Result<Response, Status> {
-    let past = consistency::past(state, moment).await?;
+    let past = consistency::past(state, moment, Vec::new()).await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
     let moment = json!({

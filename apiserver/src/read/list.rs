@@ -204,7 +204,10 @@ pub(crate) async fn page(
             returned,
         };
         page.continuing = Some(next.text());
-        request.state.keep_page(&page.view);
+        // A view under `/asof/` is exact only for this request.
+        if request.past.is_none() {
+            request.state.keep_page(&page.view);
+        }
         if selection.is_all() {
             let whole = page.view.count(&request.kind.resource, selection.namespace());
             page.remaining =

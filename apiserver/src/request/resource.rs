@@ -27,7 +27,8 @@ pub struct ResourceRequest {
     pub kind: Arc<Kind>,
     pub query: Parameters,
     pub format: ResponseFormat,
-    /// The view selected by `/asof/`. Such a request is read-only.
+    /// The view selected by `/asof/`, which is exact only for `scopes::of_request`. Such a request
+    /// is read-only.
     pub past: Option<Arc<View>>,
     /// Recorded in the log with each write.
     pub origin: RequestOrigin,

@@ -7,6 +7,7 @@ use api::as_of::AsOf;
 use api::status::{Cause, Status};
 use model::revision::{Millis, Revision};
 use std::sync::Arc;
+use store::history::query::{Point, Scope};
 use store::view::View;
 
 /// # Errors
@@ -47,11 +48,15 @@ pub async fn for_write(state: &ServerState) -> Result<Arc<View>, Status> {
     if state.member().leading().is_some() { Ok(state.member().view()) } else { newest(state).await }
 }
 
-/// The view at `moment`.
+/// The view at `moment`, which is exact only for the objects in `scopes`.
 ///
 /// # Errors
 /// 410 outside retention, 400 in the future.
-pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Status> {
+pub async fn past(
+    state: &ServerState,
+    moment: &AsOf,
+    scopes: Vec<Scope>,
+) -> Result<Arc<View>, Status> {
     let now = state.member().now();
     let time = match *moment {
         AsOf::Revision(revision) => {
@@ -65,7 +70,8 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
                     return Err(Status::bad_request(message));
                 }
             }
-            let found = at(state, Revision(revision)).await?.filter(|_| revision > 0);
+            let found = scoped(state, Point::Revision(Revision(revision)), scopes).await?;
+            let found = found.filter(|_| revision > 0);
             return match found {
                 Some(found) => Ok(found),
                 None => Err(before_history(state, &format!("revision {revision}")).await),
@@ -77,8 +83,7 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
     if time > now {
         return Err(Status::bad_request(format!("{} is in the future", time.rfc3339())));
     }
-    let found =
-        state.member().view_at_time(time).await.map_err(|error| Status::unavailable(error.0))?;
+    let found = scoped(state, Point::Time(time), scopes).await?;
     // The cluster did not exist before its first write, so an empty view would be misleading.
     match found.filter(|view| view.revision() > Revision(0)) {
         Some(found) => Ok(found),
@@ -89,7 +94,7 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
 /// 410 for a moment before the retained history. The message names the oldest revision.
 async fn before_history(state: &ServerState, moment: &str) -> Status {
     let first = state.member().oldest().max(Revision(1));
-    let time = at(state, first)
+    let time = scoped(state, Point::Revision(first), Vec::new())
         .await
         .ok()
         .flatten()
@@ -114,10 +119,20 @@ pub async fn at(state: &ServerState, revision: Revision) -> Result<Option<Arc<Vi
     if present.revision() == revision {
         return Ok(Some(present));
     }
-    if let Some(page) = state.page(revision) {
+    scoped(state, Point::Revision(revision), vec![Scope::default()]).await
+}
+
+async fn scoped(
+    state: &ServerState,
+    point: Point,
+    scopes: Vec<Scope>,
+) -> Result<Option<Arc<View>>, Status> {
+    if let Point::Revision(revision) = point
+        && let Some(page) = state.page(revision)
+    {
         return Ok(Some(page));
     }
-    state.member().view_at(revision).await.map_err(|error| Status::unavailable(error.0))
+    state.member().scoped_view(point, scopes).await.map_err(|error| Status::unavailable(error.0))
 }
 
 /// 410 for a revision that is not retained, or that the user may not read.

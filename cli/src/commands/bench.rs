@@ -1,11 +1,12 @@
-//! `rutter bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover and state
-//! size. They report numbers and have no pass or fail result.
+//! `rutter bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover, state
+//! size and history. They report numbers and have no pass or fail result.
 mod api;
 mod api_suite;
 mod cluster;
 mod dns;
 mod etcd;
 mod failover;
+mod history;
 mod log;
 mod measure;
 mod operation;
@@ -44,6 +45,8 @@ pub(crate) enum Bench {
     Failover(Failover),
     /// Measures memory, disk use and restart time with many objects.
     State(State),
+    /// Measures reads of the past in a long log, and the size and the CPU time of its index.
+    History(history::HistoryBench),
 }
 
 #[derive(Debug, clap::Args)]
@@ -100,6 +103,7 @@ async fn measure(bench: &Bench) -> Result<Value, Failure> {
         Bench::Schedule(cases) => schedule::run(cases).await,
         Bench::Failover(failover) => run_failover(failover).await,
         Bench::State(state) => run_state(state).await,
+        Bench::History(history) => history::run(history).await,
     }
 }
 

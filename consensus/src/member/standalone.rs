@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::apply_entry;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
+use store::history::index::{Indexer, MemoryIndex};
 use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
 use store::splicing::as_stored;
@@ -17,19 +18,24 @@ use store::state::State;
 pub(crate) struct StandaloneMember {
     state: Mutex<State>,
     log: Log,
+    /// Indexes each entry at once, so that tests read the past as a member does.
+    indexer: Mutex<Option<Indexer>>,
 }
 
 impl Default for StandaloneMember {
     fn default() -> Self {
         let log = Log::open(Arc::new(MemoryDisk::default()), Options::default())
             .expect("an empty log in memory opens");
-        Self { state: Mutex::default(), log }
+        Self { state: Mutex::default(), log, indexer: Mutex::default() }
     }
 }
 
 impl StandaloneMember {
     pub(crate) fn history(&self) -> Option<History> {
-        History::open(self.log.reader().clone()).ok()
+        let mut history = History::open(self.log.reader().clone()).ok()?;
+        let indexer = history.attach_index(Arc::new(MemoryIndex::default()));
+        *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) = Some(indexer);
+        Some(history)
     }
 
     pub(crate) fn submit(
@@ -63,10 +69,14 @@ impl StandaloneMember {
             .append(&[frame(index, Kind::Normal, payload.clone())])
             .and_then(|()| self.log.flush())
             .map_err(|error| unknown(&error))?;
-        let (_, mut applied) =
+        let (commands, mut applied) =
             apply_entry(&mut state, index, Some(&payload)).map_err(|error| unknown(&error))?;
         if let Some(history) = shared.history() {
             history.note(&state, &applied.events);
+            history.queue_for_index(&state, Some((&commands, &applied)));
+        }
+        if let Some(indexer) = &mut *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) {
+            indexer.step().map_err(|error| unknown(&error))?;
         }
         let view = state.view();
         let revision = view.revision();

@@ -3,6 +3,7 @@
 use crate::config::Tuning;
 use crate::divergence::{self, marker};
 use crate::history::fetch::Fetcher;
+use crate::history::indexing;
 use crate::history::maintenance::{Maintenance, Schedule};
 use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::disk_alarm::AlarmTask;
@@ -26,6 +27,7 @@ use openraft_rt::{WatchReceiver, WatchSender};
 use std::sync::Arc;
 use store::disk::Disk;
 use store::history::History;
+use store::history::index::IndexStore;
 use store::log::error::LogError;
 
 /// The parts that a member needs to start.
@@ -39,6 +41,8 @@ pub struct Options {
     pub disk: Arc<dyn Disk>,
     /// A store that keeps the checkpoints instead of files on `disk`.
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
+    /// The store of the history index. Without one, each read of the past folds the log.
+    pub index: Option<Arc<dyn IndexStore>>,
     /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
     /// Only simulations and tests change these values, except for the retention policy and the
@@ -93,13 +97,15 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
 
 impl RaftNode {
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
-        let Options { info, log, disk, checkpoints, transport, tuning } = options;
+        let Options { info, log, disk, checkpoints, index, transport, tuning } = options;
         if let Some(error) =
             marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))?
         {
             return Err(StartError::Diverged(error));
         }
-        let history = History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
+        let mut history =
+            History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
+        let indexer = index.map(|store| history.attach_index(store));
         let shared = Arc::new(
             MemberState::new(history.clone(), disk.clone(), tuning.ring_events)
                 .of(info.id)
@@ -138,6 +144,9 @@ impl RaftNode {
             "compare states",
             divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()),
         );
+        if let Some(indexer) = indexer {
+            rt::spawn("history index", indexing::run(shared.clone(), indexer));
+        }
         let _metrics = [
             crate::metrics::gauges::register(info.id, &shared, &raft, &inner),
             start_storage_tasks(info.id, &shared, &raft, &peers, &snapshots).await,

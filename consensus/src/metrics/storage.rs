@@ -20,6 +20,12 @@ const DAMAGED_ENTRIES: Metric = Metric::gauge(
     "rutter_history_damaged_entries",
     "Retained entries that cannot be read, and that no other member has sent again.",
 );
+const INDEXED_REVISION: Metric = Metric::gauge(
+    "rutter_history_indexed_revision",
+    "The newest revision in the history index, or 0 while that cannot be used.",
+);
+const INDEX_READS: Metric =
+    Metric::counter("rutter_history_index_reads_total", "Reads that the history index answered.");
 const STATE_SIZE: Metric = Metric::gauge("rutter_state_size_bytes", "Bytes of all objects.");
 const STATE_LIMIT: Metric =
     Metric::gauge("rutter_state_limit_bytes", "The limit of --state-bytes, if there is one.");
@@ -48,6 +54,10 @@ pub(crate) fn register(
         report_sizes(report, &state);
         let age_ms = state.published.view().time().0.saturating_sub(snapshots.saved_time().0);
         report.count(&CHECKPOINT_AGE, &[], age_ms / 1_000);
+
+        let index = snapshots.history.index_status();
+        report.count(&INDEXED_REVISION, &[], index.revisions.map_or(0, |(_, newest)| newest.0));
+        report.count(&INDEX_READS, &[], index.answers);
 
         let damaged: u64 = log.reader().missing().iter().map(|lost| lost.end - lost.start).sum();
         report.count(&DAMAGED_ENTRIES, &[], damaged);

@@ -13,7 +13,7 @@ use crate::snapshot::rebuild::{rebuild, save_base, skip_damage};
 use crate::state::{Health, MemberState};
 use futures::{FutureExt, Stream, StreamExt};
 use model::cluster::{self, Format};
-use model::command::{CommandId, Outcome};
+use model::command::{Command, CommandId, Outcome};
 use model::injected_bugs::Bug;
 use model::record::RecordError;
 use model::revision::Millis;
@@ -25,7 +25,7 @@ use openraft_rt::WatchSender as _;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use store::apply::{apply_entry, outcome};
+use store::apply::{Applied, apply_entry, outcome};
 use store::history::History;
 use store::log::frame::{ChainHash, Position};
 use store::state::State;
@@ -262,7 +262,7 @@ impl StateMachine {
         if let Some(history) = self.shared.history() {
             history.forget();
         }
-        self.note(&[]);
+        self.note(None);
         // An unknown format marks the member as unhealthy, so the caller need not handle it.
         let _ = self.check_format();
         if let Some(last) = self.applied {
@@ -285,9 +285,11 @@ impl StateMachine {
             .map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
     }
 
-    fn note(&self, events: &[Arc<WatchEvent>]) {
+    /// Gives the history the state, and the entry that has led to it, unless it was restored.
+    fn note(&self, entry: Option<(&[Command], &Applied)>) {
         if let Some(history) = self.shared.history() {
-            history.note(&self.state, events);
+            history.note(&self.state, entry.map_or(&[], |(_, applied)| &applied.events));
+            history.queue_for_index(&self.state, entry);
         }
     }
 
@@ -317,7 +319,7 @@ impl StateMachine {
             self.state.forget_outcomes();
         }
         assert_eq!(commands.len(), applied.outcomes.len(), "each command has one outcome");
-        self.note(&applied.events);
+        self.note(Some((&commands, &applied)));
         self.shared.sizes.note(&applied.events);
         batch.events.extend(applied.events);
         if !self.shared.pending.is_empty() {

@@ -107,9 +107,11 @@ impl Network {
         let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
         let disk = Arc::new(disk);
         let log = Log::open(disk.clone(), setup.log).expect("opens");
+        let index = Some(Arc::new(store::history::index::MemoryIndex::default()) as _);
         let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
         let member =
-            Member::start(Options { info, log, disk, checkpoints, transport, tuning }).await?;
+            Member::start(Options { info, log, disk, checkpoints, index, transport, tuning })
+                .await?;
         self.inner.lock().expect("no panic").members.insert(id, member.clone());
         Ok(member)
     }

@@ -54,6 +54,7 @@ mod tests {
             log: store::log::Log::open(disk.clone(), Default::default()).expect("opens"),
             disk,
             checkpoints: None,
+            index: None,
             transport: Arc::new(NoTransport),
             tuning: Default::default(),
         };

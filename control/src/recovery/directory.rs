@@ -225,6 +225,7 @@ impl Prepared {
                 directory.rename("log", &format!("log.damaged-{}", plan.founder.id))?;
                 directory.rename(NEW_LOG, "log")?;
                 directory.remove_folder("state")?;
+                directory.remove_folder("index")?;
                 log
             }
             Origin::Member(_) => {

@@ -1,6 +1,7 @@
 //! The binary format of a log entry. A record's first byte is its version. Every existing log must
 //! remain readable, and one log may hold all versions in any order.
 mod error;
+mod lazy;
 mod v1;
 mod v2;
 
@@ -8,7 +9,9 @@ use crate::cluster::Format;
 use crate::command::Entry;
 use bytes::Bytes;
 pub use error::RecordError;
+pub use lazy::LazyEntry;
 pub use v1::{command_size, decode_facet, encode_facet, facet_size, write_size};
+pub use v2::{Outline, decode_write};
 
 /// Encodes an entry for a cluster that has `format`. Format 1 drops `Command::read_index`.
 ///

@@ -1,11 +1,15 @@
 //! Lists the changes of a history.
 use crate::history::History;
-use crate::history::query::{ChangeQuery, Page, RecordedChange};
+use crate::history::index::IndexError;
+use crate::history::index::postings::{Posting, Postings, Term};
+use crate::history::index::reader::IndexReader;
+use crate::history::query::{Authors, ChangeQuery, Page, RecordedChange, Scope, is_client};
 use crate::history::walk::Collector;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::log_replay::HistoryError;
 use model::revision::Revision;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 impl History {
     /// Returns the retained changes that match, newest first, without those in damaged parts of the
@@ -36,8 +40,9 @@ impl History {
         query: &ChangeQuery,
         wanted: &dyn Fn(&RecordedChange) -> bool,
     ) -> Result<Page<RecordedChange>, HistoryError> {
-        let (found, window) = Default::default();
-        let matches = Matches { query, wanted, found, window, bytes: 0, dropped: None };
+        let (found, window, author, excluded) = Default::default();
+        let matches =
+            Matches { query, wanted, found, window, bytes: 0, dropped: None, author, excluded };
         self.walk(query.after, query.through, matches)
     }
 }
@@ -52,9 +57,35 @@ struct Matches<'a> {
     /// The bytes of the objects in both lists.
     bytes: usize,
     dropped: Option<Revision>,
+    /// Lists of the index that rule a change out, so that its entry need not be read.
+    author: Option<Postings>,
+    excluded: Vec<Postings>,
 }
 
 impl Matches<'_> {
+    /// Tests what the index knows of a change.
+    fn may_match(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        Posting { revision, flags, .. }: Posting,
+    ) -> Result<bool, IndexError> {
+        let has_author = match (&self.query.authors, &mut self.author) {
+            (Authors::All, _) => true,
+            (Authors::Clients, _) => flags.is_of_client,
+            (Authors::User(_), Some(own)) => flags.is_of_client && own.has(reader, revision)?,
+            (Authors::User(user), None) => flags.is_of_client == is_client(user),
+        };
+        if !has_author || (self.query.only_deletions && !flags.is_deletion) {
+            return Ok(false);
+        }
+        for excluded in &mut self.excluded {
+            if excluded.has(reader, revision)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn is_overfull(&self) -> bool {
         let count = self.found.len() + self.window.len();
         count > self.query.limit || (count > 1 && self.bytes > PAGE_BYTES_MAX)
@@ -63,6 +94,35 @@ impl Matches<'_> {
 
 impl Collector for Matches<'_> {
     type Item = RecordedChange;
+
+    fn postings(&mut self, after: Revision, through: Revision) -> Postings {
+        let ChangeQuery { scope, authors, without_resources, .. } = self.query;
+        let list = |term| Postings::of_term(term, after, through);
+        self.excluded = without_resources.iter().map(|name| list(Term::Resource(name))).collect();
+        self.author = match authors {
+            Authors::User(user) if is_client(user) => Some(list(Term::Client(user))),
+            Authors::All | Authors::Clients | Authors::User(_) => None,
+        };
+        let narrower = self.author.take_if(|_| *scope == Scope::default());
+        narrower.unwrap_or_else(|| Postings::of_scope(scope, after, through))
+    }
+
+    fn visit_posting(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        posting: Posting,
+    ) -> Result<(), IndexError> {
+        if !self.may_match(reader, posting)? {
+            return Ok(());
+        }
+        let revision = posting.revision;
+        let (write, command) = (reader.write_of(revision)?, reader.command_of(revision)?);
+        if self.query.selects(&write.key, &command) {
+            let event = Arc::new(reader.event_of(revision, &write)?);
+            self.visit(RecordedChange { event, command: Arc::new(command) });
+        }
+        Ok(())
+    }
 
     fn visit(&mut self, change: RecordedChange) {
         if !self.query.matches(&change.event, &change.command) || !(self.wanted)(&change) {
@@ -84,7 +144,7 @@ impl Collector for Matches<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.found.len() >= self.query.limit
+        self.found.len() >= self.query.limit || self.dropped.is_some()
     }
 
     fn into_items(self) -> Vec<RecordedChange> {

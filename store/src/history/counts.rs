@@ -1,5 +1,8 @@
 //! Counts the changes of a history for each minute.
 use crate::history::History;
+use crate::history::index::IndexError;
+use crate::history::index::postings::{Posting, Postings, Term};
+use crate::history::index::reader::IndexReader;
 use crate::history::query::{ChangeFlags, MinuteCounts, Page, RecordedChange};
 use crate::history::walk::Collector;
 use crate::limits::PAGE_MINUTES_MAX;
@@ -34,6 +37,19 @@ struct Counter<'a> {
 
 impl Collector for Counter<'_> {
     type Item = MinuteCounts;
+
+    fn postings(&mut self, after: Revision, through: Revision) -> Postings {
+        Postings::of_term(self.namespace.map_or(Term::All, Term::Namespace), after, through)
+    }
+
+    fn visit_posting(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        Posting { revision, flags, .. }: Posting,
+    ) -> Result<(), IndexError> {
+        add(&mut self.minutes, one_change(revision, reader.time_of(revision)?, flags));
+        Ok(())
+    }
 
     fn visit(&mut self, RecordedChange { event, command }: RecordedChange) {
         if self.namespace.is_none_or(|namespace| namespace == &*event.object.key.namespace) {

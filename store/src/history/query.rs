@@ -56,6 +56,13 @@ impl Scope {
         Self { namespace: Some(namespace.into()), ..Self::default() }
     }
 
+    /// Returns the key, if the scope is one object.
+    #[must_use]
+    pub fn key(&self) -> Option<Key> {
+        let (resource, namespace) = (self.resource.clone()?, self.namespace.clone()?);
+        Some(Key { resource, namespace, name: self.name.clone()? })
+    }
+
     /// Whether each part that the scope names equals that of `key`.
     #[must_use]
     pub fn contains(&self, key: &Key) -> bool {

@@ -1,7 +1,9 @@
 //! Rebuilds the view at a revision, a log index or a time.
 use crate::history::History;
+use crate::history::index::IndexError;
+use crate::history::index::reader::IndexReader;
 use crate::history::query::{Point, Scope};
-use crate::limits::REBUILT_STATES_MAX;
+use crate::limits::{INDEX_RECENT_OBJECTS_MAX, REBUILT_STATES_MAX};
 use crate::log::frame::{Frame, Kind};
 use crate::log_replay::HistoryError;
 use crate::state::State;
@@ -62,8 +64,11 @@ impl History {
     pub fn scoped_view(
         &self,
         point: Point,
-        _scopes: &[Scope],
+        scopes: &[Scope],
     ) -> Result<Option<View>, HistoryError> {
+        if let Some(view) = self.read_index(|reader| self.indexed_view(reader, point, scopes)) {
+            return Ok(view);
+        }
         match point {
             Point::Revision(revision) => self.fold_to_revision(revision),
             Point::Index(index) => self.fold_to_index(index),
@@ -71,6 +76,31 @@ impl History {
                 self.fold_to_time(self.range_at(time, Millis(u64::MAX)), time).map(Some)
             }
         }
+    }
+
+    fn indexed_view(
+        &self,
+        reader: &mut IndexReader<'_>,
+        point: Point,
+        scopes: &[Scope],
+    ) -> Result<Option<View>, IndexError> {
+        let position = match point {
+            Point::Revision(revision) => reader.position_of_revision(revision)?,
+            Point::Index(index) => Some(reader.position_of_index(index)?),
+            Point::Time(time) => {
+                Some(reader.position_of_time(self.range_at(time, Millis(u64::MAX)), time)?)
+            }
+        };
+        let Some(position) = position else { return Ok(None) };
+
+        // A few entries after a cached state cost less than reading many objects.
+        let oldest_cached = self.cache().recent.front().map(|(state, _)| state.view.index);
+        let is_cached = oldest_cached.is_some_and(|oldest| oldest < position.index);
+        if is_cached && scopes.contains(&Scope::default()) {
+            return Err(IndexError::NotCovered);
+        }
+        let objects_max = if is_cached { INDEX_RECENT_OBJECTS_MAX } else { usize::MAX };
+        reader.view(position, scopes, objects_max).map(Some)
     }
 
     fn fold_to_revision(&self, revision: Revision) -> Result<Option<View>, HistoryError> {

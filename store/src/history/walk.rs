@@ -1,24 +1,27 @@
-//! Walks through the changes of a history from the newest to the oldest, with bounded work. The
-//! fold only goes forward, so the walk folds one *window* at a time: the revisions from a kept state
-//! to the newest one that is not examined yet.
+//! Walks through the changes of a history from the newest to the oldest, with bounded work. It
+//! follows a list of the index where it can. Elsewhere it folds one *window* at a time: the
+//! revisions from a kept state to the newest one that is not examined yet.
 use crate::history::History;
+use crate::history::index::IndexError;
+use crate::history::index::postings::{Posting, Postings};
+use crate::history::index::reader::IndexReader;
 use crate::history::query::{CommandHeader, Page, RecordedChange};
 use crate::limits::{SEARCH_WORK_BYTES, STEP_WORK_BYTES};
 use crate::log::error::LogError;
-use crate::log_replay::{HistoryError, LogReplay};
+use crate::log_replay::HistoryError;
 use model::command::Outcome;
 use model::revision::Revision;
 use std::sync::Arc;
 
 /// The revisions that a walk has yet to examine, and its work so far.
-pub(crate) struct Cursor {
-    pub(crate) after: Revision,
-    pub(crate) through: Revision,
-    pub(crate) work_bytes: u64,
+struct Cursor {
+    after: Revision,
+    through: Revision,
+    work_bytes: u64,
 }
 
 impl Cursor {
-    pub(crate) fn goes_on(&self) -> bool {
+    fn goes_on(&self) -> bool {
         self.after < self.through && self.work_bytes < SEARCH_WORK_BYTES
     }
 }
@@ -27,10 +30,20 @@ impl Cursor {
 pub(super) trait Collector {
     type Item;
 
+    /// Returns a list of the index that has at least the wanted changes of these revisions.
+    fn postings(&mut self, after: Revision, through: Revision) -> Postings;
+
+    /// Receives a change of that list, which is a window of its own.
+    fn visit_posting(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        posting: Posting,
+    ) -> Result<(), IndexError>;
+
     /// Receives the changes of a window, oldest first.
     fn visit(&mut self, change: RecordedChange);
 
-    /// Ends a window. Returns the newest revision that was dropped for lack of space.
+    /// Ends a window. If the collector is full, returns the newest revision that it has dropped.
     fn end_window(&mut self) -> Option<Revision>;
 
     fn is_full(&self) -> bool;
@@ -51,6 +64,9 @@ impl History {
         let mut cursor = Cursor { after, through, work_bytes: 0 };
         let mut skipped_damage = false;
         while cursor.goes_on() && !collector.is_full() {
+            if self.read_index(|reader| walk_index(reader, &mut cursor, &mut collector)).is_some() {
+                continue;
+            }
             match self.fold_window(&mut cursor, &mut collector) {
                 Ok(()) => {}
                 // Retention has deleted the rest meanwhile.
@@ -61,10 +77,7 @@ impl History {
                 Err(error) if error.damaged() => skipped_damage = true,
                 Err(error) => return Err(error),
             }
-            if let Some(dropped) = collector.end_window() {
-                cursor.through = dropped;
-                break;
-            }
+            cursor.through = collector.end_window().unwrap_or(cursor.through);
         }
 
         let unexamined = Some(cursor.through).filter(|through| *through > after);
@@ -78,7 +91,7 @@ impl History {
         collector: &mut impl Collector,
     ) -> Result<(), HistoryError> {
         let through = std::mem::replace(&mut cursor.through, cursor.after);
-        let mut replay: LogReplay = self.replay_before(through)?;
+        let mut replay = self.replay_before(through)?;
         cursor.through = cursor.after.max(replay.state().view.revision);
 
         while replay.state().view.revision < through {
@@ -100,4 +113,27 @@ impl History {
         }
         Ok(())
     }
+}
+
+/// Follows the collector's list as far as the index covers the cursor's revisions.
+fn walk_index(
+    reader: &mut IndexReader<'_>,
+    cursor: &mut Cursor,
+    collector: &mut impl Collector,
+) -> Result<(), IndexError> {
+    if !reader.coverage.has(cursor.through) {
+        return Err(IndexError::NotCovered);
+    }
+    let after = cursor.after.max(reader.coverage.after());
+    let mut postings = collector.postings(after, cursor.through);
+    while cursor.goes_on() && !collector.is_full() {
+        let Some(posting) = postings.next(reader)? else {
+            cursor.through = after;
+            break;
+        };
+        collector.visit_posting(reader, posting)?;
+        cursor.through = collector.end_window().unwrap_or(Revision(posting.revision.0 - 1));
+        cursor.work_bytes += std::mem::take(&mut reader.work_bytes);
+    }
+    Ok(())
 }

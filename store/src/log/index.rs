@@ -311,6 +311,11 @@ impl LogIndex {
         }
     }
 
+    /// Whether the entry at `index` still waits for a flush.
+    pub(crate) fn is_unflushed(&self, index: u64) -> bool {
+        self.recent.get(&index).is_some_and(|recent| recent.batch > self.flushed)
+    }
+
     fn forget(&mut self, range: impl std::ops::RangeBounds<u64>) {
         let indexes: Vec<u64> = self.recent.range(range).map(|(index, _)| *index).collect();
         for index in indexes {

@@ -4,7 +4,7 @@ use crate::disk::{Disk, DiskError};
 use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ChainHash, Frame, FrameError, Position};
-use crate::log::index::LogIndex;
+use crate::log::index::{LogIndex, Recent};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Bytes read for one entry before its length is known.
@@ -152,11 +152,50 @@ impl Reader {
         }
     }
 
+    /// Returns where the entry at `index` begins in its file, or `None` if it is not on disk yet.
+    pub(crate) fn offset_of(&self, index: u64) -> Result<Option<u64>, LogError> {
+        if self.log_index().is_unflushed(index) {
+            return Ok(None);
+        }
+        Ok(match self.locate_in(index, |_| None)? {
+            Some(EntryLocation::Disk { offset, .. }) => Some(offset),
+            Some(EntryLocation::Memory(_)) | None => None,
+        })
+    }
+
+    /// Like `entry`, but first looks at `offset`, which saves reading a whole file for its offsets.
+    pub(crate) fn entry_near(&self, index: u64, offset: u64) -> Result<Option<Frame>, LogError> {
+        // `entry` reports any error.
+        match self.file_name(index).and_then(|name| self.read(&name, offset, index).ok()) {
+            Some((frame, _)) => Ok(Some(frame)),
+            None => self.entry(index),
+        }
+    }
+
+    /// Reads unverified bytes of the file that has the entry at `index`. If there are none, `entry`
+    /// gives the reason.
+    pub(crate) fn bytes_at(&self, index: u64, offset: u64, length: usize) -> Option<Vec<u8>> {
+        self.disk.read_at(&self.file_name(index)?, offset, length).ok()
+    }
+
+    fn file_name(&self, index: u64) -> Option<String> {
+        self.log_index().file_of(index).map(|file| file.name.clone())
+    }
+
     fn locate(&self, index: u64) -> Result<Option<EntryLocation>, LogError> {
+        self.locate_in(index, |log_index| log_index.recent.get(&index))
+    }
+
+    /// Looks for the entry with `in_memory`, and then in the files.
+    fn locate_in(
+        &self,
+        index: u64,
+        in_memory: impl Fn(&LogIndex) -> Option<&Recent>,
+    ) -> Result<Option<EntryLocation>, LogError> {
         loop {
             let name = {
                 let mut log_index = self.log_index();
-                if let Some(recent) = log_index.recent.get(&index) {
+                if let Some(recent) = in_memory(&log_index) {
                     return Ok(Some(EntryLocation::Memory(Box::new((
                         recent.frame.clone(),
                         recent.chain,

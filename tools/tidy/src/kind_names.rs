@@ -253,6 +253,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "selects the changes that can make a pod schedulable"),
     ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet",
         "spreads the pods of these controllers"),
+    ("store/src/history/query.rs", "Event", "the history index counts warnings for each minute"),
 ];
 
 /// Macros and functions that compare their arguments: those of the standard library, then Rutter's

@@ -20,6 +20,11 @@ impl CpuMeter {
     }
 }
 
+/// CPU time in microseconds that the calling thread has used so far.
+pub(crate) fn thread_cpu_us() -> u64 {
+    first_number("/proc/thread-self/schedstat".into()).unwrap_or(0) / 1_000
+}
+
 /// CPU time in microseconds that these processes have used so far, all threads, user and system.
 fn cpu_us(pids: &[u32]) -> u64 {
     pids.iter().map(|pid| cpu_of(*pid)).sum()

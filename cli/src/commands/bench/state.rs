@@ -79,7 +79,7 @@ async fn settled_memory(pid: u32) -> u64 {
     last
 }
 
-fn disk_usage(dir: &Path) -> u64 {
+pub(super) fn disk_usage(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries
         .map(|entry| {

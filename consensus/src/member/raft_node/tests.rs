@@ -69,6 +69,7 @@ async fn one(full: &Arc<AtomicBool>) -> RaftNode {
         log,
         disk,
         checkpoints: None,
+        index: None,
         transport: Arc::new(NoTransport),
         tuning: Tuning::default(),
     })
@@ -161,6 +162,7 @@ async fn join(members: &Arc<Members>, id: u64, disk: MemoryDisk) -> Arc<RaftNode
         log,
         disk,
         checkpoints: None,
+        index: None,
         transport: Arc::new(DirectTransport(id, members.clone())),
         tuning: Tuning::default(),
     })

@@ -31,9 +31,58 @@ use crate::object::key::Key;
 use crate::revision::{Millis, Revision};
 use crate::splice::{FacetChange, Piece, Splice};
 use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 
 type Pair = (Box<str>, Box<str>);
+
+/// Where the contents of the parts are in a record.
+#[derive(Debug, Default)]
+pub struct Outline {
+    /// Each command, with its positions in `writes`.
+    pub commands: Vec<(Range<usize>, Range<usize>)>,
+    /// The writes of all commands.
+    pub writes: Vec<Range<usize>>,
+}
+
+impl Outline {
+    /// Decodes no write. Returns `None` for an invalid record, or one of another version.
+    #[must_use]
+    pub fn of_version_2(record: &Bytes) -> Option<Self> {
+        let mut input = Decoder { record, rest: record.strip_prefix(&[Format::V2.0])? };
+        let [_sets_time] = input.flags()?;
+        let [_time, _epoch, _floor, commands] = [(); 4].map(|()| input.number());
+
+        let mut outline = Self::default();
+        for _ in 0..commands? {
+            let command = input.skip_part()?;
+            // The count of writes follows the id, three texts and three numbers.
+            let mut head = Decoder { record, rest: &record[command.clone()] };
+            head.array::<16>()?;
+            let [_actor, _agent, _note] = [(); 3].map(|()| head.bytes());
+            let [_cause, _read, _read_index, writes] = [(); 4].map(|()| head.number());
+
+            let first = outline.writes.len();
+            for _ in 0..writes? {
+                outline.writes.push(input.skip_part()?);
+            }
+            outline.commands.push((command, first..outline.writes.len()));
+        }
+        input.rest.is_empty().then_some(outline)
+    }
+}
+
+/// Decodes the content of a write's part. Returns `None` if it is invalid.
+#[must_use]
+pub fn decode_write(content: &Bytes) -> Option<Write> {
+    let mut input = Decoder { record: content, rest: content };
+    input.write().filter(|_| input.rest.is_empty())
+}
+
+/// Decodes the content of a command's part, which has no writes.
+pub(super) fn decode_command(content: &Bytes) -> Option<Command> {
+    Decoder { record: content, rest: content }.command_head().map(|(command, _)| command)
+}
 
 pub(super) fn encode(entry: &Entry, capacity: usize) -> Vec<u8> {
     let mut out = Encoder(Vec::with_capacity(capacity));
@@ -231,20 +280,23 @@ impl<'a> Decoder<'a> {
     }
 
     fn command(&mut self) -> Option<Command> {
-        let (command, count) = self.part(|input| {
-            let command = Command {
-                id: CommandId(u128::from_le_bytes(input.array()?)),
-                actor: input.text()?.into(),
-                agent: input.text()?.into(),
-                note: input.text()?.into(),
-                cause: Revision(input.number()?),
-                read: Revision(input.number()?),
-                read_index: input.number()?,
-                writes: Vec::new(),
-            };
-            Some((command, input.number()?))
-        })?;
+        let (command, count) = self.part(Self::command_head)?;
         Some(Command { writes: self.items(count, |input| input.part(Self::write))?, ..command })
+    }
+
+    /// Returns the command without its writes, and their number.
+    fn command_head(&mut self) -> Option<(Command, u64)> {
+        let command = Command {
+            id: CommandId(u128::from_le_bytes(self.array()?)),
+            actor: self.text()?.into(),
+            agent: self.text()?.into(),
+            note: self.text()?.into(),
+            cause: Revision(self.number()?),
+            read: Revision(self.number()?),
+            read_index: self.number()?,
+            writes: Vec::new(),
+        };
+        Some((command, self.number()?))
     }
 
     fn write(&mut self) -> Option<Write> {
@@ -319,6 +371,13 @@ impl<'a> Decoder<'a> {
         let length = u32::from_le_bytes(self.array()?) as usize;
         let mut part = Self { record: self.record, rest: self.rest.split_off(..length)? };
         content(&mut part).filter(|_| part.rest.is_empty())
+    }
+
+    /// Returns the range of the part's content. The input must end where the record ends.
+    fn skip_part(&mut self) -> Option<Range<usize>> {
+        let length = u32::from_le_bytes(self.array()?) as usize;
+        let start = self.record.len() - self.rest.len();
+        self.rest.split_off(..length).map(|_| start..start + length)
     }
 
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {

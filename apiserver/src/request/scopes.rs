@@ -1,0 +1,34 @@
+//! The objects that a request under `/asof/` reads. Only they are rebuilt for its view.
+use crate::request::info::RequestInfo;
+use crate::state::ServerState;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
+use api::parts;
+use api::typed::core_v1::Namespace;
+use model::object::key::Key;
+use store::history::query::Scope;
+
+/// The target, its Namespace, and the objects that determine its kind.
+pub(crate) fn of_request(state: &ServerState, target: &RequestInfo) -> Vec<Scope> {
+    let RequestInfo { group, version, resource, namespace, name, .. } = target;
+    let definition = format!("{resource}.{group}");
+    // A custom kind may no longer be served.
+    let kinds = state.kinds(&state.member().view());
+    let stored = kinds.get(group, version, resource).map_or(&*definition, |kind| &*kind.resource);
+    let objects = match (&**namespace, &**name) {
+        ("", "") => Scope::resource(stored, None),
+        (_, "") => Scope::resource(stored, Some(namespace)),
+        _ => Scope::object(&Key::new(stored, namespace, name)),
+    };
+
+    let others = [
+        Key::new(Namespace::RESOURCE, "", namespace),
+        Key::new(DEFINITIONS, "", &definition),
+        parts::key(),
+    ];
+    others.iter().map(Scope::object).chain([objects]).collect()
+}
+
+/// The objects that determine all served kinds.
+pub(crate) fn of_discovery() -> Vec<Scope> {
+    vec![Scope::resource(DEFINITIONS, None), Scope::object(&parts::key())]
+}

@@ -1,0 +1,131 @@
+//! The history index, with which a read of the past costs the same at any age. It holds positions
+//! in the log and in one base snapshot, never an object, so it may be deleted at any time. Whatever
+//! it cannot answer is folded. `rows.rs` has the format, and `indexer.rs` keeps it current.
+mod indexer;
+pub(super) mod postings;
+mod queue;
+pub(super) mod reader;
+#[cfg(feature = "disk")]
+mod rocks_db;
+mod rows;
+mod storage;
+mod views;
+mod writer;
+
+use crate::apply::Applied;
+use crate::history::History;
+use crate::state::State;
+pub use indexer::{Indexer, Progress};
+use model::command::Command;
+use model::revision::Revision;
+use queue::AppliedEntry;
+use reader::IndexReader;
+#[cfg(feature = "disk")]
+pub use rocks_db::RocksDbIndex;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+pub use storage::{IndexError, IndexStore, MemoryIndex, Row};
+
+/// The state of a history's index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IndexStatus {
+    /// The index has the revisions after the first one, up to the second one.
+    pub revisions: Option<(Revision, Revision)>,
+    /// The reads that it has answered.
+    pub answers: u64,
+    /// The reads that it should have answered, and that were folded instead.
+    pub failures: u64,
+}
+
+/// What the state machine, the indexer and the readers share.
+pub(super) struct Index {
+    store: Arc<dyn IndexStore>,
+    queue: Mutex<queue::Queue>,
+    shared: Mutex<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    coverage: Option<reader::Coverage>,
+    /// Grows before rows are deleted, so that a concurrent read does not take them for absent.
+    epoch: u64,
+    /// A reader has found that the index must be rebuilt.
+    damage: Option<IndexError>,
+    /// Views that were expensive to build, most recently built first.
+    built: Vec<views::BuiltView>,
+    answers: u64,
+    failures: u64,
+}
+
+impl Index {
+    fn queue(&self) -> MutexGuard<'_, queue::Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl History {
+    /// Gives the history an index in `store`. Call it before the first clone, and then call the
+    /// indexer regularly.
+    #[must_use]
+    pub fn attach_index(&mut self, store: Arc<dyn IndexStore>) -> Indexer {
+        let index = Arc::new(Index { store, queue: Mutex::default(), shared: Mutex::default() });
+        self.index = Some(index.clone());
+        Indexer::new(self.clone(), index)
+    }
+
+    /// Passes a state on to the indexer after `note`, with the entry that has led to it. Without
+    /// that entry, as for a restored state, the indexer folds the log. The call never waits for it.
+    pub fn queue_for_index(&self, state: &State, entry: Option<(&[Command], &Applied)>) {
+        let Some(index) = &self.index else { return };
+        let entry = entry.map(|(commands, Applied { outcomes, events })| {
+            AppliedEntry::new(&state.view, commands, outcomes, events)
+        });
+        index.queue().push(&state.view, entry);
+    }
+
+    /// Returns the state of the index. A history without one has the default.
+    #[must_use]
+    pub fn index_status(&self) -> IndexStatus {
+        let Some(index) = &self.index else { return IndexStatus::default() };
+        let Shared { coverage, answers, failures, .. } = &*index.shared();
+        let revisions = coverage.as_ref().map(|covered| (covered.after(), covered.view.revision));
+        IndexStatus { revisions, answers: *answers, failures: *failures }
+    }
+
+    /// Calls `read` with the index. Returns `None` if the caller must fold instead.
+    pub(super) fn read_index<T>(
+        &self,
+        read: impl FnOnce(&mut IndexReader<'_>) -> Result<T, IndexError>,
+    ) -> Option<T> {
+        let index = self.index.as_deref()?;
+        let (coverage, epoch) = {
+            let shared = index.shared();
+            (shared.coverage.clone()?, shared.epoch)
+        };
+        // Retention has passed the index's base snapshot, and the indexer has not followed yet.
+        if coverage.first_index() < self.reader.start() {
+            return None;
+        }
+
+        let answer = read(&mut IndexReader::new(&self.reader, index, coverage, epoch));
+        let mut shared = index.shared();
+        match answer {
+            Ok(answer) => {
+                shared.answers += 1;
+                return Some(answer);
+            }
+            Err(IndexError::NotCovered) => {}
+            Err(error) => {
+                // The fold reports damage of the log, and the indexer that of the index.
+                shared.failures += 1;
+                if error.needs_rebuild() && shared.epoch == epoch {
+                    shared.damage = Some(error);
+                }
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,305 @@
+//! Reads entries, versions and changes through the history index.
+use crate::apply;
+use crate::base_snapshot::BasePosition;
+use crate::encoding::{self, Decoder};
+use crate::history::index::Index;
+use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
+use crate::history::index::storage::IndexError;
+use crate::history::query::CommandHeader;
+use crate::limits::{INDEX_CHAIN_LENGTH_MAX, INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES};
+use crate::log::error::LogError;
+use crate::log::reader::Reader;
+use crate::log_replay::HistoryError;
+use crate::snapshot::SnapshotError;
+use crate::view::View;
+use model::command::{Change, Write};
+use model::object::key::Key;
+use model::object::{Body, Object, Uid};
+use model::record::{self, LazyEntry};
+use model::revision::{Millis, Revision};
+use model::watch_event::{EventType, WatchEvent};
+use std::sync::Arc;
+
+const MISMATCH: IndexError = IndexError::Damaged("a row does not match the log");
+
+/// The part of the history that readers may look up. The store may have later rows too.
+#[derive(Clone)]
+pub(crate) struct Coverage {
+    /// The state before the first indexed entry; `None` for the empty state.
+    pub(super) base: Option<BasePosition>,
+    /// The view after the last covered entry.
+    pub(super) view: View,
+}
+
+impl Coverage {
+    /// The revision before the first covered change.
+    pub(crate) fn after(&self) -> Revision {
+        self.base.map_or(Revision(0), |base| base.revision)
+    }
+
+    pub(crate) fn has(&self, revision: Revision) -> bool {
+        self.after() < revision && revision <= self.view.revision
+    }
+
+    pub(super) fn first_index(&self) -> u64 {
+        rows::first_index(self.base)
+    }
+}
+
+/// One read of the past. It keeps the last row of entries and the last entry that it has read.
+pub(crate) struct IndexReader<'a> {
+    log: &'a Reader,
+    pub(super) index: &'a Index,
+    pub(crate) coverage: Coverage,
+    epoch: u64,
+    /// The work so far, as for `SEARCH_WORK_BYTES`.
+    pub(crate) work_bytes: u64,
+    entries: Vec<EntryItem>,
+    record: Option<(u64, LazyEntry)>,
+}
+
+impl<'a> IndexReader<'a> {
+    pub(super) fn new(log: &'a Reader, index: &'a Index, coverage: Coverage, epoch: u64) -> Self {
+        Self { log, index, coverage, epoch, work_bytes: 0, entries: Vec::new(), record: None }
+    }
+
+    /// Returns the log's time at a revision that a list has named.
+    pub(crate) fn time_of(&mut self, revision: Revision) -> Result<Millis, IndexError> {
+        Ok(self.entry_of(revision)?.ok_or(MISMATCH)?.time)
+    }
+
+    /// Returns the write that made a revision that a list has named.
+    pub(crate) fn write_of(&mut self, revision: Revision) -> Result<Write, IndexError> {
+        let (entry, record) = self.record_of(revision)?;
+        record.write(entry.write_of(revision)).ok_or(MISMATCH)
+    }
+
+    /// Returns the command that made a revision that a list has named.
+    pub(crate) fn command_of(&mut self, revision: Revision) -> Result<CommandHeader, IndexError> {
+        let (entry, record) = self.record_of(revision)?;
+        let (command, writes) = record.command_of(entry.write_of(revision)).ok_or(MISMATCH)?;
+        let changes_before = |write: usize| match &entry.writes[..] {
+            [] => entry.changes.min(write as u64),
+            writes => writes.partition_point(|earlier| *earlier < write) as u64,
+        };
+        let first = Revision(entry.before.0 + changes_before(writes.start) + 1);
+        let last = Revision(entry.before.0 + changes_before(writes.end));
+        Ok(CommandHeader::new(command, first, last))
+    }
+
+    /// Returns the event that `write` has caused at `revision`.
+    pub(crate) fn event_of(
+        &mut self,
+        revision: Revision,
+        write: &Write,
+    ) -> Result<WatchEvent, IndexError> {
+        let time = self.time_of(revision)?;
+        let before = self.object_at(&write.key, Revision(revision.0 - 1))?;
+        let (event_type, object) = match (&before, &write.change) {
+            (None, _) => (EventType::Added, self.object_at(&write.key, revision)?.ok_or(MISMATCH)?),
+            (Some(before), Change::Delete) => (EventType::Deleted, before.at(revision)),
+            (Some(before), change) => {
+                let body = self.next_body(&before.body(), change)?;
+                let key = before.key.clone();
+                (EventType::Modified, body.join(key, before.uid, before.created, revision))
+            }
+        };
+        let (object, before) = (Arc::new(object), before.map(Arc::new));
+        Ok(WatchEvent { event_type, revision, time, object, before })
+    }
+
+    /// Returns the object as it was at `revision`: its last whole body, with the later splices.
+    pub(super) fn object_at(
+        &mut self,
+        key: &Key,
+        revision: Revision,
+    ) -> Result<Option<Object>, IndexError> {
+        let mut chain = self.chain_at(key, revision)?;
+        let newest = chain.first().map(|(revision, _)| *revision);
+        let whole = chain.pop_if(|(_, version)| !matches!(version.origin, Origin::Spliced));
+        let (mut body, uid, created) = match whole {
+            Some((revision, version)) => {
+                let Some((uid, created)) = identity(&version) else { return Ok(None) };
+                let Change::Put(body) = self.change_of(revision, &version)? else {
+                    return Err(MISMATCH);
+                };
+                (body, uid, created)
+            }
+            None => match self.base_object(key)? {
+                found if chain.is_empty() => return Ok(found),
+                Some(object) => (object.body(), object.uid, object.created),
+                None => return Err(MISMATCH),
+            },
+        };
+
+        for (revision, version) in chain.iter().rev() {
+            let change = self.change_of(*revision, version)?;
+            body = self.next_body(&body, &change)?;
+        }
+        Ok(newest.map(|revision| body.join(key.clone(), uid, created, revision)))
+    }
+
+    /// Returns the entry that made `revision`, or `None` if a recovery has skipped it.
+    pub(super) fn entry_of(
+        &mut self,
+        revision: Revision,
+    ) -> Result<Option<&EntryItem>, IndexError> {
+        let position = |entries: &[EntryItem]| {
+            let at = entries.partition_point(|entry| entry.revision() < revision);
+            Some(at).filter(|at| entries.get(*at).is_some_and(|entry| entry.has(revision)))
+        };
+        if position(&self.entries).is_none() {
+            self.entries = self.newest_entries(Revision(revision.0 - 1), &|_| true)?;
+        }
+        Ok(position(&self.entries).map(|at| &self.entries[at]))
+    }
+
+    /// Returns the last entry that `is_reached`, which must hold for a beginning of the log.
+    pub(super) fn last_entry(
+        &mut self,
+        is_reached: &dyn Fn(&EntryItem) -> bool,
+    ) -> Result<Option<EntryItem>, IndexError> {
+        // Rows are sorted by revision. This finds the first one at which a row begins too late.
+        let (mut low, mut high) = (self.coverage.after().0, self.coverage.view.revision.0);
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.newest_entries(Revision(middle), &|_| true)?.first().is_none_or(is_reached) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(self.newest_entries(Revision(low), is_reached)?.into_iter().rfind(is_reached))
+    }
+
+    /// Like `IndexStore::scan`. It fails if rows may have been deleted since the read began.
+    pub(super) fn scan(
+        &mut self,
+        prefix: &[u8],
+        from: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, IndexError>,
+    ) -> Result<(), IndexError> {
+        let mut goes_on = Ok(true);
+        self.work_bytes += STEP_WORK_BYTES;
+        self.index.store.scan(prefix, from, &mut |key, value| {
+            self.work_bytes += INDEX_ROW_WORK_BYTES + value.len() as u64;
+            goes_on = visit(key, value);
+            matches!(goes_on, Ok(true))
+        })?;
+        if self.index.shared().epoch != self.epoch {
+            return Err(IndexError::NotCovered);
+        }
+        goes_on.map(drop)
+    }
+
+    /// Returns the newest row of entries that begins at or before `revision`, and whose first entry
+    /// `fits`. It is empty if there is none.
+    fn newest_entries(
+        &mut self,
+        revision: Revision,
+        fits: &dyn Fn(&EntryItem) -> bool,
+    ) -> Result<Vec<EntryItem>, IndexError> {
+        let mut found = Vec::new();
+        self.scan(ENTRIES, &rows::entries_key(revision, u64::MAX), |key, value| {
+            let entries = EntryItem::decode(key, value)?;
+            if entries.first().is_some_and(fits) {
+                found = entries;
+            }
+            Ok(found.is_empty())
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the versions from `revision` back to the first that is no splice, or to the base.
+    fn chain_at(
+        &mut self,
+        key: &Key,
+        revision: Revision,
+    ) -> Result<Vec<(Revision, Version)>, IndexError> {
+        let (prefix, after) = (rows::versions_prefix(key), self.coverage.after());
+        let mut chain = Vec::new();
+        self.scan(&prefix, &rows::with_descending(prefix.clone(), revision.0), |key, value| {
+            let (revision, version) =
+                (rows::revision_after(&prefix, key)?, Version::decode(value)?);
+            if revision <= after {
+                return Ok(false);
+            }
+            if chain.len() >= INDEX_CHAIN_LENGTH_MAX {
+                return Err(IndexError::NotCovered);
+            }
+            chain.push((revision, version));
+            Ok(matches!(version.origin, Origin::Spliced))
+        })?;
+        Ok(chain)
+    }
+
+    /// Reads only the bytes of a version's write, if they are still where the index has seen them.
+    fn change_of(&mut self, revision: Revision, version: &Version) -> Result<Change, IndexError> {
+        let Version { index, extent, .. } = *version;
+        self.work_bytes += STEP_WORK_BYTES + extent.length as u64;
+        let bytes =
+            (extent.length > 0).then(|| self.log.bytes_at(index, extent.offset, extent.length));
+        let write = match bytes.flatten().filter(|bytes| extent.matches(bytes)) {
+            Some(bytes) => record::decode_write(&bytes.into()).ok_or(MISMATCH)?,
+            None => self.write_of(revision)?,
+        };
+        Ok(write.change)
+    }
+
+    fn next_body(&mut self, old: &Body, change: &Change) -> Result<Body, IndexError> {
+        self.work_bytes += old.text.len() as u64;
+        match change {
+            Change::Put(body) => Ok(body.clone()),
+            Change::Splice(splice) => splice.apply(old).map_err(|_| MISMATCH),
+            Change::Delete | Change::Check => Err(MISMATCH),
+        }
+    }
+
+    fn base_object(&mut self, key: &Key) -> Result<Option<Object>, IndexError> {
+        let Some(base) = self.coverage.base else { return Ok(None) };
+        let row = rows::base_key(base, key);
+        let mut extent = None;
+        self.scan(&row, &row, |_, value| {
+            extent = Some(Extent::decode(&mut Decoder(value))?);
+            Ok(false)
+        })?;
+        let Some(extent) = extent else { return Ok(None) };
+
+        self.work_bytes += STEP_WORK_BYTES + extent.length as u64;
+        let bytes = self.log.disk.read_at(&base.name(), extent.offset, extent.length);
+        let bytes = bytes.map_err(HistoryError::from)?;
+        if !extent.matches(&bytes) {
+            let error = SnapshotError::Damaged("a checksum does not match");
+            return Err(HistoryError::Base { name: base.name(), error }.into());
+        }
+        Ok(Some(encoding::object(&mut Decoder(&bytes))?))
+    }
+
+    fn record_of(&mut self, revision: Revision) -> Result<(EntryItem, &LazyEntry), IndexError> {
+        let entry = self.entry_of(revision)?.ok_or(MISMATCH)?.clone();
+        let index = entry.index;
+        let record = match self.record.take() {
+            Some((cached, record)) if cached == index => record,
+            _ => {
+                let frame = self.log.entry_near(index, entry.offset)?;
+                let frame = frame.ok_or(LogError::NotRetained { index })?;
+                self.work_bytes += frame.payload.len() as u64;
+                LazyEntry::new(frame.record().ok_or(MISMATCH)?)
+                    .map_err(|error| HistoryError::Record { index, error })?
+            }
+        };
+        self.work_bytes += STEP_WORK_BYTES;
+        Ok((entry, &self.record.insert((index, record)).1))
+    }
+}
+
+/// The uid and the creation time of a version whose write has a whole body.
+fn identity(version: &Version) -> Option<(Uid, Millis)> {
+    match version.origin {
+        Origin::Created { time, command, write } => {
+            Some((apply::uid(time, version.index, command, write), time))
+        }
+        Origin::Replaced { uid, created } => Some((uid, created)),
+        Origin::Deleted | Origin::Spliced => None,
+    }
+}

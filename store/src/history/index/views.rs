@@ -1,0 +1,162 @@
+//! Builds a past view through the history index. It starts from a view that is known, and reads
+//! only the objects in scope that differ.
+use crate::history::index::postings::Postings;
+use crate::history::index::reader::IndexReader;
+use crate::history::index::rows::EntryItem;
+use crate::history::index::storage::IndexError;
+use crate::history::query::Scope;
+use crate::limits::{INDEX_BUILT_OBJECTS_MIN, INDEX_FORWARD_REVISIONS_MAX, REBUILT_STATES_MAX};
+use crate::state::State;
+use crate::view::View;
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A view that is exact for the objects in `scopes`. A client often reads it again, or a near one.
+pub(super) struct BuiltView {
+    scopes: Vec<Scope>,
+    view: View,
+}
+
+/// The revision, the log index and the time of a view.
+#[derive(Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) index: u64,
+    revision: Revision,
+    time: Millis,
+}
+
+impl Position {
+    fn after(entry: &EntryItem) -> Self {
+        Self { index: entry.index, revision: entry.revision(), time: entry.time }
+    }
+}
+
+impl IndexReader<'_> {
+    /// Returns `None` for a revision that a recovery has skipped.
+    pub(crate) fn position_of_revision(
+        &mut self,
+        revision: Revision,
+    ) -> Result<Option<Position>, IndexError> {
+        if !self.coverage.has(revision) {
+            return Err(IndexError::NotCovered);
+        }
+        Ok(self.entry_of(revision)?.map(|entry| Position { revision, ..Position::after(entry) }))
+    }
+
+    pub(crate) fn position_of_index(&mut self, index: u64) -> Result<Position, IndexError> {
+        if !(self.coverage.first_index()..=self.coverage.view.index).contains(&index) {
+            return Err(IndexError::NotCovered);
+        }
+        let entry = self.last_entry(&|entry| entry.index <= index)?;
+        let entry = entry.filter(|entry| entry.index == index);
+        Ok(Position::after(&entry.ok_or(IndexError::Damaged("it lacks an entry"))?))
+    }
+
+    pub(crate) fn position_of_time(
+        &mut self,
+        range: u64,
+        time: Millis,
+    ) -> Result<Position, IndexError> {
+        // An entry after the last covered one may have the same time.
+        let certain = self.coverage.first_index()..self.coverage.view.index;
+        let entry = self.last_entry(&|entry| (entry.range, entry.time) <= (range, time))?;
+        let entry = entry.filter(|entry| certain.contains(&entry.index));
+        Ok(Position::after(&entry.ok_or(IndexError::NotCovered)?))
+    }
+
+    /// Returns the view at `position`, which is exact for the objects in `scopes`. It is not
+    /// covered if more than `objects_max` of them may differ from a known view.
+    pub(crate) fn view(
+        &mut self,
+        position: Position,
+        scopes: &[Scope],
+        objects_max: usize,
+    ) -> Result<View, IndexError> {
+        let Position { index, revision, time } = position;
+        let known = self.nearest_view(revision, scopes);
+        let mut keys = BTreeSet::new();
+        for scope in scopes {
+            self.add_differing_keys(&known, revision, scope, &mut keys)?;
+        }
+        if keys.len() > objects_max {
+            return Err(IndexError::NotCovered);
+        }
+
+        let mut state = State { view: known, ..State::default() };
+        for key in &keys {
+            let current = state.view.get_key(key).cloned();
+            match (self.object_at(key, revision)?, current) {
+                (Some(object), current) => {
+                    let object = Object { key: state.shared(key), ..object };
+                    state.insert(Arc::new(object), current.as_ref());
+                }
+                (None, Some(current)) => state.remove(&current),
+                (None, None) => {}
+            }
+        }
+        state.view.restored(index, revision, time);
+
+        if keys.len() >= INDEX_BUILT_OBJECTS_MIN {
+            let mut shared = self.index.shared();
+            shared.built.insert(0, BuiltView { scopes: scopes.to_vec(), view: state.view() });
+            shared.built.truncate(REBUILT_STATES_MAX);
+        }
+        Ok(state.view)
+    }
+
+    /// Returns the newest covered view, or a built one that is nearer to `revision`.
+    fn nearest_view(&self, revision: Revision, scopes: &[Scope]) -> View {
+        let shared = self.index.shared();
+        let earliest = Revision(revision.0.saturating_sub(INDEX_FORWARD_REVISIONS_MAX));
+        let built = shared.built.iter().filter(|built| built.scopes == scopes);
+        let built = built.map(|built| &built.view);
+        let usable =
+            built.filter(|view| view.revision >= earliest && self.coverage.has(view.revision));
+        let views = usable.chain([&self.coverage.view]);
+        let nearest = views.min_by_key(|view| view.revision.0.abs_diff(revision.0));
+        nearest.expect("the covered view is one of them").clone()
+    }
+
+    /// Adds at least the keys in `scope` whose objects differ between `known` and `revision`.
+    fn add_differing_keys(
+        &mut self,
+        known: &View,
+        revision: Revision,
+        scope: &Scope,
+        keys: &mut BTreeSet<Key>,
+    ) -> Result<(), IndexError> {
+        if let Some(key) = scope.key() {
+            let is_unchanged = revision <= known.revision
+                && known.get_key(&key).is_some_and(|object| object.revision <= revision);
+            if !is_unchanged {
+                keys.insert(key);
+            }
+            return Ok(());
+        }
+
+        let is_forward = known.revision < revision;
+        if known.revision > revision {
+            let is_in_scope =
+                |resource: &&str| scope.resource.as_deref().is_none_or(|r| r == *resource);
+            for resource in known.resources().filter(is_in_scope) {
+                let objects = known.list(resource, scope.namespace.as_deref());
+                let later =
+                    objects.filter(|one| one.revision > revision && scope.contains(&one.key));
+                keys.extend(later.map(|object| object.key.clone()));
+            }
+        }
+
+        let mut postings =
+            Postings::of_scope(scope, known.revision.min(revision), known.revision.max(revision));
+        while let Some(posting) = postings.next(self)? {
+            if is_forward || (posting.flags.is_deletion && posting.created <= revision) {
+                let key = self.write_of(posting.revision)?.key;
+                keys.extend(Some(key).filter(|key| scope.contains(key)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Turns applied entries into rows, and writes them in sorted batches.
+use crate::history::index::queue::{AppliedChange, AppliedEntry};
+use crate::history::index::rows::{
+    self, EntryItem, Extent, Origin, Posting, SUMMARY, Summary, Term, Version,
+};
+use crate::history::index::storage::{IndexError, IndexStore, Row};
+use crate::limits::{INDEX_OPEN_LISTS_MAX, INDEX_ROW_BYTES};
+use crate::log::frame::{ChainHash, Frame, HEAD};
+use model::object::Uid;
+use model::record::Outline;
+use model::revision::Revision;
+use std::collections::BTreeMap;
+
+/// The last row of the entries and of each list is *open*: each batch that extends it writes it
+/// again. A new writer begins new rows.
+pub(super) struct Writer {
+    pub(super) summary: Summary,
+    written: Option<Summary>,
+    batch: Vec<Row>,
+    /// The open row of entries, and its last entry.
+    entries: Option<(Row, EntryItem)>,
+    lists: OpenLists,
+    /// The revisions at which the live objects were created, as far as this writer has seen that.
+    created: BTreeMap<Uid, Revision>,
+}
+
+impl Writer {
+    pub(super) fn new(summary: Summary) -> Self {
+        let (batch, lists, created) = Default::default();
+        Self { summary, written: None, batch, entries: None, lists, created }
+    }
+
+    /// Adds the next entry, whose frame begins at `offset` of its file.
+    pub(super) fn add(
+        &mut self,
+        entry: &AppliedEntry,
+        frame: &Frame,
+        chain: ChainHash,
+        offset: u64,
+    ) {
+        assert_eq!(entry.index, self.summary.next, "entries are indexed without a gap");
+        self.summary.next += 1;
+        self.summary.chain = chain;
+
+        let AppliedEntry { index, time, range, .. } = *entry;
+        let changes = entry.changes.len() as u64;
+        let before = Revision(entry.revision.0 - changes);
+        let writes = entry.changes.iter().map(|change| change.write);
+        let has_gaps = !writes.clone().eq(0..entry.changes.len());
+        let writes = if has_gaps { writes.collect() } else { Vec::new() };
+        self.add_entry(EntryItem { index, before, time, range, offset, changes, writes });
+
+        let outline = frame.record().and_then(|record| Outline::of_version_2(record));
+        for (later, change) in (1..).zip(&entry.changes) {
+            let range = outline.as_ref().and_then(|outline| outline.writes.get(change.write));
+            let extent = range.map_or_else(Extent::default, |range| {
+                Extent::of(offset + (HEAD + range.start) as u64, &frame.payload[range.clone()])
+            });
+            let revision = Revision(before.0 + later);
+            let version = Version { flags: change.flags, origin: change.origin, index, extent };
+            let key = rows::with_descending(rows::versions_prefix(&change.key), revision.0);
+            self.batch.push((key, version.encode()));
+            self.add_to_lists(change, revision);
+        }
+    }
+
+    /// Writes all that was added, together with the summary.
+    pub(super) fn write(&mut self, store: &dyn IndexStore) -> Result<(), IndexError> {
+        if self.written == Some(self.summary) {
+            return Ok(());
+        }
+        let mut batch = std::mem::take(&mut self.batch);
+        batch.extend(self.entries.as_ref().map(|(row, _)| row.clone()));
+        self.lists.end_batch(&mut batch);
+        batch.push((SUMMARY.to_vec(), self.summary.encode()));
+        batch.sort_unstable();
+        store.write(batch)?;
+        self.written = Some(self.summary);
+        Ok(())
+    }
+
+    fn add_entry(&mut self, entry: EntryItem) {
+        let row = match self.entries.take() {
+            Some(((key, mut value), last))
+                if value.len() < INDEX_ROW_BYTES && entry.continues(&last) =>
+            {
+                entry.put(&mut value, Some(&last));
+                (key, value)
+            }
+            closed => {
+                self.batch.extend(closed.map(|(row, _)| row));
+                let mut value = Vec::new();
+                entry.put(&mut value, None);
+                (entry.key(), value)
+            }
+        };
+        self.entries = Some((row, entry));
+    }
+
+    fn add_to_lists(&mut self, change: &AppliedChange, revision: Revision) {
+        let created = match change.origin {
+            Origin::Created { .. } => self.created.insert(change.uid, revision),
+            Origin::Deleted => self.created.remove(&change.uid),
+            Origin::Spliced | Origin::Replaced { .. } => None,
+        };
+        let posting =
+            Posting { revision, flags: change.flags, created: created.unwrap_or_default() };
+        let (resource, namespace) = (&*change.key.resource, &*change.key.namespace);
+        let terms = [
+            Term::All,
+            Term::Resource(resource),
+            Term::Namespace(namespace),
+            Term::ResourceInNamespace(resource, namespace),
+        ];
+        for term in terms.into_iter().chain(change.client.as_deref().map(Term::Client)) {
+            self.lists.add(term, posting);
+        }
+    }
+}
+
+#[derive(Default)]
+struct OpenLists {
+    by_prefix: BTreeMap<Vec<u8>, OpenList>,
+    /// The prefixes of the open rows that this batch has extended.
+    extended: Vec<Vec<u8>>,
+    closed: Vec<Row>,
+    /// Kept for its memory.
+    prefix: Vec<u8>,
+}
+
+struct OpenList {
+    first: Revision,
+    last: Revision,
+    value: Vec<u8>,
+    is_extended: bool,
+}
+
+impl OpenList {
+    fn row(&self, prefix: &[u8]) -> Row {
+        (rows::with_descending(prefix.to_vec(), self.first.0), self.value.clone())
+    }
+}
+
+impl OpenLists {
+    fn add(&mut self, term: Term<'_>, posting: Posting) {
+        let Self { by_prefix, extended, closed, prefix } = self;
+        prefix.clear();
+        term.put(prefix);
+        let revision = posting.revision;
+        let list = match by_prefix.get_mut(prefix.as_slice()) {
+            Some(list) => list,
+            None => by_prefix.entry(prefix.clone()).or_insert(OpenList {
+                first: revision,
+                last: revision,
+                value: Vec::new(),
+                is_extended: false,
+            }),
+        };
+
+        // A recovery may skip more revisions than a difference can hold.
+        if list.value.len() >= INDEX_ROW_BYTES || revision.0 - list.last.0 > u32::MAX.into() {
+            closed.push(list.row(prefix));
+            list.value.clear();
+            (list.first, list.last) = (revision, revision);
+        }
+        posting.put(&mut list.value, list.last);
+        list.last = revision;
+        if !std::mem::replace(&mut list.is_extended, true) {
+            extended.push(prefix.clone());
+        }
+    }
+
+    fn end_batch(&mut self, batch: &mut Vec<Row>) {
+        batch.append(&mut self.closed);
+        for prefix in self.extended.drain(..) {
+            let list = self.by_prefix.get_mut(&prefix).expect("an extended list is open");
+            list.is_extended = false;
+            batch.push(list.row(&prefix));
+        }
+        if self.by_prefix.len() > INDEX_OPEN_LISTS_MAX {
+            self.by_prefix.clear();
+        }
+    }
+}
