@@ -420,12 +420,13 @@ fn a_damaged_row_costs_no_answer_and_the_index_is_rebuilt() {
 }
 
 #[test]
-fn the_index_begins_after_damaged_entries_and_a_search_leaves_them_out() {
+fn damaged_entries_are_left_out_until_they_are_repaired() {
     let mut member = member_with_versions(Arc::new(MemoryIndex::default()));
     member.save_base();
     let based = member.state.view().revision();
     member.write(vec![member.change((0, 1, 0, 41))]);
-    let mut files = member.disk.contents();
+    let intact = member.disk.contents();
+    let mut files = intact.clone();
     let second = files.iter_mut().filter(|(name, _)| !name.starts_with("base")).nth(1);
     second.expect("a second segment").1[1_500] ^= 1;
     member.disk = MemoryDisk::from(files);
@@ -442,6 +443,33 @@ fn the_index_begins_after_damaged_entries_and_a_search_leaves_them_out() {
         page.items.iter().map(|one| one.event.object.value_at(&["value"])).collect();
     assert!(page.skipped_damage && values.len() < 41);
     assert_eq!([values.first(), values.last()], [Some(&json!(41)), Some(&json!(1))]);
+
+    member.disk = MemoryDisk::from(intact);
+    member.restart();
+    member.catch_up();
+    assert_eq!(member.indexed.index_status().revisions, Some((based, based.next())));
+    for _ in 0..INDEX_SETTLE_STEPS {
+        member.catch_up();
+    }
+    assert_eq!(member.indexed.index_status().revisions, Some((Revision(0), based.next())));
+    assert_index_answers(&member);
+}
+
+/// Fetched entries replace a file in this way.
+#[test]
+fn entries_are_found_after_they_have_moved_within_their_files() {
+    let mut member = member_with_versions(Arc::new(MemoryIndex::default()));
+    let entries = member.log.reader().entries(0, u64::MAX, usize::MAX).expect("reads");
+    let frames: Vec<Frame> = entries.into_iter().map(|(frame, _)| frame).collect();
+    member.disk = MemoryDisk::default();
+    member.log = open(&member.disk);
+    member.log.append(&frames).expect("appends");
+
+    let rows = mark(&*member.store);
+    member.restart();
+    member.catch_up();
+    assert_eq!(count_rows(&*member.store), rows);
+    assert_index_answers(&member);
 }
 
 #[test]
@@ -466,6 +494,12 @@ fn a_page_of_large_objects_ends_at_its_limit_of_bytes() {
     }
     let beyond = ChangeQuery { after: Revision(u64::MAX), ..query };
     assert!(member.indexed.changes(&beyond).expect("reads").is_empty());
+}
+
+/// Adds a row that a rebuild would delete, and counts all rows.
+fn mark(store: &dyn IndexStore) -> usize {
+    store.write(vec![(b"z".to_vec(), Vec::new())]).expect("writes");
+    count_rows(store)
 }
 
 fn count_rows(store: &dyn IndexStore) -> usize {
@@ -500,9 +534,7 @@ fn an_index_in_rocksdb_is_continued_rebuilt_after_its_deletion_and_expired() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("index");
     let mut member = member_with_versions(Arc::new(RocksDbIndex::new(path.clone())));
-    // A rebuild would delete this row.
-    member.store.write(vec![(b"z".to_vec(), Vec::new())]).expect("writes");
-    let rows = count_rows(&*member.store);
+    let rows = mark(&*member.store);
     member.store = Arc::new(RocksDbIndex::new(path.clone()));
     member.restart();
     member.catch_up();
