@@ -10,6 +10,7 @@ mod views;
 mod walk;
 
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
+use crate::history::index::shared::Index;
 use crate::limits::{
     CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
 };
@@ -32,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct History {
     reader: Reader,
     cache: Arc<Mutex<StateCache>>,
-    index: Option<Arc<index::Index>>,
+    index: Option<Arc<Index>>,
 }
 
 #[derive(Default)]

@@ -8,6 +8,7 @@ pub(super) mod reader;
 #[cfg(feature = "disk")]
 mod rocks_db;
 mod rows;
+pub(super) mod shared;
 mod storage;
 mod views;
 mod writer;
@@ -22,7 +23,8 @@ use queue::AppliedEntry;
 use reader::IndexReader;
 #[cfg(feature = "disk")]
 pub use rocks_db::RocksDbIndex;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use shared::{Index, SharedState};
+use std::sync::Arc;
 pub use storage::{IndexError, IndexStore, MemoryIndex, Row};
 
 /// The state of a history's index.
@@ -36,42 +38,12 @@ pub struct IndexStatus {
     pub failures: u64,
 }
 
-/// What the state machine, the indexer and the readers share.
-pub(super) struct Index {
-    store: Arc<dyn IndexStore>,
-    queue: Mutex<queue::Queue>,
-    shared: Mutex<Shared>,
-}
-
-#[derive(Default)]
-struct Shared {
-    coverage: Option<reader::Coverage>,
-    /// Grows before rows are deleted, so that a concurrent read does not take them for absent.
-    epoch: u64,
-    /// A reader has found that the index must be rebuilt.
-    damage: Option<IndexError>,
-    /// Views that were expensive to build, most recently built first.
-    built: Vec<views::BuiltView>,
-    answers: u64,
-    failures: u64,
-}
-
-impl Index {
-    fn queue(&self) -> MutexGuard<'_, queue::Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl History {
     /// Gives the history an index in `store`. Call it before the first clone, and then call the
     /// indexer regularly.
     #[must_use]
     pub fn attach_index(&mut self, store: Arc<dyn IndexStore>) -> Indexer {
-        let index = Arc::new(Index { store, queue: Mutex::default(), shared: Mutex::default() });
+        let index = Arc::new(Index::new(store));
         self.index = Some(index.clone());
         Indexer::new(self.clone(), index)
     }
@@ -90,7 +62,7 @@ impl History {
     #[must_use]
     pub fn index_status(&self) -> IndexStatus {
         let Some(index) = &self.index else { return IndexStatus::default() };
-        let Shared { coverage, answers, failures, .. } = &*index.shared();
+        let SharedState { coverage, answers, failures, .. } = &*index.shared();
         let revisions = coverage.as_ref().map(|covered| (covered.after(), covered.view.revision));
         IndexStatus { revisions, answers: *answers, failures: *failures }
     }

@@ -29,7 +29,8 @@ const WHOLE_VIEW_INTERVAL: usize = 6;
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct HistoryBench {
     /// Revisions in the log. Each needs about 1 KB of disk.
-    #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1_000..))]
+    #[arg(long, default_value_t = 10_000_000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1_000..))]
     revisions: u64,
     /// Pods that exist at a time.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..))]
@@ -109,10 +110,9 @@ fn gets(history: &History, moments: &[Moment]) -> Result<Value, Failure> {
             check(view.is_some_and(|view| view.get_key(&pod.key) == Some(pod)), moment)?;
         }
     }
+    let by_time = latencies(&by_time);
     let [oldest, middle, newest] = by_age.each_ref().map(latencies);
-    Ok(
-        json!({"oldest": oldest, "middle": middle, "newest": newest, "by_time": latencies(&by_time)}),
-    )
+    Ok(json!({"oldest": oldest, "middle": middle, "newest": newest, "by_time": by_time}))
 }
 
 fn changes(history: &History, moments: &[Moment]) -> Result<Value, Failure> {

@@ -2,12 +2,11 @@
 //! index that is missing, damaged or of another log.
 use crate::base_snapshot::{self, BasePosition};
 use crate::history::History;
-use crate::history::index::Index;
 use crate::history::index::queue::{AppliedEntry, Queue};
-use crate::history::index::reader::Coverage;
 use crate::history::index::rows::{self, Extent, SUMMARY, Summary, first_index};
+use crate::history::index::shared::{Coverage, Index};
 use crate::history::index::storage::IndexError;
-use crate::history::index::writer::Writer;
+use crate::history::index::writer::RowWriter;
 use crate::limits::{INDEX_BATCH_ITEMS, INDEX_EXPIRED_PARTS, INDEX_SETTLE_STEPS};
 use crate::log_replay::{HistoryError, LogReplay};
 use crate::view::View;
@@ -27,7 +26,7 @@ pub struct Indexer {
     history: History,
     index: Arc<Index>,
     /// `None` at the start, and after an error.
-    writer: Option<Writer>,
+    writer: Option<RowWriter>,
     must_clear: bool,
     /// The entries that are being indexed, and the view after them.
     taken: Queue,
@@ -113,11 +112,11 @@ impl Indexer {
     }
 
     /// Continues the stored index if it belongs to this log, and otherwise begins a new one.
-    fn open(&mut self) -> Result<Writer, IndexError> {
+    fn open(&mut self) -> Result<RowWriter, IndexError> {
         if !self.must_clear
             && let Some(summary) = self.stored_summary()?
         {
-            return Ok(Writer::new(summary));
+            return Ok(RowWriter::new(summary));
         }
 
         let base = self.oldest_start().ok_or(HistoryError::NoBaseSnapshot)?;
@@ -128,7 +127,7 @@ impl Indexer {
         if let Some(base) = base {
             self.add_base(base)?;
         }
-        Ok(Writer::new(Summary { base, next, unexpired: next, ..Summary::default() }))
+        Ok(RowWriter::new(Summary { base, next, unexpired: next, ..Summary::default() }))
     }
 
     fn stored_summary(&self) -> Result<Option<Summary>, IndexError> {
@@ -170,7 +169,7 @@ impl Indexer {
 
     /// Moves the index to the next base snapshot if its own is gone. Returns false if the index
     /// does not reach one.
-    fn follow_retention(&mut self, writer: &mut Writer) -> Result<bool, IndexError> {
+    fn follow_retention(&mut self, writer: &mut RowWriter) -> Result<bool, IndexError> {
         let Summary { base: own, next, unexpired, .. } = writer.summary;
         let Some(base) = self.starts().find(|base| *base >= own) else { return Ok(false) };
         let Some(base) = base.filter(|base| Some(*base) != own) else { return Ok(true) };
@@ -213,7 +212,11 @@ impl Indexer {
     }
 
     /// Adds one batch of the entries up to that of `target`.
-    fn add_entries(&mut self, writer: &mut Writer, target: &View) -> Result<Progress, IndexError> {
+    fn add_entries(
+        &mut self,
+        writer: &mut RowWriter,
+        target: &View,
+    ) -> Result<Progress, IndexError> {
         let reader = self.history.reader.clone();
         let mut items = 0;
         while items < INDEX_BATCH_ITEMS {

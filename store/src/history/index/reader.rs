@@ -1,9 +1,8 @@
 //! Reads entries, versions and changes through the history index.
 use crate::apply;
-use crate::base_snapshot::BasePosition;
 use crate::encoding::{self, Decoder};
-use crate::history::index::Index;
 use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
+use crate::history::index::shared::{Coverage, Index};
 use crate::history::index::storage::IndexError;
 use crate::history::query::CommandHeader;
 use crate::limits::{INDEX_CHAIN_LENGTH_MAX, INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES};
@@ -11,7 +10,6 @@ use crate::log::error::LogError;
 use crate::log::reader::Reader;
 use crate::log_replay::HistoryError;
 use crate::snapshot::SnapshotError;
-use crate::view::View;
 use model::command::{Change, Write};
 use model::object::key::Key;
 use model::object::{Body, Object, Uid};
@@ -21,30 +19,6 @@ use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 
 const MISMATCH: IndexError = IndexError::Damaged("a row does not match the log");
-
-/// The part of the history that readers may look up. The store may have later rows too.
-#[derive(Clone)]
-pub(crate) struct Coverage {
-    /// The state before the first indexed entry; `None` for the empty state.
-    pub(super) base: Option<BasePosition>,
-    /// The view after the last covered entry.
-    pub(super) view: View,
-}
-
-impl Coverage {
-    /// The revision before the first covered change.
-    pub(crate) fn after(&self) -> Revision {
-        self.base.map_or(Revision(0), |base| base.revision)
-    }
-
-    pub(crate) fn has(&self, revision: Revision) -> bool {
-        self.after() < revision && revision <= self.view.revision
-    }
-
-    pub(super) fn first_index(&self) -> u64 {
-        rows::first_index(self.base)
-    }
-}
 
 /// One read of the past. It keeps the last row of entries and the last entry that it has read.
 pub(crate) struct IndexReader<'a> {

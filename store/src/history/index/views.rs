@@ -3,6 +3,7 @@
 use crate::history::index::postings::Postings;
 use crate::history::index::reader::IndexReader;
 use crate::history::index::rows::EntryItem;
+use crate::history::index::shared::BuiltView;
 use crate::history::index::storage::IndexError;
 use crate::history::query::Scope;
 use crate::limits::{INDEX_BUILT_OBJECTS_MIN, INDEX_FORWARD_REVISIONS_MAX, REBUILT_STATES_MAX};
@@ -14,21 +15,15 @@ use model::revision::{Millis, Revision};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A view that is exact for the objects in `scopes`. A client often reads it again, or a near one.
-pub(super) struct BuiltView {
-    scopes: Vec<Scope>,
-    view: View,
-}
-
 /// The revision, the log index and the time of a view.
 #[derive(Clone, Copy)]
-pub(crate) struct Position {
+pub(crate) struct ViewPosition {
     pub(crate) index: u64,
     revision: Revision,
     time: Millis,
 }
 
-impl Position {
+impl ViewPosition {
     fn after(entry: &EntryItem) -> Self {
         Self { index: entry.index, revision: entry.revision(), time: entry.time }
     }
@@ -39,43 +34,45 @@ impl IndexReader<'_> {
     pub(crate) fn position_of_revision(
         &mut self,
         revision: Revision,
-    ) -> Result<Option<Position>, IndexError> {
+    ) -> Result<Option<ViewPosition>, IndexError> {
         if !self.coverage.has(revision) {
             return Err(IndexError::NotCovered);
         }
-        Ok(self.entry_of(revision)?.map(|entry| Position { revision, ..Position::after(entry) }))
+        Ok(self
+            .entry_of(revision)?
+            .map(|entry| ViewPosition { revision, ..ViewPosition::after(entry) }))
     }
 
-    pub(crate) fn position_of_index(&mut self, index: u64) -> Result<Position, IndexError> {
+    pub(crate) fn position_of_index(&mut self, index: u64) -> Result<ViewPosition, IndexError> {
         if !(self.coverage.first_index()..=self.coverage.view.index).contains(&index) {
             return Err(IndexError::NotCovered);
         }
         let entry = self.last_entry(&|entry| entry.index <= index)?;
         let entry = entry.filter(|entry| entry.index == index);
-        Ok(Position::after(&entry.ok_or(IndexError::Damaged("it lacks an entry"))?))
+        Ok(ViewPosition::after(&entry.ok_or(IndexError::Damaged("it lacks an entry"))?))
     }
 
     pub(crate) fn position_of_time(
         &mut self,
         range: u64,
         time: Millis,
-    ) -> Result<Position, IndexError> {
+    ) -> Result<ViewPosition, IndexError> {
         // An entry after the last covered one may have the same time.
         let certain = self.coverage.first_index()..self.coverage.view.index;
         let entry = self.last_entry(&|entry| (entry.range, entry.time) <= (range, time))?;
         let entry = entry.filter(|entry| certain.contains(&entry.index));
-        Ok(Position::after(&entry.ok_or(IndexError::NotCovered)?))
+        Ok(ViewPosition::after(&entry.ok_or(IndexError::NotCovered)?))
     }
 
     /// Returns the view at `position`, which is exact for the objects in `scopes`. It is not
     /// covered if more than `objects_max` of them may differ from a known view.
     pub(crate) fn view(
         &mut self,
-        position: Position,
+        position: ViewPosition,
         scopes: &[Scope],
         objects_max: usize,
     ) -> Result<View, IndexError> {
-        let Position { index, revision, time } = position;
+        let ViewPosition { index, revision, time } = position;
         let known = self.nearest_view(revision, scopes);
         let mut keys = BTreeSet::new();
         for scope in scopes {

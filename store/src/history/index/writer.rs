@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// The last row of the entries and of each list is *open*: each batch that extends it writes it
 /// again. A new writer begins new rows.
-pub(super) struct Writer {
+pub(super) struct RowWriter {
     pub(super) summary: Summary,
     written: Option<Summary>,
     batch: Vec<Row>,
@@ -24,7 +24,7 @@ pub(super) struct Writer {
     created: BTreeMap<Uid, Revision>,
 }
 
-impl Writer {
+impl RowWriter {
     pub(super) fn new(summary: Summary) -> Self {
         let (batch, lists, created) = Default::default();
         Self { summary, written: None, batch, entries: None, lists, created }
@@ -50,7 +50,7 @@ impl Writer {
         let writes = if has_gaps { writes.collect() } else { Vec::new() };
         self.add_entry(EntryItem { index, before, time, range, offset, changes, writes });
 
-        let outline = frame.record().and_then(|record| Outline::of_version_2(record));
+        let outline = frame.record().and_then(Outline::of_version_2);
         for (later, change) in (1..).zip(&entry.changes) {
             let range = outline.as_ref().and_then(|outline| outline.writes.get(change.write));
             let extent = range.map_or_else(Extent::default, |range| {

@@ -24,7 +24,8 @@ pub(super) fn incident() -> TestCluster {
     let mut cluster = TestCluster::new(3);
     let config = |mode| {
         let metadata = json!({"name": "web", "namespace": INCIDENT});
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"MODE": mode}})
+        let data = json!({"MODE": mode});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
     };
     let mut web = objects::deployment(INCIDENT, "web", 5);
     web["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
