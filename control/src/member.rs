@@ -34,6 +34,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::real::RealDisk;
 use store::disk::{Disk as _, DiskError};
+use store::history::index::RocksDbIndex;
 use store::log::Log;
 
 /// A running member.
@@ -82,11 +83,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         let is_empty = log.reader().last().is_none() && log.purged().is_none();
         if identity.entered && is_empty {
-            // Acknowledged entries are lost, so it must not vote, or found a second cluster of the
-            // same name.
-            let path = directory.log().display().to_string();
-            let error = format!("{path}: the log of this member is missing or empty");
-            return Err(ControlError::Lost(error));
+            return Err(lost_log(&directory));
         }
         let info = advertised(config, &identity, link);
         let parts = MemberParts {
@@ -101,7 +98,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             log,
             disk,
             checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
-            index: Some(Arc::new(store::history::index::RocksDbIndex::new(directory.index()))),
+            index: Some(Arc::new(RocksDbIndex::new(directory.index()))),
             sessions: Arc::new(endpoint.clone()),
             tuning: tuning(config),
             addresses: config.addresses.clone(),
@@ -234,6 +231,13 @@ impl RunningMember {
         member.stop().await;
         self.endpoint.close("the member is shutting down").await;
     }
+}
+
+/// Acknowledged entries are lost, so the member must not vote, or found a second cluster of the
+/// same name.
+fn lost_log(directory: &Directory) -> ControlError {
+    let path = directory.log().display().to_string();
+    ControlError::Lost(format!("{path}: the log of this member is missing or empty"))
 }
 
 /// The addresses under which other machines reach the member. `link` is the bound link address.

@@ -373,20 +373,10 @@ impl Harness {
             let error = "the disk lost synced data, and the member cannot detect it".into();
             return self.handle_damage(node, life, "undetected losses of synced data", error);
         }
-        let (id, name) = (self.member_id(node), name(node));
         let Some(keys) = self.open_keys(node, life, disk.clone()) else { return };
-        let (info, members) = (self.info(node), self.links());
-        let identity = MemberIdentity {
-            cluster: CLUSTER.into(),
-            name: name.clone(),
-            id,
-            founder,
-            members,
-            replaces: node.0.checked_sub(REPLACEMENT_OFFSET).filter(|id| *id > 0).map(u64::from),
-            removed: false,
-            entered: self.lock().entered.contains(&node),
-        };
-        let peer = Peer::Member(name.clone());
+        let info = self.info(node);
+        let identity = self.member_identity(node, founder);
+        let peer = Peer::Member(name(node));
         let (authority, sessions) = match self.open_member(node, &peer) {
             Ok(opened) => opened,
             Err(error) => return self.restart_later(node, life, error.to_string()),
@@ -437,6 +427,20 @@ impl Harness {
             running.member = Some(wired.member);
             running.operator = Some(wired.operator);
             running.registrations = wired.registrations;
+        }
+    }
+
+    fn member_identity(&self, node: Node, founder: bool) -> MemberIdentity {
+        let (id, members) = (self.member_id(node), self.links());
+        MemberIdentity {
+            cluster: CLUSTER.into(),
+            name: name(node),
+            id,
+            founder,
+            members,
+            replaces: node.0.checked_sub(REPLACEMENT_OFFSET).filter(|id| *id > 0).map(u64::from),
+            removed: false,
+            entered: self.lock().entered.contains(&node),
         }
     }
 

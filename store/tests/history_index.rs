@@ -162,7 +162,7 @@ impl Member {
                 self.append(Some(Entry { floor: Revision(view.revision().0 + skipped), ..entry }));
             }
             Step::RaiseFormat => self.raise_format(),
-            Step::Flush => drop(self.log.flush().expect("flushes")),
+            Step::Flush => self.log.flush().expect("flushes"),
             Step::Index => drop(self.indexer.step().expect("indexes")),
             Step::Base if view.index() > 0 => self.save_base(),
             Step::Base => {}
