@@ -3,6 +3,7 @@
 //! them.
 mod changes;
 mod explanation;
+mod forecast;
 
 use crate::kind::Kind;
 use crate::kinds::custom::from_crd;
@@ -31,6 +32,7 @@ const KINDS: &[HistoryKind] = &[
     changes::TIMELINE,
     changes::VERSION,
     explanation::KIND,
+    forecast::KIND,
 ];
 
 /// Returns the kinds of the group. They are defined like custom kinds, because they have no

@@ -7,6 +7,8 @@ pub(crate) mod blame;
 pub(crate) mod cloud;
 pub(crate) mod control;
 pub(crate) mod diff;
+pub(crate) mod forecast;
+pub(crate) mod fork;
 pub(crate) mod image;
 pub(crate) mod ingress;
 pub(crate) mod kubeconfig;

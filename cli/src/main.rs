@@ -15,6 +15,7 @@ mod listing;
 mod local_time;
 mod operator;
 mod output;
+mod stopped;
 
 use crate::commands::{
     asof, bench, control, image, log, manual, member, node, purge, replay, simulate, status, token,
@@ -74,6 +75,8 @@ enum Command {
     /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
     /// version would make differently.
     Verify(commands::verify::Verify),
+    /// Says what a drain, a lost node or a scaling would do, and changes nothing.
+    Forecast(commands::forecast::ForecastFlags),
     /// Runs a client such as kubectl or k9s against a past state:
     /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
@@ -87,6 +90,8 @@ enum Command {
     Backup(commands::backup::BackupFlags),
     /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
     Recover(commands::recover::Recover),
+    /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
+    Fork(commands::fork::Fork),
     /// Replays the log of a stopped member and prints the resulting revision and state hash.
     Replay(replay::Replay),
     /// Runs deterministic simulations of clusters with injected faults.
@@ -231,6 +236,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
         Command::Verify(verify) => commands::verify::run(verify, cli.output),
+        Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
         Command::Completion { shell } => {
@@ -240,6 +246,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Manual { folder } => manual::pages(Cli::command(), folder, cli.output),
         Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
         Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
+        Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
         Command::Replay(replay) => replay::run(replay, cli.output),
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Token(token) => token::run(token, cli.output).await,

@@ -92,6 +92,9 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
         simulated["revision"].as_u64() > real["revision"].as_u64(),
         "the simulation continued the log: {simulated}"
     );
+    let forecast =
+        cluster.rutter(&["forecast", "lose", "n1", "--dir", &left.display().to_string()]);
+    assert!(forecast["revision"].as_u64() > real["revision"].as_u64(), "{forecast}");
     let revision = real["revision"].to_string();
     let there = cluster.rutter(&[
         "replay",

@@ -19,6 +19,7 @@ mod escape;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/failure.rs"]
 mod failure;
+mod fork;
 mod helm;
 mod hosts;
 mod ingress;

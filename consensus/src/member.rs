@@ -57,6 +57,23 @@ impl Member {
         Self { shared, kind: Backend::Standalone(Arc::new(standalone)) }
     }
 
+    /// Creates a member that serves the committed entries of a log, and refuses commands. Its time
+    /// stays that of the last entry. The call blocks.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn stopped(log: store::log::Log) -> Result<Self, store::log_replay::HistoryError> {
+        let (standalone, shared) = StandaloneMember::stopped(log)?;
+        Ok(Self { shared: Arc::new(shared), kind: Backend::Standalone(Arc::new(standalone)) })
+    }
+
+    /// Whether it is stopped or belongs to a fork. Its objects then name the servers of another
+    /// cluster, which must not be called.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.shared.is_stopped || self.view().cluster_object(model::cluster::FORK).is_some()
+    }
+
     /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an
     /// existing cluster.
     ///

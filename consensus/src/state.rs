@@ -115,6 +115,8 @@ pub(crate) struct MemberState {
     pub(crate) disk_alarms: DiskAlarms,
     /// The disk for the divergence marker.
     disk: Option<Arc<dyn Disk>>,
+    /// The log is only read, and the time stays that of its last entry.
+    pub(crate) is_stopped: bool,
 }
 
 impl Default for MemberState {
@@ -138,6 +140,7 @@ impl Default for MemberState {
             sizes: StateSizes::default(),
             disk_alarms: DiskAlarms::default(),
             disk: None,
+            is_stopped: false,
         }
     }
 }
@@ -168,6 +171,16 @@ impl MemberState {
         Self { leadership: watch_channel(leadership).0, history, ..Self::default() }
     }
 
+    /// Creates the state of a member whose log ends with `view`.
+    pub(crate) fn stopped(history: History, view: store::view::View) -> Self {
+        let hub = Hub::starting_at(view.revision());
+        let state = Self { hub, is_stopped: true, ..Self::standalone(Some(history)) };
+        state.applied.raise(view.index());
+        state.revision.raise(view.revision().0);
+        state.published.publish(view);
+        state
+    }
+
     /// Returns the format in which this member may write records.
     pub(crate) fn format(&self) -> Format {
         self.published.view().cluster().format
@@ -179,6 +192,9 @@ impl MemberState {
 
     /// Returns the cluster's time.
     pub(crate) fn now(&self) -> Millis {
+        if self.is_stopped {
+            return self.published.view().time();
+        }
         self.clock().now(ClockReading::here(), || self.published.view().time())
     }
 

@@ -6,7 +6,7 @@
 pub(crate) mod admin_kubeconfig;
 pub(crate) mod csr_signer;
 pub(crate) mod keeper;
-mod record;
+pub(crate) mod record;
 pub(crate) mod rotation;
 pub(crate) mod serving;
 

@@ -115,9 +115,20 @@ impl Stored {
         if let Some(disk) = &disk {
             salvage::check_complete(&**disk).map_err(RecoveryError::from)?;
         }
-        let keys = directory.read(KEYS)?.map(|text| serde_json::from_str(&text)).transpose();
-        Ok(Some(Self { description, disk, keys: keys.map_err(|_| BackupError::Passphrase)? }))
+        Ok(Some(Self { description, disk, keys: Self::keys(path)? }))
     }
+
+    /// Returns `None` for a backup without keys, and for any other directory.
+    pub(crate) fn keys(path: &Path) -> Result<Option<SealedKeys>, BackupError> {
+        let keys = Directory::at(path).read(KEYS)?.map(|text| serde_json::from_str(&text));
+        keys.transpose().map_err(|_| BackupError::Passphrase)
+    }
+}
+
+/// Whether `path` is the directory of a backup.
+#[must_use]
+pub fn is_backup(path: &Path) -> bool {
+    path.join(DESCRIPTION).exists()
 }
 
 /// How far a backup has come.

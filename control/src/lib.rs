@@ -17,6 +17,7 @@ pub mod member;
 pub mod member_protocol;
 mod metrics;
 pub mod nodes;
+pub mod offline;
 pub mod operator;
 pub mod peers;
 pub mod recovery;

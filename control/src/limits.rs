@@ -231,3 +231,6 @@ pub(crate) const ENCRYPTION_RETRY_MAX: Duration = Duration::from_secs(30);
 /// The Secrets that the leader rewrites at once, by number and by bytes.
 pub(crate) const REWRITE_SECRETS: usize = 256;
 pub(crate) const REWRITE_BYTES: usize = 1024 * 1024;
+
+/// The writes in one command of a fork's first entry.
+pub(crate) const FORK_COMMAND_WRITES_MAX: usize = 1_000;

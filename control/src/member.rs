@@ -154,6 +154,12 @@ impl RunningMember {
         &self.cluster
     }
 
+    /// The cluster's current CA.
+    #[must_use]
+    pub fn authority(&self) -> Arc<Authority> {
+        self.wired.authority.get()
+    }
+
     /// The handler of administrative operations.
     #[must_use]
     pub fn operator(&self) -> &Operator {

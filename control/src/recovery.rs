@@ -5,6 +5,7 @@
 //! a client can have seen, and watches from below the floor expire. Generation and floor follow the
 //! clock, so that they also grow if one backup is recovered twice.
 pub mod directory;
+pub mod fork;
 pub(crate) mod former_members;
 
 use crate::limits::{

@@ -158,6 +158,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let api = ApiServer::new(parts);
         api.set_keys(cluster_keys);
         nodes.review_with(NodeAccess::new(&api));
+        let cloud = if member.is_copy() { None } else { cloud };
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
             vec![crate::peers::format::register(&member), crate::peers::clocks::register(&member)];

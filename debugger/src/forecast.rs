@@ -1,2 +1,193 @@
 //! Says what would happen after a change, by making it on a copy of the cluster.
+mod answer;
+mod drain;
+pub mod external;
 pub mod model;
+mod observer;
+mod sentences;
+#[cfg(test)]
+mod tests;
+
+pub use answer::{Forecast, ReadyPods, WaitingPods, Workload};
+
+use crate::limits::{FORECAST_BYTES_MAX, FORECAST_HORIZON, FORECAST_STEPS_MAX};
+use crate::past::Past;
+use crate::{describe, reference};
+use ::model::command::{Outcome, Write};
+use ::model::object::Object;
+use api::status::Status;
+use api::typed::admissionregistration_v1::{
+    MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
+};
+use api::typed::core_v1::Node;
+use controllers::framework::writes::replace;
+use drain::{ACTOR, Drain};
+use external::{External, Role};
+use model::Model;
+use observer::Observer;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The change whose consequences are asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ForecastSpec {
+    /// The node is cordoned, and its pods are evicted, except those of DaemonSets.
+    Drain(String),
+    /// The node stops reporting, and does not come back.
+    Lose(String),
+    /// `object` has the form `deployment/web`.
+    Scale { object: String, replicas: i32 },
+}
+
+/// One request for a forecast.
+pub struct Request<'a> {
+    pub namespace: &'a str,
+    pub spec: &'a ForecastSpec,
+    /// Whether the caller's time is used up.
+    pub is_late: &'a dyn Fn() -> bool,
+}
+
+/// Makes the change on a copy of the present, and follows the timers of `FORECAST_HORIZON`.
+///
+/// # Errors
+/// 404 for an object that does not exist or that the caller may not read; 400 for one that cannot
+/// be scaled; 409 if a condition of the writes fails.
+pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status> {
+    let Request { namespace, spec, is_late } = request;
+    let mut model = Model::new(past.present, past.now);
+    let (writes, condition) = first_writes(past, namespace, spec)?;
+    if matches!(model.write(ACTOR, ACTOR, writes), Outcome::Refused { .. }) {
+        return Err(Status::new(409, "Conflict", "the objects have changed; ask again"));
+    }
+    model.queue_terminating_pods();
+
+    let mut drain = match spec {
+        ForecastSpec::Drain(node) => Some(Drain::new(past.present, node)),
+        _ => None,
+    };
+    let mut observer = Observer::new(past, model.now());
+    let complete = run(&mut model, drain.as_mut(), &mut observer, is_late);
+
+    let node = match spec {
+        ForecastSpec::Drain(node) | ForecastSpec::Lose(node) => Some(node.as_str()),
+        ForecastSpec::Scale { .. } => None,
+    };
+    let mut forecast = Forecast {
+        revision: past.present.revision(),
+        complete,
+        skipped: skipped(past),
+        ..observer.finish(model.view(), node, drain.as_ref())
+    };
+    forecast.sentences = sentences::of(&forecast, &condition, namespace, node);
+    Ok(forecast)
+}
+
+/// Returns the writes with which the change begins, and a clause that names it.
+fn first_writes(
+    past: Past<'_>,
+    namespace: &str,
+    spec: &ForecastSpec,
+) -> Result<(Vec<Write>, String), Status> {
+    let node = |name| existing(past, namespace, &format!("node/{name}"));
+    let (object, value, condition) = match spec {
+        ForecastSpec::Drain(name) => {
+            let node = node(name)?;
+            let mut value = node.value();
+            Node::FIELD.spec().unschedulable().set(&mut value, true);
+            (node, value, format!("{name} were drained"))
+        }
+        ForecastSpec::Lose(name) => {
+            let node = node(name)?;
+            let mut value = node.value();
+            api::kinds::core::node::set_unknown(
+                &mut value,
+                "The node is lost.",
+                &past.now.rfc3339(),
+            );
+            (node, value, format!("{name} were lost"))
+        }
+        ForecastSpec::Scale { replicas: ..0, .. } => {
+            return Err(Status::bad_request("the replicas are negative; give 0 or more"));
+        }
+        ForecastSpec::Scale { object, replicas } => {
+            let object = existing(past, namespace, object)?;
+            let name = describe::short_name(past.kinds, &object.key);
+            let value = scaled(past, &object, *replicas).ok_or_else(|| {
+                Status::bad_request(format!("{name} has no replicas; name a deployment instead"))
+            })?;
+            (object, value, format!("{name} were scaled to {replicas}"))
+        }
+    };
+    let write = replace(&object, &value).map_err(|error| Status::bad_request(error.to_string()))?;
+    Ok((write.into_iter().collect(), condition))
+}
+
+fn existing(past: Past<'_>, namespace: &str, text: &str) -> Result<Arc<Object>, Status> {
+    let last = reference::find(past, namespace, text)?;
+    past.present.get_key(&last.key).filter(|present| present.uid == last.uid).cloned().ok_or_else(
+        || {
+            let name = describe::short_name(past.kinds, &last.key);
+            Status::new(
+                404,
+                "NotFound",
+                format!("{name} is deleted; `rutter restore` brings it back"),
+            )
+        },
+    )
+}
+
+/// Returns the object with this number of replicas; `None` if its kind has no `/scale`.
+fn scaled(past: Past<'_>, object: &Object, replicas: i32) -> Option<Value> {
+    let kind = past.kinds.by_resource(&object.key.resource)?;
+    kind.subresource("scale")?;
+    let path = kind.scale.as_ref().map_or("spec.replicas", |paths| &paths.spec_replicas);
+    let path: Vec<&str> = path.split('.').filter(|field| !field.is_empty()).collect();
+
+    let mut value = object.value();
+    if object.value_at(&path) != replicas {
+        api::unstructured::set(&mut value, &path, replicas);
+        api::unstructured::bump_generation(&mut value);
+    }
+    Some(value)
+}
+
+/// Runs the model until it comes to rest. Returns false if a limit is reached first.
+fn run(
+    model: &mut Model,
+    mut drain: Option<&mut Drain>,
+    observer: &mut Observer<'_>,
+    is_late: &dyn Fn() -> bool,
+) -> bool {
+    let end = model.now() + FORECAST_HORIZON;
+    let mut bytes = 0;
+    for _ in 0..FORECAST_STEPS_MAX {
+        for event in model.take_written().iter().flat_map(|written| &written.events) {
+            bytes += event.object.bytes.len();
+            observer.note(event, model.view());
+        }
+        if bytes > FORECAST_BYTES_MAX || is_late() {
+            return false;
+        }
+
+        if model.step() || drain.as_mut().is_some_and(|drain| drain.evict(model, is_late)) {
+            continue;
+        }
+        match model.next_timer().filter(|time| *time <= end) {
+            Some(time) => model.set_time(time),
+            None => return !is_late(),
+        }
+    }
+    false
+}
+
+fn skipped(past: Past<'_>) -> Vec<External> {
+    let resources =
+        [MutatingAdmissionPolicyBinding::RESOURCE, ValidatingAdmissionPolicyBinding::RESOURCE];
+    let bindings = resources.iter().flat_map(|resource| past.present.list(resource, None));
+    let mut skipped = external::servers(past.present);
+    skipped.extend(external::named(Role::AdmissionPolicy, bindings));
+    skipped.retain(|(object, _)| past.access.may_read(object));
+    skipped.into_iter().map(|(_, server)| server).collect()
+}

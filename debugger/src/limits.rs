@@ -106,3 +106,16 @@ pub const VERIFY_KNOWN_MAX: usize = 256;
 pub const VERIFY_DIFFERENCES_MAX: usize = 100;
 /// The fields that each of them names.
 pub const VERIFY_FIELDS_MAX: usize = 3;
+/// A forecast follows the controllers' timers for this long. Pods tolerate a lost node for five
+/// minutes by default.
+pub const FORECAST_HORIZON: Duration = Duration::from_mins(15);
+/// The time for which one forecast may compute.
+pub const FORECAST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Its decisions, and the bytes of the objects that they write.
+pub const FORECAST_STEPS_MAX: usize = 500_000;
+pub const FORECAST_BYTES_MAX: usize = 128 << 20;
+/// The workloads and the warnings in its answer.
+pub const FORECAST_WORKLOADS_MAX: usize = 500;
+pub const FORECAST_WARNINGS_MAX: usize = 20;
+/// The nodes or servers that one of its sentences names.
+pub const FORECAST_NAMES_MAX: usize = 6;

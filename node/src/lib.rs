@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod dns;
 pub mod grpc;
+pub mod hollow;
 pub mod image;
 pub mod kubelet_port;
 pub mod limits;

@@ -74,6 +74,8 @@ pub struct RuntimeInfo {
     /// Containers are plain processes of the machine, so they have no mounts and cannot use cluster
     /// IPs.
     pub plain_processes: bool,
+    /// Containers run no programs, so probes pass, hooks are skipped, and nothing connects to them.
+    pub hollow: bool,
     /// The runtime accepts mounts with `recursiveReadOnly`.
     pub recursive_read_only: bool,
     /// The runtime applies `supplementalGroupsPolicy`.

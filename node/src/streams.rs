@@ -20,6 +20,9 @@ use target::{Target, refuse};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
+/// The answer of a hollow node to each request for a stream.
+pub(crate) const HOLLOW: &str = "the node is hollow: its containers run no programs";
+
 /// Serves each stream in its own task until the session ends. A followed log ends when the member
 /// closes its side of the stream. `host_ip` is the address of the pods that have none of their own.
 pub async fn serve(
@@ -124,6 +127,10 @@ async fn open(
     host_ip: &str,
     kubelet_port: Option<Arc<dyn KubeletPort>>,
 ) -> Result<OpenedStream, StreamReply> {
+    // The address of a hollow pod may be that of a real pod in another cluster.
+    if runtime.info().hollow {
+        return Err(refuse(400, HOLLOW));
+    }
     match head {
         NodeStream::Metrics { path } => {
             let page = match kubelet_port {

@@ -30,6 +30,7 @@ use explanation::Explanation;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
+pub use preemption::PREEMPTED;
 use std::collections::BTreeSet;
 use store::context::Context;
 

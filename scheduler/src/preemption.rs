@@ -24,7 +24,7 @@ use std::sync::Arc;
 use store::view::View;
 
 /// The reason of a victim's condition `DisruptionTarget`.
-pub(crate) const PREEMPTED: &str = "PreemptionByScheduler";
+pub const PREEMPTED: &str = "PreemptionByScheduler";
 pub(crate) const NEVER: &str = "not eligible due to preemptionPolicy=Never.";
 pub(crate) const WAITING: &str = "not eligible due to a terminating pod on the nominated node.";
 

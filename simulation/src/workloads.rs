@@ -7,6 +7,7 @@ mod counters;
 mod custom_resources;
 mod disruption_budgets;
 mod drain;
+pub(crate) mod forecasts;
 mod history;
 mod hogs;
 mod host_ports;
@@ -39,7 +40,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 27] = [
+pub const ALL: [&Workload; 28] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -67,6 +68,7 @@ pub const ALL: [&Workload; 27] = [
     &webhooks::WORKLOAD,
     &secrets::WORKLOAD,
     &hogs::WORKLOAD,
+    &forecasts::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

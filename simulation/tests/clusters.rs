@@ -26,6 +26,7 @@ mod determinism;
 mod disks;
 mod fault_metrics;
 mod faults;
+mod forecasts;
 mod injected_bugs;
 mod log;
 mod log_size;

@@ -15,6 +15,10 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The resources that configure admission webhooks.
+pub const WEBHOOK_RESOURCES: [&str; 2] =
+    [MutatingWebhookConfiguration::RESOURCE, ValidatingWebhookConfiguration::RESOURCE];
+
 /// The resources that a `Configuration` is read from. It is current until one of them changes.
 pub const RESOURCES: [&str; 6] = [
     MutatingAdmissionPolicy::RESOURCE,
@@ -155,7 +159,13 @@ impl Pass {
     }
 
     fn updated(&self, cluster: &dyn ObjectReader, resources: [&str; 3]) -> Self {
-        let [policies, bindings, webhooks] = resources.map(|resource| cluster.list(resource, None));
+        let [policies, bindings, mut webhooks] =
+            resources.map(|resource| cluster.list(resource, None));
+        // A fork skips its webhooks, whatever their failure policy is.
+        if cluster.get(model::cluster::RESOURCE, "", model::cluster::FORK).is_some() {
+            webhooks.clear();
+        }
+
         let parsed_policies = parse(&policies, &self.parsed_policies, |policy| {
             Arc::new(AdmissionPolicy::new(policy))
         });

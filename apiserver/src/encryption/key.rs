@@ -107,7 +107,7 @@ pub fn is_exempt(key: &Key, json: &[u8]) -> bool {
 }
 
 /// Empties the sealed fields of a Secret whose key is lost.
-pub(crate) fn erase(key: &Key, secret: &mut Value) {
+pub fn erase(key: &Key, secret: &mut Value) {
     replace_fields(key, secret, |_, _, _| Some(String::new()));
     if let Some(fields) = secret.as_object_mut() {
         fields.remove(SEALED_WITH);

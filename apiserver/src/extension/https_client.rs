@@ -32,6 +32,10 @@ impl ExtensionClient for HttpsExtensionClient {
         request: ExtensionRequest,
     ) -> BoxFuture<'a, Result<ExtensionResponse, CallError>> {
         Box::pin(async move {
+            if self.member.is_copy() {
+                let error = "a fork or a stopped directory calls no other server";
+                return Err(CallError::Configuration(error.into()));
+            }
             let known = self.pool.server(server)?;
             let endpoints = known.endpoints(&self.member.view(), server)?;
             let first = usize::try_from(rt::random() % endpoints.len() as u64).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Serves `history.rutter.dev/v1`. The crate debugger makes the answers.
 mod changes;
 mod explanations;
+mod forecasts;
 pub mod reading;
 
 use crate::http::request::Response;
@@ -18,6 +19,7 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
             changes::serve(request, verb).await
         }
         "explanations" => explanations::create(request).await,
+        "forecasts" => Box::pin(forecasts::create(request)).await,
         _ => Err(not_allowed()),
     }
 }

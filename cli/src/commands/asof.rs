@@ -7,16 +7,16 @@ use crate::flags::cluster::ClusterFlags;
 use crate::flags::scope::refusal;
 use crate::flags::when::When;
 use crate::kubeconfig;
+use crate::stopped::TemporaryKubeconfig;
 use debugger::moment::is_mark_name;
 use futures::future::{Either, select};
 use hyper::Method;
+use model::revision::Revision;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::process::ExitStatus;
 use tokio::process::{Child, Command};
@@ -42,13 +42,16 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Runs the command and ends this process with its exit code.
 pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
-    let path = flags.cluster.path()?;
-    let revision = resolve_revision(&path, &normalize_moment(&flags.when)?).await?;
+    let stopped = flags.cluster.serve_if_stopped().await?;
+    let path = stopped.as_ref().map_or_else(|| flags.cluster.path(), |file| Ok(file.0.clone()))?;
+    let revision = resolve(&path, &flags.when).await?;
+    let config = kubeconfig::as_of(&path, &revision.to_string())?;
+    drop(stopped);
     // Catch signals first, so that the temporary kubeconfig is always removed.
     let mut signals = Signals::new().map_err(|error| {
         Failure::new(format!("cannot install signal handlers: {error}"), "run it again")
     })?;
-    let file = TemporaryKubeconfig::new(&kubeconfig::as_of(&path, &revision)?)?;
+    let file = TemporaryKubeconfig::new(&config.to_string())?;
     let (program, arguments) = flags.command.split_first().ok_or_else(|| {
         Failure::new(
             "no command given",
@@ -88,8 +91,9 @@ pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
     })
 }
 
-/// The revision of `moment`, from the cluster of the kubeconfig at `path`.
-async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> {
+/// The revision of WHEN, from the cluster of the kubeconfig at `path`.
+pub(crate) async fn resolve(path: &Path, when: &str) -> Result<Revision, Failure> {
+    let moment = normalize_moment(when)?;
     let mut config = kubeconfig::log_in(path)?;
     config.server = kubeconfig::without_as_of(&config.server).to_owned();
     let url =
@@ -97,8 +101,9 @@ async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> 
     let (status, body) =
         ApiClient::new(&config)?.connect().await?.call(Method::GET, &url, None).await?;
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if let (200, Some(revision)) = (status, response["metadata"]["resourceVersion"].as_str()) {
-        return Ok(revision.to_owned());
+    let revision = response["metadata"]["resourceVersion"].as_str();
+    if let (200, Some(Ok(revision))) = (status, revision.map(str::parse)) {
+        return Ok(Revision(revision));
     }
     let message =
         response["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
@@ -107,7 +112,7 @@ async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> 
             format!("{} does not serve history", config.server),
             "use the kubeconfig of a Rutter cluster",
         ),
-        400 if is_mark_name(moment) => refusal(status, &body).with_code(EXIT_USAGE),
+        400 if is_mark_name(&moment) => refusal(status, &body).with_code(EXIT_USAGE),
         400 => Failure::new(message, "give an earlier moment"),
         410 => Failure::new(message, "give a later moment"),
         401 | 403 => Failure::new(
@@ -150,32 +155,5 @@ impl Signals {
                 }
             }
         }
-    }
-}
-
-/// A kubeconfig file with mode 0600 that is removed on drop.
-struct TemporaryKubeconfig(PathBuf);
-
-impl TemporaryKubeconfig {
-    fn new(config: &Value) -> Result<Self, Failure> {
-        let path = std::env::temp_dir().join(format!("rutter-asof-{:016x}", rt::random()));
-        let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-        let written = file.and_then(|mut file| {
-            let temporary = Self(path.clone());
-            file.write_all(config.to_string().as_bytes()).map(|()| temporary)
-        });
-        written.map_err(|error| {
-            Failure::new(
-                format!("{}: {error}", path.display()),
-                "set TMPDIR to a writable directory",
-            )
-        })
-    }
-}
-
-impl Drop for TemporaryKubeconfig {
-    fn drop(&mut self) {
-        // The command may have removed it.
-        let _ = std::fs::remove_file(&self.0);
     }
 }

@@ -97,6 +97,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         running.api(),
         running.link()
     );
+    crate::commands::fork::hollow_nodes::start(&running, &flags.name).await;
     let error = {
         let stopped = std::pin::pin!(crate::stopped());
         let failed = std::pin::pin!(running.failed());

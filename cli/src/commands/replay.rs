@@ -2,12 +2,13 @@
 //! and state hash. It writes nothing, so the directory may be a copy or read-only.
 use crate::failure::{Failure, Output};
 use crate::output;
+use control::backup::is_backup;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use store::base_snapshot::BaseSnapshot;
-use store::disk::DiskError;
 use store::disk::real::RealDisk;
+use store::disk::{Disk, DiskError};
 use store::history::History;
 use store::log::Log;
 use store::log_replay::{HistoryError, LogReplay};
@@ -51,24 +52,40 @@ pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
 
 /// Whether a `rutter up` or a member runs in `dir`.
 pub(crate) fn in_use(dir: &Path) -> bool {
-    crate::commands::up::lock::is_locked(dir)
-        || matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)))
+    let is_locked = matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)));
+    crate::commands::up::lock::is_locked(dir) || is_locked && !is_backup(dir)
 }
 
-/// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the
-/// member with the highest commit index.
+/// Like `open_newest`, and returns the log's path for messages.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
-    let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
+    open_newest(dir).map(|(log, member)| (log, member.join("log").display().to_string()))
+}
+
+/// Opens the log of a stopped member or a backup, and returns it with the member's directory. Of
+/// the members of `rutter up` or of a simulated run, it picks the highest commit index.
+pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
+    let inside = |dir: &Path| {
+        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|member| member.path())
+    };
+    let mut members: Vec<PathBuf> = inside(&dir.join("members")).collect();
+    if members.is_empty() && !dir.join("log").exists() {
+        let is_simulated =
+            |member: &PathBuf| member.join("log").is_dir() && inside(member).count() == 1;
+        members.extend(inside(dir).filter(is_simulated));
+    }
     // Skip the directories of replaced members, such as `m1.old`.
-    let members = members.map(|member| member.path()).filter(|member| member.extension().is_none());
-    let opened = members.map(|member| open_member(&member));
-    let committed = |(log, _): &(Log, String)| log.committed().map(|position| position.index);
+    members.retain(|member| member.extension().is_none());
+    members.sort();
+
+    let opened = members.into_iter().rev().map(|member| Ok((open_member(&member)?, member)));
+    let committed = |(log, _): &(Log, PathBuf)| log.committed().map(|position| position.index);
     opened
         .max_by_key(|opened| opened.as_ref().ok().map(committed))
-        .unwrap_or_else(|| open_member(dir))
+        .unwrap_or_else(|| Ok((open_member(dir)?, dir.to_owned())))
 }
 
-fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
+/// Opens the folder `log` of a stopped member, or of a backup that may still grow.
+pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
     let path = dir.join("log");
     let shown = path.display().to_string();
     let metadata = std::fs::metadata(&path);
@@ -83,17 +100,23 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
     if !metadata.is_ok_and(|metadata| metadata.is_dir()) {
         return Err(Failure::new(
             format!("{shown} does not exist"),
-            "give the directory of `rutter up`, such as .rutter, or of a stopped member",
+            "give the directory of `rutter up`, such as .rutter, of a member or of a backup",
         ));
     }
-    let disk = RealDisk::open_read_only(&path).map_err(|error| {
+    let open = if is_backup(dir) { RealDisk::open_unlocked } else { RealDisk::open_read_only };
+    let disk = open(&path).map_err(|error| {
         let next = match error {
             DiskError::Locked(_) => "stop the member first, or give a copy of its directory",
             _ => "check that the directory is readable",
         };
         Failure::new(format!("{shown}: {error}"), next)
     })?;
-    let log = store::replay::open(Arc::new(disk)).map_err(|error| bad(&shown, &error))?;
+    Ok(Arc::new(disk))
+}
+
+fn open_member(dir: &Path) -> Result<Log, Failure> {
+    let shown = dir.join("log").display().to_string();
+    let log = store::replay::open(open_disk(dir)?).map_err(|error| bad(&shown, &error))?;
     if log.reader().last().is_none() && log.purged().is_none() {
         return Err(Failure::new(
             format!("{shown}: the log is empty or missing"),
@@ -101,10 +124,10 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
              replaces this member",
         ));
     }
-    Ok((log, shown))
+    Ok(log)
 }
 
-fn bad(shown: &str, error: &HistoryError) -> Failure {
+pub(crate) fn bad(shown: &str, error: &HistoryError) -> Failure {
     let next = match error {
         HistoryError::NotRetained { .. } => "give that revision or a later one with --from or --to",
         HistoryError::Log(error) if error.damaged() => {

@@ -27,7 +27,7 @@ use crate::flags::parts::PartFlags;
 use crate::flags::resources::ResourceFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
-use layout::{Layout, POLL};
+use layout::{Layout, POLL, is_fork};
 use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
@@ -164,6 +164,9 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     if let Some(provider) = provider {
         children.push(provider);
         nodes = cloud::add_machines(&dir, &target, up.nodes).await?;
+    } else if is_fork(&dir) {
+        // A real node would run the pods of the original cluster.
+        nodes = 0;
     } else {
         for number in 1..=up.nodes {
             await_free_name(&dir, &target, &format!("n{number}")).await;
@@ -194,6 +197,10 @@ fn check_flags(up: &Up) -> Result<(), Failure> {
         let error = "nodes cannot share a CRI runtime: each would remove the pods of the others";
         return Err(Failure::new(error, "omit --runtime, or --nodes and --cloud"));
     }
+    if up.cloud.is_some() && is_fork(&up.dir) {
+        let error = format!("{} is a fork, which calls no cloud", up.dir.display());
+        return Err(Failure::new(error, "omit --cloud"));
+    }
     if up.cloud.is_none() && CloudDir(up.dir.clone()).is_created() {
         let error = format!("the nodes in {} are machines of the local cloud", up.dir.display());
         return Err(Failure::new(error, "add --cloud local, or choose another --dir"));
@@ -216,13 +223,21 @@ fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Quotes a path for a POSIX shell.
-fn quoted(path: &Path) -> String {
+pub(crate) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
     if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
+    if is_fork(&up.dir) {
+        return format!(
+            "The cluster is up. It is a fork: its nodes are hollow, and run no programs. In \
+             another terminal:\n\n  . {}\n  kubectl get pods -A\n\nCtrl-C stops it; the same \
+             command resumes it.",
+            quoted(environment)
+        );
+    }
     let plain = up
         .runtime
         .as_deref()

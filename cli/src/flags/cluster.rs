@@ -1,9 +1,11 @@
 //! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
 //! this machine.
 use crate::client::ApiClient;
+use crate::commands::replay;
 use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig;
+use crate::stopped::{self, TemporaryKubeconfig};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,8 @@ pub(crate) struct ClusterFlags {
     /// machine.
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// The directory of `rutter up`, or of one member.
+    /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
+    /// stopped one, a backup, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -47,6 +50,14 @@ impl ClusterFlags {
             std::fs::File::open(&local).is_err() && kubeconfig::is_rutter_context(own)
         };
         Ok(kubeconfig::path_in_home().filter(merged).unwrap_or(local))
+    }
+
+    /// Serves the directory of `--dir` if no cluster runs in it, for a command that reads.
+    pub(crate) async fn serve_if_stopped(&self) -> Result<Option<TemporaryKubeconfig>, Failure> {
+        match self.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
+            Some(dir) => stopped::serve(dir).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     pub(crate) fn target(&self) -> Result<ApiClient, Failure> {

@@ -15,7 +15,18 @@ pub(crate) struct PassphraseFlag {
     passphrase_file: Option<PathBuf>,
 }
 
+/// Returns the passphrase in the environment, if there is one.
+pub(crate) fn from_environment() -> Option<String> {
+    // A missing or short one opens no backup.
+    PassphraseFlag { passphrase_file: None }.read().ok()
+}
+
 impl PassphraseFlag {
+    /// Like `read`, for a command that can do without the keys.
+    pub(crate) fn read_if_given(&self) -> Result<Option<String>, Failure> {
+        if self.passphrase_file.is_some() { self.read().map(Some) } else { Ok(from_environment()) }
+    }
+
     /// A line break at the end is not part of the passphrase.
     pub(crate) fn read(&self) -> Result<String, Failure> {
         let next = format!("write it into a file for --passphrase-file, or into ${VARIABLE}");

@@ -41,7 +41,10 @@ pub(crate) struct ScopedConnection {
 
 impl ScopeFlags {
     pub(crate) async fn connect(&self) -> Result<ScopedConnection, Failure> {
-        let config = kubeconfig::log_in_to(&self.kubeconfig()?, self.context.as_deref())?;
+        let config = match self.cluster.serve_if_stopped().await? {
+            Some(file) => kubeconfig::read(&file.0)?,
+            None => kubeconfig::log_in_to(&self.kubeconfig()?, self.context.as_deref())?,
+        };
         let connection = ApiClient::new(&config)?.connect().await?;
         let namespace = self.namespace.clone().unwrap_or(config.namespace);
         Ok(ScopedConnection { connection, namespace })

@@ -1,4 +1,4 @@
-//! A member without peers or Raft, for tests. It keeps its log in memory.
+//! A member without peers or Raft. It keeps its log in memory for tests, or only reads a log.
 use crate::history::entries::{LogLine, lines};
 use crate::read_index::Unavailable;
 use crate::state::MemberState;
@@ -12,6 +12,7 @@ use store::history::History;
 use store::history::index::{Indexer, MemoryIndex};
 use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
+use store::log_replay::{HistoryError, LogReplay};
 use store::splicing::as_stored;
 use store::state::State;
 
@@ -31,6 +32,22 @@ impl Default for StandaloneMember {
 }
 
 impl StandaloneMember {
+    /// Applies the committed entries of `log`, from its newest base snapshot.
+    pub(crate) fn stopped(log: Log) -> Result<(Self, MemberState), HistoryError> {
+        let history = History::open(log.reader().clone())?;
+        let committed = log.committed().max(log.purged()).map_or(0, |position| position.index);
+        let base = history.base_before(committed)?.map_or_else(|| history.beginning(), Ok)?;
+        history.note(&base.state, &[]);
+        let mut replay = LogReplay::new(log.reader().clone(), base.state, committed);
+        while let Some(entry) = replay.step()? {
+            history.note(replay.state(), &entry.events);
+        }
+
+        let state = replay.state().clone();
+        let shared = MemberState::stopped(history, state.view());
+        Ok((Self { state: Mutex::new(state), log, indexer: Mutex::default() }, shared))
+    }
+
     pub(crate) fn history(&self) -> Option<History> {
         let mut history = History::open(self.log.reader().clone()).ok()?;
         let indexer = history.attach_index(Arc::new(MemoryIndex::default()));
@@ -43,6 +60,10 @@ impl StandaloneMember {
         shared: &MemberState,
         command: Command,
     ) -> Result<Outcome, SubmitError> {
+        if shared.is_stopped {
+            let error = "no cluster runs in this directory; start it, or try the change in a fork";
+            return Err(SubmitError::Unavailable(error.into()));
+        }
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = rt::wall().max(state.view().time());

@@ -9,8 +9,8 @@ use api::kinds::core::pod::conditions::{
     CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING,
 };
 use api::typed::core_v1::{
-    ContainerStatus, Event, Namespace, Node, NodeCondition, NodeStatus, PersistentVolume, Pod,
-    PodCondition, PodStatus,
+    ContainerStatus, Event, Namespace, Node, NodeStatus, PersistentVolume, Pod, PodCondition,
+    PodStatus,
 };
 use api::typed::{Amount, AnyObject, ConditionStatus, Field, Map, PodPhase, VolumePhase};
 use api::volume_binding::objects::{VOLUMES, set_phase};
@@ -346,8 +346,7 @@ pub(crate) fn uses_link(node: &Object) -> bool {
     Node::FIELD.metadata().annotations().decode(node)[LINK_ANNOTATION].is_string()
 }
 
-/// Sets the Node's standard conditions to Unknown, as Kubernetes' node lifecycle controller does.
-/// Returns `None` if they are Unknown already.
+/// Sets the Node's standard conditions to Unknown. Returns `None` if they are Unknown already.
 pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rejection> {
     let message = if uses_link(old) {
         "The node's agent has no session with the cluster."
@@ -355,22 +354,7 @@ pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rej
         "Kubelet stopped posting node status."
     };
     let mut new = old.value();
-    if Node::new(&new).status().conditions().iter().all(|condition| condition.r#type() != "Ready") {
-        Node::FIELD.status().conditions().push(&mut new, json!({"type": "Ready"}));
-    }
-
-    for kind in ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"] {
-        let mut conditions = Node::FIELD.status().conditions().items_mut(&mut new).iter_mut();
-        if let Some(condition) = conditions.find(|found| NodeCondition::new(found).r#type() == kind)
-            && NodeCondition::new(condition).status() != ConditionStatus::Unknown
-        {
-            let fields = NodeCondition::FIELD;
-            fields.status().set(condition, ConditionStatus::Unknown);
-            fields.reason().set(condition, "NodeStatusUnknown");
-            fields.message().set(condition, message);
-            fields.last_transition_time().set(condition, now);
-        }
-    }
+    api::kinds::core::node::set_unknown(&mut new, message, now);
     put_if_changed(old, &new)
 }
 

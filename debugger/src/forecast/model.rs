@@ -92,6 +92,14 @@ impl Model {
         }
     }
 
+    /// Queues the pods that are terminating, so that their nodes remove them.
+    pub fn queue_terminating_pods(&mut self) {
+        let view = self.view.clone();
+        for pod in view.list(Pod::RESOURCE, None).filter(|pod| pod.facet.deleting.is_some()) {
+            self.enqueue((Worker::Node, pod.key.clone()), pod.revision);
+        }
+    }
+
     /// Applies a command in an entry of its own, and queues the keys that it affects. The command
     /// gets a new id.
     pub fn submit(&mut self, command: Command) -> Outcome {

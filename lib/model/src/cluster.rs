@@ -16,6 +16,8 @@ use std::fmt;
 pub const RESOURCE: &str = "clusters.rutter.dev";
 /// The name of the object that holds a [`Cluster`].
 pub const SELF: &str = "self";
+/// The name of the object that marks a copy made by `rutter fork`, which calls no other server.
+pub const FORK: &str = "fork";
 
 /// What members may write to the log. It never decreases, and a program that cannot read it cannot
 /// be a member. A record's version is the number of the format that introduced it.

@@ -135,7 +135,7 @@ fn draw_client_groups(random: &mut RandomStream) -> Vec<ClientGroup> {
     };
     workloads::ALL
         .iter()
-        .filter(|work| work.name != LOG_WORKLOAD)
+        .filter(|work| ![LOG_WORKLOAD, workloads::forecasts::WORKLOAD.name].contains(&work.name))
         .filter_map(|work| one(random, work))
         .collect()
 }

@@ -71,7 +71,6 @@ impl RealDisk {
     /// # Errors
     /// `Locked` if a process has opened it for writing.
     pub fn open_read_only(path: &Path) -> Result<Self, DiskError> {
-        let directory = File::open(path).map_err(|error| disk_error("the directory", &error))?;
         let lock = match File::open(path.join(LOCK)) {
             Ok(mut lock) => match lock.try_lock_shared() {
                 Err(TryLockError::WouldBlock) => return Err(locked(path, &mut lock)),
@@ -80,11 +79,20 @@ impl RealDisk {
             // A copy may lack the lock file.
             Err(_) => None,
         };
+        Ok(Self { _lock: lock, ..Self::open_unlocked(path)? })
+    }
+
+    /// Like `open_read_only`, even while a process writes. It is only for a directory whose writer
+    /// never shortens or deletes a segment.
+    ///
+    /// # Errors
+    /// If the directory cannot be opened.
+    pub fn open_unlocked(path: &Path) -> Result<Self, DiskError> {
         Ok(Self {
             path: path.to_owned(),
-            directory,
+            directory: File::open(path).map_err(|error| disk_error("the directory", &error))?,
             open: Mutex::default(),
-            _lock: lock,
+            _lock: None,
             read_only: true,
         })
     }

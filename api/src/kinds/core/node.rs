@@ -6,7 +6,8 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::typed::core_v1::{Node, NodeSpec};
+use crate::typed::ConditionStatus;
+use crate::typed::core_v1::{Node, NodeCondition, NodeSpec};
 use crate::validation::checks::{invalid_each, items, one_of, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
@@ -21,6 +22,27 @@ pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 
 /// The condition that is true while a node cannot enforce the NetworkPolicies of its pods.
 pub const POLICY_UNAVAILABLE: &str = "NetworkPolicyUnavailable";
+
+/// Sets the standard conditions of a node that no longer reports to Unknown, as Kubernetes' node
+/// lifecycle controller does. `now` is RFC 3339.
+pub fn set_unknown(node: &mut Value, message: &str, now: &str) {
+    if Node::new(node).status().conditions().iter().all(|condition| condition.r#type() != "Ready") {
+        Node::FIELD.status().conditions().push(node, json!({"type": "Ready"}));
+    }
+
+    for kind in ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"] {
+        let mut conditions = Node::FIELD.status().conditions().items_mut(node).iter_mut();
+        if let Some(condition) = conditions.find(|found| NodeCondition::new(found).r#type() == kind)
+            && NodeCondition::new(condition).status() != ConditionStatus::Unknown
+        {
+            let fields = NodeCondition::FIELD;
+            fields.status().set(condition, ConditionStatus::Unknown);
+            fields.reason().set(condition, "NodeStatusUnknown");
+            fields.message().set(condition, message);
+            fields.last_transition_time().set(condition, now);
+        }
+    }
+}
 
 /// Returns the pod CIDRs of a node without decoding it, for callers that read all nodes.
 pub fn pod_cidrs(node: &Object) -> impl Iterator<Item = &[u8]> {

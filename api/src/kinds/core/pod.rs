@@ -7,6 +7,7 @@ pub mod conditions;
 mod containers;
 pub(crate) mod defaults;
 mod environment;
+pub mod eviction;
 mod os;
 mod probes;
 pub mod qos;

@@ -8,7 +8,7 @@ use crate::flags::authentication::AuthenticationFlags;
 use crate::flags::election::ElectionFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::kubeconfig;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Polling interval for child processes.
@@ -19,6 +19,9 @@ const LINK_OFFSET: u16 = 100;
 const STANDALONE_LINK: &str = "127.0.0.1:6543";
 /// The highest member number of a local cluster.
 const MEMBERS_MAX: u16 = 5;
+
+/// The file that `rutter fork` leaves in a cluster's directory.
+pub(crate) const FORK_REPORT: &str = "fork.json";
 
 /// The directory, size and settings of a local cluster.
 pub(crate) struct Layout {
@@ -41,6 +44,10 @@ pub(crate) struct Layout {
 /// exist too.
 pub(crate) fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1024..=65000)
+}
+
+pub(crate) fn is_fork(dir: &Path) -> bool {
+    dir.join(FORK_REPORT).exists()
 }
 
 pub(crate) fn address(port: u16) -> String {

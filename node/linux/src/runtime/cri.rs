@@ -86,6 +86,7 @@ impl Cri {
             client.call(method!(image "ImageFsInfo"), cri::Empty {}).await.unwrap_or_default();
         let disk = disks.image_filesystems.into_iter().find_map(|disk| disk.fs_id);
         let runtime_info = RuntimeInfo {
+            hollow: false,
             name: "cri".into(),
             scheme: version.runtime_name,
             version: version.runtime_version,

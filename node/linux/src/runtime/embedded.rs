@@ -594,6 +594,7 @@ impl Runtime for Embedded {
             Engine::Process => "process",
         };
         RuntimeInfo {
+            hollow: false,
             name: name.into(),
             version: env!("CARGO_PKG_VERSION").into(),
             scheme: "rutter".into(),

@@ -45,6 +45,9 @@ pub(crate) async fn run_probe(
     probe: &Probe,
     timeout: Duration,
 ) -> Result<Option<String>, ProbeError> {
+    if target.runtime.info().hollow {
+        return Ok(None);
+    }
     let attempt = async {
         if let Some(get) = &probe.handler.http_get {
             let response = target.get(get, "kube-probe").await?;
@@ -72,6 +75,9 @@ pub(crate) async fn run_probe(
 
 /// Runs a lifecycle hook. As in the kubelet, any HTTP response is a success.
 pub(crate) async fn run_hook(target: ProbeTarget<'_>, hook: &Handler) -> Result<(), ProbeError> {
+    if target.runtime.info().hollow {
+        return Ok(());
+    }
     if let Some(exec) = &hook.exec {
         target.exec(exec.command.clone()).await?;
     } else if let Some(get) = &hook.http_get {

@@ -1,0 +1,70 @@
+//! `rutter forecast`: prints what a change would do. The server makes it on a copy of the cluster.
+use crate::escape::escape;
+use crate::failure::{Failure, Output};
+use crate::flags::scope::ScopeFlags;
+use crate::output;
+use debugger::forecast::{Forecast, ForecastSpec};
+use serde::Deserialize;
+use serde_json::json;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ForecastFlags {
+    #[command(subcommand)]
+    change: Change,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Change {
+    /// What if the node were drained, as by `kubectl drain --ignore-daemonsets --force`?
+    Drain(NodeFlags),
+    /// What if the node failed and did not come back?
+    Lose(NodeFlags),
+    /// What if a workload had this many replicas?
+    Scale {
+        /// The workload, such as deployment/web.
+        object: String,
+        /// The new number of replicas.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        replicas: i32,
+        #[command(flatten)]
+        scope: ScopeFlags,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct NodeFlags {
+    /// The name of the node.
+    node: String,
+    #[command(flatten)]
+    scope: ScopeFlags,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    status: Forecast,
+}
+
+pub(crate) async fn run(flags: &ForecastFlags, output: Output) -> Result<(), Failure> {
+    let (spec, scope) = match &flags.change {
+        Change::Drain(flags) => (ForecastSpec::Drain(flags.name()), &flags.scope),
+        Change::Lose(flags) => (ForecastSpec::Lose(flags.name()), &flags.scope),
+        Change::Scale { object, replicas, scope } => {
+            (ForecastSpec::Scale { object: object.clone(), replicas: *replicas }, scope)
+        }
+    };
+    let request =
+        json!({"apiVersion": api::history::API_VERSION, "kind": "Forecast", "spec": spec});
+    let Answer { status } = scope.connect().await?.create("forecasts", &request).await?;
+
+    output::print(output, &json!(status), |_| {
+        status.sentences.iter().map(|line| escape(line) + "\n").collect()
+    });
+    Ok(())
+}
+
+impl NodeFlags {
+    /// kubectl also takes `node/NAME`.
+    fn name(&self) -> String {
+        self.node.strip_prefix("node/").unwrap_or(&self.node).to_owned()
+    }
+}

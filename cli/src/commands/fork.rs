@@ -1,0 +1,81 @@
+//! `rutter fork`: makes a directory for `rutter up` with a copy of a cluster at one moment.
+pub(crate) mod hollow_nodes;
+
+use crate::commands::{asof, replay, up};
+use crate::escape::escape;
+use crate::failure::{Failure, Output};
+use crate::flags::passphrase::PassphraseFlag;
+use crate::{output, stopped};
+use control::offline::SecretKeys;
+use control::recovery::directory::RecoverError;
+use control::recovery::fork::{ForkReport, MEMBER};
+use control::recovery::{Extent, Moment};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Fork {
+    /// A backup, the directory of a stopped member or of `rutter up`, or the logs of a simulated
+    /// run. It is only read.
+    #[arg(long, value_name = "DIR")]
+    from: PathBuf,
+    /// An empty directory for the copy.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// The moment to copy: a revision (48123), a time, a mark, or an age (15m), which counts from
+    /// the end of the log. Default: that end.
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    at: Option<String>,
+    /// Copy the whole history, and not only that since the last snapshot. This takes longer.
+    #[arg(long)]
+    all_history: bool,
+    #[command(flatten)]
+    passphrase: PassphraseFlag,
+}
+
+pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
+    if std::fs::read_dir(&flags.to).is_ok_and(|mut inside| inside.next().is_some()) {
+        return Err(RecoverError::NotEmpty(flags.to.clone()).into());
+    }
+    let (_, source) = replay::open_newest(&flags.from)?;
+    let keys = SecretKeys::read(&source, flags.passphrase.read_if_given()?.as_deref());
+    let keys = keys.map_err(RecoverError::from)?;
+    let mut extent = Extent { all_history: flags.all_history, ..Extent::default() };
+    if let Some(when) = &flags.at {
+        let kubeconfig = stopped::serve(&source).await?;
+        extent.until = Some(Moment::Revision(asof::resolve(&kubeconfig.0, when).await?));
+    }
+
+    let member_dir = flags.to.join("members").join(MEMBER);
+    let written =
+        control::recovery::fork::write(&replay::open_disk(&source)?, extent, keys, &member_dir);
+    let report = written.map_err(|error| {
+        Failure::new(error, "empty --to, and check that --from is complete and --to is writable")
+    })?;
+    let path = flags.to.join(up::layout::FORK_REPORT);
+    std::fs::write(&path, format!("{:#}\n", json!(report))).map_err(|error| {
+        Failure::new(format!("{}: {error}", path.display()), "empty --to, and run it again")
+    })?;
+    output::print(output, &json!(report), |_| describe(&report, &flags.to));
+    Ok(())
+}
+
+fn describe(report: &ForkReport, dir: &Path) -> String {
+    let ForkReport { revision, time, objects, emptied_secrets, .. } = report;
+    let nodes = report.hollow_nodes.len();
+    let mut lines = vec![format!(
+        "Revision {revision} of {time}: {objects} objects, {nodes} hollow node{}. It has its own \
+         authority and reaches nothing outside.",
+        if nodes == 1 { "" } else { "s" }
+    )];
+    lines
+        .extend(report.skipped.iter().map(|server| escape(&format!("It does not call {server}."))));
+    if *emptied_secrets > 0 {
+        lines.push(format!(
+            "Secrets whose values are empty, because their key is missing: {emptied_secrets}. A \
+             backup's keys need --passphrase-file."
+        ));
+    }
+    lines.push(format!("Start it with `rutter up --dir {}`.", up::quoted(dir)));
+    lines.join("\n") + "\n"
+}

@@ -1,0 +1,53 @@
+//! Lets a command read a directory in which no cluster runs: that of a stopped member, a backup or
+//! a simulated run. A read-only API server in this process answers its requests.
+use crate::commands::replay;
+use crate::escape::escape;
+use crate::failure::Failure;
+use crate::flags::passphrase;
+use control::offline::{self, SecretKeys};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// Serves the log in `dir` until the process ends, and returns a kubeconfig for it.
+pub(crate) async fn serve(dir: &Path) -> Result<TemporaryKubeconfig, Failure> {
+    let (log, member_dir) = replay::open_newest(dir)?;
+    let keys = SecretKeys::read(&member_dir, passphrase::from_environment().as_deref());
+    let keys = keys.map_err(|error| Failure::new(&error, error.next()))?.keys;
+    let shown = escape(&member_dir.display().to_string());
+    let member = offline::Member::stopped(log).map_err(|error| replay::bad(&shown, &error))?;
+
+    let view = member.view();
+    let (revision, time) = (view.revision(), view.time().rfc3339());
+    eprintln!("{shown} ends with revision {revision} at {time}, which counts as now");
+    let kubeconfig = offline::serve(member, keys).await;
+    let next = "check that the loopback interface is up";
+    TemporaryKubeconfig::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)
+}
+
+/// A kubeconfig file with mode 0600 that is removed on drop.
+pub(crate) struct TemporaryKubeconfig(pub(crate) PathBuf);
+
+impl TemporaryKubeconfig {
+    pub(crate) fn new(text: &str) -> Result<Self, Failure> {
+        let path = std::env::temp_dir().join(format!("rutter-asof-{:016x}", rt::random()));
+        let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
+        let written = file.and_then(|mut file| {
+            let temporary = Self(path.clone());
+            file.write_all(text.as_bytes()).map(|()| temporary)
+        });
+        written.map_err(|error| {
+            Failure::new(
+                format!("{}: {error}", path.display()),
+                "set TMPDIR to a writable directory",
+            )
+        })
+    }
+}
+
+impl Drop for TemporaryKubeconfig {
+    fn drop(&mut self) {
+        // The command may have removed it.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}

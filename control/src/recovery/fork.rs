@@ -1,0 +1,190 @@
+//! Makes a new cluster from one moment of another cluster's log.
+//!
+//! The fork has its own name and authority, so neither cluster accepts the other's members, nodes
+//! or clients. Its first entry marks it as a fork, and its members then call no other server.
+use crate::directory::recovery::log_options;
+use crate::directory::{Credentials, Directory, MemberIdentity};
+use crate::encryption::key_store::KEY_FILE;
+use crate::error::ControlError;
+use crate::limits::FORK_COMMAND_WRITES_MAX;
+use crate::offline::SecretKeys;
+use crate::recovery::directory::RecoverError;
+use crate::recovery::{Extent, FORMER_MEMBERS};
+use api::typed::core_v1::{Node, Secret};
+use apiserver::authentication::agent::AgentCertificate;
+use apiserver::encryption::state::EncryptionState;
+use apiserver::encryption::{self, Keys};
+use consensus::{MemberInfo, Recovery, RecoveryError};
+use controllers::framework::writes::{remove, replace};
+use debugger::forecast::external::{self, External};
+use link::authority::{Authority, CertificateSubject, Identity, Key};
+use link::error::LinkError;
+use model::cluster::{self, Cluster, Format};
+use model::command::{Command, CommandId, Entry, Write};
+use model::object::Object;
+use model::revision::Revision;
+use serde::Serialize;
+use serde_json::json;
+use std::path::Path;
+use std::sync::Arc;
+use store::disk::Disk;
+use store::disk::real::RealDisk;
+use store::log::Log;
+use store::view::View;
+
+/// The name of the fork's first member.
+pub const MEMBER: &str = "m1";
+/// The text of the file `recovering`, which keeps a member from starting in a partial fork.
+const COMMAND: &str = "rutter fork";
+/// The field of the object `cluster::FORK` that names the hollow nodes.
+const HOLLOW_NODES: &str = "hollowNodes";
+
+/// What a fork has, and what it lacks.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ForkReport {
+    /// The name of the new cluster.
+    pub cluster: String,
+    /// The last revision that is copied, and its time (RFC 3339).
+    pub revision: Revision,
+    pub time: String,
+    pub objects: usize,
+    /// The nodes that were ready. The others stay as they were.
+    pub hollow_nodes: Vec<String>,
+    /// The servers that the fork does not call.
+    pub skipped: Vec<External>,
+    /// The number of Secrets that lost their values, because their key is missing.
+    pub emptied_secrets: usize,
+}
+
+/// Reads the log on `source` up to the end of `extent`, and makes `path` the directory of the new
+/// cluster's only member. The call blocks.
+///
+/// # Errors
+/// If the log lacks the moment, or a disk fails.
+pub fn write(
+    source: &Arc<dyn Disk>,
+    extent: Extent,
+    secret_keys: SecretKeys,
+    path: &Path,
+) -> Result<ForkReport, RecoverError> {
+    let recovery = Recovery::of_backup(source, None, extent)?;
+    let view = recovery.view();
+    let state = EncryptionState::of(&recovery.newest());
+    // A cluster cannot work with only some of its keys.
+    let has_keys = state.keys.iter().all(|key| secret_keys.keys.get(&key.id).is_some());
+    let SecretKeys { keys, file } = if has_keys { secret_keys } else { SecretKeys::default() };
+    let emptied = empty_secrets(&view, &keys);
+
+    let ready = view.list(Node::RESOURCE, None);
+    let ready = ready.filter(|node| debugger::forecast::model::pods::is_node_ready(node));
+    let report = ForkReport {
+        cluster: format!("rutter-{:08x}", rt::random() >> 32),
+        revision: view.revision(),
+        time: view.time().rfc3339(),
+        objects: view.all().filter(|object| &*object.key.resource != cluster::RESOURCE).count(),
+        hollow_nodes: ready.map(|node| node.key.name.to_string()).collect(),
+        skipped: external::servers(&view).into_iter().map(|(_, server)| server).collect(),
+        emptied_secrets: emptied.len(),
+    };
+    let mut writes = cluster_state(&view, &report, has_keys.then_some(state));
+    writes.extend(emptied);
+
+    let directory = Directory::open(path)?;
+    directory.begin_recovery(COMMAND)?;
+    let disk = RealDisk::open(&directory.log()).map_err(RecoveryError::from)?;
+    let log = Log::open(Arc::new(disk), log_options(&report.cluster));
+    // The member records its addresses when it starts.
+    let id = recovery.highest_member() + 1;
+    let founder = MemberInfo { id, name: MEMBER.into(), ..MemberInfo::default() };
+    recovery.write(&log.map_err(RecoveryError::from)?, &founder, first_entry(&view, &writes))?;
+
+    if let Some(text) = file {
+        directory.write(KEY_FILE, &text)?;
+    }
+    save_identity(&directory, &report.cluster, id)?;
+    directory.end_recovery()?;
+    Ok(report)
+}
+
+/// Returns the Nodes that need a hollow agent; none unless the cluster is a fork.
+#[must_use]
+pub fn hollow_nodes(view: &View) -> Vec<&Arc<Object>> {
+    let names = view.cluster_object(cluster::FORK).map(|mark| mark.value_at(&[HOLLOW_NODES]));
+    let names = names.iter().filter_map(|names| names.as_array()).flatten();
+    names.filter_map(|name| view.get(Node::RESOURCE, "", name.as_str()?)).collect()
+}
+
+/// Issues a certificate with which a new agent takes over an existing Node.
+///
+/// # Errors
+/// If the Node's name is not valid in a certificate.
+pub fn node_identity(authority: &Authority, node: &Object) -> Result<Identity, LinkError> {
+    let (key, uris) = (Key::generate()?, AgentCertificate::for_node(node).uris());
+    let subject = CertificateSubject::Node { name: node.key.name.to_string() };
+    let certificate_pem = authority.sign_with(&subject, &uris, &key.public_pem, rt::wall())?;
+    let authority_pem = authority.bundle_pem();
+    Ok(Identity { authority_pem, certificate_pem, key_pem: key.private_pem })
+}
+
+fn save_identity(directory: &Directory, cluster: &str, id: u64) -> Result<(), ControlError> {
+    let authority = Arc::new(Authority::generate(cluster, rt::wall())?);
+    let identity = MemberIdentity {
+        cluster: cluster.to_owned(),
+        name: MEMBER.into(),
+        id,
+        founder: true,
+        members: Vec::new(),
+        replaces: None,
+        removed: false,
+        entered: true,
+    };
+    directory.save(&identity, &Credentials::Authority(authority))?;
+    directory.require_format(Format::V2)
+}
+
+/// Marks the cluster as a fork, and removes what it knows of the original's authority and members.
+/// Without `encryption`, the first leader makes a new key.
+fn cluster_state(
+    view: &View,
+    report: &ForkReport,
+    encryption: Option<EncryptionState>,
+) -> Vec<Write> {
+    let own = Cluster { format: view.cluster().format.max(Format::V2), ..view.cluster() };
+    let mark = json!({"revision": view.revision(), HOLLOW_NODES: report.hollow_nodes});
+    let mark = cluster::write(cluster::FORK, mark, view.cluster_object(cluster::FORK));
+    let mut writes =
+        vec![own.write(view.cluster_object(cluster::SELF)), mark.expect("the object is valid")];
+
+    let mut obsolete = vec![crate::authority::record::NAME, FORMER_MEMBERS];
+    match encryption.filter(|state| !state.keys.is_empty()) {
+        Some(state) => writes.push(state.write(view)),
+        None => obsolete.push(encryption::state::NAME),
+    }
+    writes.extend(obsolete.into_iter().filter_map(|name| view.cluster_object(name)).map(remove));
+    writes
+}
+
+/// Empties the values of the Secrets that `keys` cannot open, so that their pods still start.
+fn empty_secrets(view: &View, keys: &Keys) -> Vec<Write> {
+    let lost = view.list(Secret::RESOURCE, None).filter(|secret| keys.open(secret).is_err());
+    let emptied = lost.filter_map(|secret| {
+        let mut value = secret.value();
+        encryption::key::erase(&secret.key, &mut value);
+        replace(secret, &value).expect("the Secret has become smaller")
+    });
+    emptied.collect()
+}
+
+fn first_entry(view: &View, writes: &[Write]) -> Entry {
+    let command = |writes: &[Write]| Command {
+        id: CommandId(rt::unique()),
+        actor: "system:rutter:fork".into(),
+        agent: COMMAND.into(),
+        note: format!("forked at revision {}", view.revision()).into(),
+        writes: writes.to_vec(),
+        ..Command::default()
+    };
+    let commands = writes.chunks(FORK_COMMAND_WRITES_MAX).map(command).collect();
+    Entry::new(rt::wall().max(view.time()), 0, commands)
+}

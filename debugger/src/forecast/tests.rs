@@ -1,0 +1,181 @@
+//! Forecasts on a `TestCluster`. The simulator compares them with real agents.
+use super::*;
+use crate::past::ReadAccess;
+use crate::testing::{TestCluster, objects};
+use serde_json::json;
+
+fn ask(past: Past<'_>, spec: &ForecastSpec) -> Result<Forecast, Status> {
+    forecast(past, Request { namespace: "default", spec, is_late: &|| false })
+}
+
+fn text(cluster: &TestCluster, spec: &ForecastSpec) -> String {
+    let revision = cluster.view().revision();
+    let forecast = ask(cluster.past(), spec).expect("it is answered");
+    assert!(forecast.complete && forecast.revision == revision);
+    forecast.sentences.join("\n")
+}
+
+fn scale(object: &str, replicas: i32) -> ForecastSpec {
+    ForecastSpec::Scale { object: object.into(), replicas }
+}
+
+fn budget(name: &str, min_available: u64) -> Value {
+    json!({
+        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name},
+        "spec": {"minAvailable": min_available, "selector": {"matchLabels": {"app": name}}},
+    })
+}
+
+fn requesting(mut workload: Value, cpu: &str) -> Value {
+    let container = &mut workload["spec"]["template"]["spec"]["containers"][0];
+    container["resources"] = json!({"requests": {"cpu": cpu}});
+    workload
+}
+
+/// `n1` has five pods of `web`, and `db-0` with a local volume. `n2` is empty.
+fn cluster() -> TestCluster {
+    let mut cluster = TestCluster::new(1);
+    let mut db = objects::deployment("default", "db", 1);
+    db["kind"] = "StatefulSet".into();
+    db["spec"]["volumeClaimTemplates"] = json!([{
+        "metadata": {"name": "data"},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "storageClassName": "local",
+            "resources": {"requests": {"storage": "1Gi"}},
+        },
+    }]);
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "local"},
+        "provisioner": api::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER,
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    let web = requesting(objects::deployment("default", "web", 5), "500m");
+    for object in [class, db, web, budget("web", 4)] {
+        cluster.apply("alice", "kubectl", object);
+    }
+    cluster.settle();
+    cluster.apply("system:node:n2", "rutter-node", objects::node("n2"));
+    cluster.settle();
+    cluster
+}
+
+#[test]
+fn a_drain_moves_pods_within_their_budget_and_names_a_local_volume() {
+    assert_eq!(
+        text(&cluster(), &ForecastSpec::Drain("n1".into())),
+        "Nothing is changed. If n1 were drained now:\n  statefulset/db: 1 pod would stop on n1; \
+         db-0 would stay pending (its volume is on n1); 0 would be ready instead of 1\n  \
+         deployment/web: 5 pods would move to n2; 4 of 5 would be ready meanwhile, which its \
+         budget allows"
+    );
+}
+
+#[test]
+fn a_budget_without_allowance_blocks_a_drain() {
+    let mut cluster = cluster();
+    cluster.apply("alice", "kubectl", budget("web", 5));
+    cluster.settle();
+    let text = text(&cluster, &ForecastSpec::Drain("n1".into()));
+    let blocked = "deployment/web: 5 pods would block the drain (The disruption budget web needs \
+                   5 healthy pods and has 5 currently)";
+    assert!(text.ends_with(blocked), "{text}");
+}
+
+#[test]
+fn the_pods_of_a_lost_node_are_replaced_after_their_toleration_except_stateful_ones() {
+    assert_eq!(
+        text(&cluster(), &ForecastSpec::Lose("n1".into())),
+        "Nothing is changed. If n1 were lost now:\n  statefulset/db: 1 pod would stop on n1 after \
+         5 min; 1 would not be replaced; 0 would be ready instead of 1\n  deployment/web: 5 pods \
+         would move to n2 after 5 min; 0 of 5 would be ready meanwhile"
+    );
+}
+
+#[test]
+fn scaling_meets_the_size_of_the_nodes_and_the_quota() {
+    let mut cluster = cluster();
+    let forecast = ask(cluster.past(), &scale("deploy/web", 20)).expect("it is answered");
+    let [web] = &forecast.workloads[..] else { panic!("{forecast:?}") };
+    assert_eq!(web.ready, ReadyPods { now: 5, lowest: 5, afterwards: 16 });
+    assert_eq!(web.started, [("n1".into(), 3), ("n2".into(), 8)].into());
+    let pending = web.pending.as_ref().expect("some pods do not fit");
+    assert!(pending.count == 4 && pending.reason.contains("Insufficient cpu"), "{pending:?}");
+
+    let quota = json!({
+        "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"},
+        "spec": {"hard": {"pods": "8"}},
+    });
+    cluster.apply("root", "kubectl", quota);
+    cluster.settle();
+    let text = text(&cluster, &scale("deploy/web", 20));
+    assert!(text.contains("7 would be ready instead of 5"), "{text}");
+    assert!(text.contains("exceeded quota: few"), "{text}");
+}
+
+/// May read only the namespace `default`.
+struct Tenant;
+
+impl ReadAccess for Tenant {
+    fn may_read(&self, object: &Object) -> bool {
+        &*object.key.namespace == "default"
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        Some(object.clone())
+    }
+}
+
+#[test]
+fn a_tenant_learns_nothing_of_nodes_webhooks_or_the_pods_that_it_would_preempt() {
+    let mut cluster = TestCluster::new(1);
+    let mut urgent = requesting(objects::deployment("default", "urgent", 0), "3");
+    urgent["spec"]["template"]["spec"]["priorityClassName"] = "high".into();
+    let class = json!({
+        "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+        "metadata": {"name": "high"}, "value": 100,
+    });
+    let hook = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
+        "metadata": {"name": "hidden-hook"},
+    });
+    let victim = requesting(objects::deployment("hidden", "hidden-app", 1), "3");
+    for object in [class, hook, objects::namespace("hidden"), victim, urgent] {
+        cluster.apply("root", "kubectl", object);
+        cluster.settle();
+    }
+
+    let spec = scale("deployment/urgent", 1);
+    let all = text(&cluster, &spec);
+    assert!(
+        all.contains("deployment/hidden-app in hidden: 1 pod would be preempted on n1"),
+        "{all}"
+    );
+    assert!(all.ends_with("Not asked: the admission webhooks of hidden-hook."), "{all}");
+    let own = json!(ask(cluster.past_for(&Tenant), &spec).expect("it is answered")).to_string();
+    assert!(own.contains("1 pod would start on n1") && !own.contains("hidden"), "{own}");
+
+    let refusal = |node: &str| {
+        let status = ask(cluster.past_for(&Tenant), &ForecastSpec::Drain(node.into()));
+        status.expect_err("it is refused").message.replace(node, "NODE")
+    };
+    assert_eq!(refusal("n1"), refusal("n7"));
+}
+
+#[test]
+fn a_forecast_ends_when_its_time_is_used_up() {
+    let cluster = cluster();
+    let calls = std::cell::Cell::new(0);
+    let is_late = || calls.replace(calls.get() + 1) > 10;
+    let spec = &scale("deployment/web", i32::MAX);
+    let request = Request { namespace: "default", spec, is_late: &is_late };
+    let forecast = forecast(cluster.past(), request).expect("it is answered");
+    assert!(!forecast.complete && forecast.sentences.concat().contains("reached its limit"));
+}
+
+#[test]
+fn only_an_existing_workload_can_be_scaled() {
+    let cluster = cluster();
+    for (object, code) in [("deployment/wbe", 404), ("pod/db-0", 400)] {
+        assert_eq!(ask(cluster.past(), &scale(object, 2)).map_err(|status| status.code), Err(code));
+    }
+}

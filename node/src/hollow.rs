@@ -1,0 +1,112 @@
+//! A hollow node (Kubernetes: kubemark's `HollowKubelet`): the real agent, on a machine that exists
+//! only in memory. It runs no program, writes no file and opens no connection but its session.
+mod interfaces;
+mod runtime;
+
+use crate::agent::machine::Machine;
+use crate::agent::resource_settings::ResourceSettings;
+use crate::agent::{Agent, AgentParts, KnownMembers, NodeSettings, PullRecords};
+use crate::dns::NoDns;
+use crate::network::routes::NoRoutes;
+use crate::runtime::RuntimeInfo;
+use crate::volume::plugin_volumes::PluginVolumes;
+use api::typed::NodeAddressType;
+use api::typed::core_v1::{Node, Pod};
+use api::volume_binding::local_path::STORAGE_DIRECTORY;
+use interfaces::Idle;
+use link::sessions::Sessions;
+use runtime::HollowRuntime;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Returns an agent that reports the name, labels, size and address of `node`. It finds the
+/// containers that the statuses of `pods` describe, so these pods go on without a restart.
+pub async fn agent(
+    node: Node<'_>,
+    pods: &[Value],
+    members: Vec<String>,
+    sessions: Arc<dyn Sessions>,
+) -> Agent {
+    let runtime = Arc::new(HollowRuntime::new(runtime_info(node)));
+    for pod in pods {
+        runtime.adopt(Pod::new(pod));
+    }
+    let idle = Arc::new(Idle);
+    Agent::new(AgentParts {
+        node: node.metadata().name().to_owned(),
+        members: KnownMembers::load(members, idle.clone()).await,
+        sessions,
+        state_file: idle.clone(),
+        machine: machine(node),
+        meter: idle.clone(),
+        network: Some(runtime.clone()),
+        volumes: runtime.clone(),
+        runtime,
+        services: idle.clone(),
+        routes: Arc::new(NoRoutes),
+        names: Arc::new(NoDns),
+        policies: Some(idle.clone()),
+        drivers: vec![idle],
+        plugins: PluginVolumes::default(),
+        pull_records: PullRecords::default(),
+        logs: PathBuf::from("/nonexistent"),
+    })
+}
+
+fn runtime_info(node: Node<'_>) -> RuntimeInfo {
+    // The name is also a label, which pods may select.
+    let name = node.metadata().labels().get("rutter.dev/runtime").unwrap_or("hollow");
+    let handlers = node.status().runtime_handlers().iter().map(|handler| handler.name().to_owned());
+    RuntimeInfo {
+        name: name.to_owned(),
+        version: "hollow".into(),
+        scheme: "hollow".into(),
+        hollow: true,
+        pod_network: true,
+        events: true,
+        // A pod that is adopted keeps its address.
+        foreign_addresses: true,
+        recursive_read_only: true,
+        groups_policy: true,
+        handlers: handlers.filter(|name| !name.is_empty()).collect(),
+        ..RuntimeInfo::default()
+    }
+}
+
+fn machine(node: Node<'_>) -> Machine {
+    let (status, info) = (node.status(), node.status().node_info());
+    let thousandths = |amounts: &Value, resource: &str| {
+        let amount = api::quantity::thousandths(amounts[resource].as_str().unwrap_or_default());
+        u64::try_from(amount).unwrap_or(0)
+    };
+    let capacity = |resource| thousandths(status.capacity().json(), resource);
+    let allocatable = |resource| thousandths(status.allocatable().json(), resource);
+    let (cores, memory_bytes) = (capacity("cpu").div_ceil(1_000), capacity("memory") / 1_000);
+    let resources = ResourceSettings {
+        hard: BTreeMap::new(),
+        reserved_memory_bytes: Some(memory_bytes.saturating_sub(allocatable("memory") / 1_000)),
+        reserved_millicores: (cores * 1_000).saturating_sub(allocatable("cpu")),
+        ..ResourceSettings::default()
+    };
+
+    let labels = node.metadata().labels().iter().map(|(key, value)| (key.into(), value.into()));
+    let address =
+        status.addresses().iter().find(|address| address.r#type() == NodeAddressType::InternalIP);
+    let storage_dir = node.metadata().annotations().get(STORAGE_DIRECTORY);
+    Machine {
+        cores,
+        memory_bytes,
+        disk_bytes: capacity("ephemeral-storage") / 1_000,
+        storage_dir: storage_dir.unwrap_or("/nonexistent").to_owned(),
+        kernel: info.kernel_version().to_owned(),
+        system: info.os_image().to_owned(),
+        machine_id: info.machine_id().to_owned(),
+        boot_id: info.boot_id().to_owned(),
+        ip: address.map_or("127.0.0.1", |address| address.address()).to_owned(),
+        node: NodeSettings { labels: labels.collect(), ..NodeSettings::default() },
+        resources,
+        ..Machine::default()
+    }
+}

@@ -1,0 +1,93 @@
+//! The interfaces of a hollow node that keep no state: each call succeeds and does nothing.
+use crate::agent::pressure::{FreeResources, ResourceMeter};
+use crate::network::address::Cidr;
+use crate::network::policy::{PolicyFilter, PolicyTable};
+use crate::network::{NetworkError, NetworkFuture};
+use crate::pod::spec::Pod;
+use crate::runtime::Counters;
+use crate::service_proxy::table::ServicePort;
+use crate::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
+use crate::state_file::{StateFile, StateFileError};
+use crate::volume::driver::{DriverFuture, VolumeDriver};
+use futures::future::BoxFuture;
+use serde_json::Value;
+use std::path::PathBuf;
+
+pub(super) struct Idle;
+
+/// Succeeds at once, with the default value.
+pub(super) fn done<T: Default, E>() -> BoxFuture<'static, Result<T, E>> {
+    Box::pin(async { Ok(T::default()) })
+}
+
+impl StateFile for Idle {
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>> {
+        done()
+    }
+
+    fn replace(&self, _: Vec<u8>) -> BoxFuture<'_, Result<(), StateFileError>> {
+        done()
+    }
+
+    fn remove(&self) -> BoxFuture<'_, Result<(), StateFileError>> {
+        done()
+    }
+}
+
+impl ResourceMeter for Idle {
+    fn measure(&self) -> FreeResources {
+        FreeResources::default()
+    }
+
+    fn counters(&self) -> Option<Counters> {
+        None
+    }
+}
+
+impl ServiceProxy for Idle {
+    fn apply<'a>(&'a self, _: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        done()
+    }
+
+    fn remove(&self) -> ProxyFuture<'_> {
+        done()
+    }
+
+    fn set_pod_ranges(&self, _: &[Cidr]) {}
+
+    fn name(&self) -> &'static str {
+        "hollow"
+    }
+}
+
+impl PolicyFilter for Idle {
+    fn apply<'a>(&'a self, _: &'a PolicyTable) -> NetworkFuture<'a, Result<(), NetworkError>> {
+        done()
+    }
+}
+
+impl VolumeDriver for Idle {
+    fn supports(&self, _: &Value) -> bool {
+        true
+    }
+
+    fn publish<'a>(&'a self, _: &'a Value, _: &'a Pod, _: bool) -> DriverFuture<'a, PathBuf> {
+        done()
+    }
+
+    fn unpublish<'a>(&'a self, _: &'a str) -> DriverFuture<'a, ()> {
+        done()
+    }
+
+    fn pods(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn check<'a>(&'a self, _: &'a Value) -> DriverFuture<'a, ()> {
+        done()
+    }
+
+    fn reclaim<'a>(&'a self, _: &'a Value) -> DriverFuture<'a, ()> {
+        done()
+    }
+}

@@ -1,0 +1,385 @@
+//! The runtime of a hollow node. Its containers are records, which start and stop at once.
+//!
+//! A container that is meant to end, such as an init container or that of a Job, exits with 0 when
+//! it starts. The runtime is also the node's `Volumes`, because only that interface sees the pod,
+//! and its `PodNetwork`, which gets the node's range.
+use super::interfaces::done;
+use crate::network::address::Cidr;
+use crate::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
+use crate::pod::env::Sources;
+use crate::pod::resources::Limits;
+use crate::pod::spec::{Container, Pod, RestartPolicy};
+use crate::pod::storage::DiskUsage;
+use crate::pod::volume_files;
+use crate::runtime::{
+    BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo,
+    Mount, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+};
+use crate::volume::{VolumeError, Volumes};
+use api::typed::core_v1;
+use futures::future::{BoxFuture, ready};
+use model::revision::Millis;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+pub(super) struct HollowRuntime {
+    info: RuntimeInfo,
+    state: Mutex<State>,
+    events: UnboundedSender<String>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By id. A container's id is that of its sandbox, a slash, its name and its attempt.
+    sandboxes: BTreeMap<String, SandboxView>,
+    /// The names of the containers that exit when they start, by the uid of their pod.
+    ending: BTreeMap<String, BTreeSet<String>>,
+    range: Option<Cidr>,
+    receiver: Option<UnboundedReceiver<String>>,
+}
+
+impl HollowRuntime {
+    pub(super) fn new(info: RuntimeInfo) -> Self {
+        let (events, receiver) = unbounded_channel();
+        let state = State { receiver: Some(receiver), ..State::default() };
+        Self { info, state: Mutex::new(state), events }
+    }
+
+    /// Adds the sandbox and the containers that the status of a running pod describes.
+    pub(super) fn adopt(&self, pod: core_v1::Pod<'_>) {
+        let (metadata, spec, status) = (pod.metadata(), pod.spec(), pod.status());
+        if status.phase().is_terminal() || status.pod_ip().is_empty() {
+            return;
+        }
+        let id = format!("{}-0", metadata.uid());
+        let specs = || spec.init_containers().iter().chain(spec.containers().iter());
+        let statuses = status.init_container_statuses().iter();
+        let containers = statuses.chain(status.container_statuses().iter()).filter_map(|status| {
+            let spec = specs().find(|spec| spec.name() == status.name())?;
+            adopted_container(&id, spec, status)
+        });
+
+        let sandbox = SandboxView {
+            id: id.clone(),
+            uid: metadata.uid().into(),
+            name: metadata.name().into(),
+            namespace: metadata.namespace().into(),
+            ready: true,
+            ips: vec![status.pod_ip().into()],
+            created: status.start_time().as_str().and_then(Millis::parse).unwrap_or_default(),
+            containers: containers.collect(),
+            ..SandboxView::default()
+        };
+        self.state().sandboxes.insert(id, sandbox);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the sandbox `id`, or that of the container `id`. Returns false if there is none.
+    fn change(&self, id: &str, change: impl FnOnce(&mut SandboxView)) -> bool {
+        let mut state = self.state();
+        let sandbox_id = id.split_once('/').map_or(id, |(sandbox, _)| sandbox);
+        let Some(sandbox) = state.sandboxes.get_mut(sandbox_id) else { return false };
+        change(sandbox);
+        // The agent may have ended.
+        let _ = self.events.send(sandbox.uid.clone());
+        true
+    }
+
+    fn change_container(
+        &self,
+        id: &str,
+        change: impl FnOnce(&mut ContainerView),
+    ) -> RuntimeFuture<'static, ()> {
+        let mut result = Err(RuntimeError::NotFound(format!("container {id} not found")));
+        self.change(id, |sandbox| {
+            if let Some(container) = sandbox.containers.iter_mut().find(|one| one.id == id) {
+                change(container);
+                result = Ok(());
+            }
+        });
+        Box::pin(ready(result))
+    }
+}
+
+impl State {
+    /// Returns `wanted` if it is free, and otherwise the first free address after the gateway's.
+    fn free_address(&self, wanted: Option<Ipv4Addr>) -> Option<String> {
+        let range = self.range?;
+        let used: BTreeSet<_> = self.sandboxes.values().flat_map(|one| &one.ips).collect();
+        let all = (range.network().to_bits() + 2..u32::MAX).map(Ipv4Addr::from_bits);
+        let candidates = wanted.into_iter().chain(all.take_while(|ip| range.holds(*ip)));
+        candidates.map(|ip| ip.to_string()).find(|ip| !used.contains(ip))
+    }
+}
+
+/// Returns the container's newest run; `None` if it has never started.
+fn adopted_container(
+    sandbox: &str,
+    spec: core_v1::Container<'_>,
+    status: core_v1::ContainerStatus<'_>,
+) -> Option<ContainerView> {
+    let time = |text: Option<&str>| text.and_then(Millis::parse).unwrap_or_default();
+    let (started, end) = if let Some(running) = status.state().running().present() {
+        (time(running.started_at().as_str()), None)
+    } else {
+        let ended = status.state().terminated().present();
+        let ended = ended.or(status.last_state().terminated().present())?;
+        let exit = ContainerExit {
+            code: ended.exit_code().and_then(|code| code.try_into().ok()).unwrap_or(1),
+            reason: ended.reason().into(),
+            finished: time(ended.finished_at().as_str()),
+            ..ContainerExit::default()
+        };
+        (time(ended.started_at().as_str()), Some(exit))
+    };
+
+    let attempt = status.restart_count().and_then(|count| count.try_into().ok()).unwrap_or(0);
+    Some(ContainerView {
+        id: format!("{sandbox}/{}-{attempt}", spec.name()),
+        name: spec.name().into(),
+        attempt,
+        image: spec.image().into(),
+        image_id: status.image_id().into(),
+        resources: spec.resources().json().clone(),
+        started: Some(started),
+        end,
+        ..ContainerView::default()
+    })
+}
+
+fn exit(container: &mut ContainerView) {
+    let (reason, finished) = ("Completed".to_owned(), rt::wall());
+    container.end.get_or_insert(ContainerExit { reason, finished, ..ContainerExit::default() });
+}
+
+fn image(name: &str) -> ImageInfo {
+    let id = crate::image::digest_of(name.as_bytes());
+    ImageInfo { id, names: vec![name.to_owned()], ..ImageInfo::default() }
+}
+
+fn no_stream() -> RuntimeFuture<'static, BoxDuplex> {
+    Box::pin(ready(Err(RuntimeError::State(crate::streams::HOLLOW.into()))))
+}
+
+impl Runtime for HollowRuntime {
+    fn info(&self) -> RuntimeInfo {
+        self.info.clone()
+    }
+
+    fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
+        Box::pin(ready(Ok(Some(image(name)))))
+    }
+
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
+        done()
+    }
+
+    fn layers<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, Vec<std::path::PathBuf>> {
+        done()
+    }
+
+    fn pull<'a>(&'a self, name: &'a str, _: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
+        Box::pin(ready(Ok(image(name))))
+    }
+
+    fn remove_image<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
+        done()
+    }
+
+    fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
+        let SandboxSpec { uid, name, namespace, attempt, address, host_network, .. } = spec;
+        let mut state = self.state();
+        let ips = Vec::from_iter(if host_network { None } else { state.free_address(address) });
+        if ips.is_empty() && !host_network {
+            let error = RuntimeError::Failed("the node's range has no free address".into());
+            return Box::pin(ready(Err(error)));
+        }
+
+        let (id, created) = (format!("{uid}-{attempt}"), rt::wall());
+        let named = SandboxView { id: id.clone(), uid, name, namespace, ..SandboxView::default() };
+        state
+            .sandboxes
+            .insert(id.clone(), SandboxView { attempt, ready: true, ips, created, ..named });
+        Box::pin(ready(Ok(id)))
+    }
+
+    fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        self.change(id, |sandbox| {
+            sandbox.ready = false;
+            sandbox.ips.clear();
+            for container in &mut sandbox.containers {
+                exit(container);
+            }
+        });
+        done()
+    }
+
+    fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        self.state().sandboxes.remove(id);
+        done()
+    }
+
+    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
+        let id = format!("{sandbox}/{}-{}", spec.name, spec.attempt);
+        let container = ContainerView {
+            id: id.clone(),
+            image_id: image(&spec.image).id,
+            limits: Some(spec.limits()),
+            name: spec.name,
+            attempt: spec.attempt,
+            level: spec.level,
+            round: spec.round,
+            image: spec.image,
+            resources: spec.resources,
+            ..ContainerView::default()
+        };
+        let exists = self.change(sandbox, |sandbox| {
+            sandbox.containers.retain(|other| other.id != id);
+            sandbox.containers.push(container);
+        });
+        let missing = || RuntimeError::NotFound(format!("sandbox {sandbox} not found"));
+        Box::pin(ready(if exists { Ok(id) } else { Err(missing()) }))
+    }
+
+    fn start<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        let ending = {
+            let state = self.state();
+            let sandbox = id.split_once('/').and_then(|(sandbox, _)| state.sandboxes.get(sandbox));
+            sandbox.and_then(|sandbox| state.ending.get(&sandbox.uid)).cloned().unwrap_or_default()
+        };
+        self.change_container(id, |container| {
+            container.started = Some(rt::wall());
+            if ending.contains(&container.name) {
+                exit(container);
+            }
+        })
+    }
+
+    fn stop<'a>(&'a self, id: &'a str, _: Duration) -> RuntimeFuture<'a, ()> {
+        self.change_container(id, exit)
+    }
+
+    fn resize<'a>(&'a self, id: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
+        self.change_container(id, |container| container.limits = Some(limits))
+    }
+
+    fn remove<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        self.change(id, |sandbox| sandbox.containers.retain(|container| container.id != id));
+        done()
+    }
+
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
+        let state = self.state();
+        let wanted = state.sandboxes.values().filter(|one| uid.is_none_or(|uid| one.uid == uid));
+        let mut sandboxes: Vec<_> = wanted.cloned().collect();
+        sandboxes.sort_by_key(|sandbox| sandbox.attempt);
+        for sandbox in &mut sandboxes {
+            sandbox.containers.sort_by(|a, b| (&a.name, a.attempt).cmp(&(&b.name, b.attempt)));
+        }
+        Box::pin(ready(Ok(sandboxes)))
+    }
+
+    fn exec<'a>(&'a self, _: &'a str, _: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
+        no_stream()
+    }
+
+    fn attach<'a>(&'a self, _: &'a str, _: bool) -> RuntimeFuture<'a, BoxDuplex> {
+        no_stream()
+    }
+
+    fn forward<'a>(&'a self, _: &'a str, _: u16) -> RuntimeFuture<'a, BoxDuplex> {
+        no_stream()
+    }
+
+    fn events(&self) -> Option<UnboundedReceiver<String>> {
+        self.state().receiver.take()
+    }
+}
+
+impl PodNetwork for HollowRuntime {
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
+        self.state().range = Some(Cidr::parse(cidr)?);
+        Ok(())
+    }
+
+    fn uses_pod_cidr(&self) -> bool {
+        true
+    }
+
+    /// Only a runtime attaches pods, and this one does it when it creates the sandbox.
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        _: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>> {
+        let ips = self.state().sandboxes.get(id).map(|sandbox| sandbox.ips.clone());
+        Box::pin(ready(Ok(Attachment { netns: "".into(), ips: ips.unwrap_or_default() })))
+    }
+
+    fn detach<'a>(&'a self, _: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
+        done()
+    }
+
+    fn purge(&self) -> NetworkFuture<'_, ()> {
+        Box::pin(ready(()))
+    }
+}
+
+impl Volumes for HollowRuntime {
+    /// Fails for a missing ConfigMap, Secret or key, as on a real node.
+    fn set_up<'a>(
+        &'a self,
+        pod: &'a Pod,
+        sources: &'a Sources,
+    ) -> BoxFuture<'a, Result<(), VolumeError>> {
+        let render = |volume| volume_files::render(pod, volume, sources).map(drop);
+        Box::pin(ready(pod.spec.volumes.iter().try_for_each(render).map_err(VolumeError::Content)))
+    }
+
+    fn mounts(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        _: &[(String, String)],
+    ) -> Result<Vec<Mount>, VolumeError> {
+        let is_init = pod.spec.init_containers.iter().any(|init| init.name == container.name);
+        if !container.is_sidecar() && (is_init || pod.spec.restart_policy != RestartPolicy::Always)
+        {
+            let mut state = self.state();
+            state
+                .ending
+                .entry(pod.metadata.uid.clone())
+                .or_default()
+                .insert(container.name.clone());
+        }
+        Ok(Vec::new())
+    }
+
+    fn remove(&self, uid: &str) -> Result<(), VolumeError> {
+        self.state().ending.remove(uid);
+        Ok(())
+    }
+
+    fn uids(&self) -> Vec<String> {
+        self.state().ending.keys().cloned().collect()
+    }
+
+    fn used(&self, _: &Pod, _: &Path) -> DiskUsage {
+        DiskUsage::default()
+    }
+
+    fn link_log(&self, _: &Pod, _: &str, _: &str, _: &Path) -> Result<(), VolumeError> {
+        Ok(())
+    }
+
+    fn remove_logs(&self, _: &Path) -> Result<(), VolumeError> {
+        Ok(())
+    }
+}
