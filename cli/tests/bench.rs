@@ -123,6 +123,8 @@ fn history() {
     for row in [&found["get"]["oldest"], &found["changes"]["50_versions"], &found["list"]["pods"]] {
         assert_numbers(row, &["p50_ms", "p99_ms"]);
     }
+    assert!(found["why"]["suspects"].as_u64() > Some(0), "{found}");
+    assert!(found["forecast"]["workloads"].as_u64() > Some(0), "{found}");
     assert_eq!(found["index_failures"], 0, "{found}");
 }
 

@@ -103,7 +103,9 @@ impl<'a> Repetition<'a> {
         change: &'a RecordedChange,
     ) -> Option<Self> {
         let made = &*change.event;
-        let scopes = [Scope::namespace(&made.object.key.namespace), Scope::namespace("")];
+        // A decision about a node or a volume also reads objects of any namespace.
+        let namespace = Some(made.object.key.namespace.clone()).filter(|name| !name.is_empty());
+        let scopes = [Scope { namespace, ..Scope::default() }, Scope::namespace("")];
         if !inquiry.spend(WHY_DECISION_BYTES) {
             return None;
         }

@@ -1,6 +1,8 @@
 //! `rutter bench history`: reads of the past in a long log, and the cost of its index. It uses a
 //! member's files and index in this process, without Raft and HTTP.
+mod answers;
 mod recording;
+mod timing;
 mod workload;
 
 use super::measure::{Measurement, ratio, round};
@@ -8,6 +10,7 @@ use super::scratch::ScratchDir;
 use super::state::disk_usage;
 use crate::failure::Failure;
 use api::typed::core_v1::Pod;
+use debugger::past::Past;
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use recording::Recording;
@@ -17,6 +20,7 @@ use std::sync::Arc;
 use store::history::History;
 use store::history::query::{Authors, ChangeQuery, Point, Scope};
 use store::view::{StateHash, View};
+use timing::{latencies, timed};
 use workload::Workload;
 
 /// The moments at which the past is read. They are spread over the whole log.
@@ -32,7 +36,7 @@ pub(crate) struct HistoryBench {
     #[arg(long, default_value_t = 10_000_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1_000..))]
     revisions: u64,
-    /// Pods that exist at a time.
+    /// Pods that exist at a time. The cluster of the forecast has a tenth as many nodes.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..))]
     pods: u32,
     /// Commands in one entry. A busy cluster has more, and a quiet one has 1.
@@ -65,6 +69,7 @@ fn measure(bench: HistoryBench, path: &Path) -> Result<Value, Failure> {
     let (present, log_bytes) = (recording.view(), recording.log_bytes());
     let (cpu_us, history) = recording.restart()?;
     let each = |total: u64| round(ratio(total as f64, present.revision().0 as f64));
+    let past = Past { history: &history, present: &present, now: present.time(), ..cluster.past() };
     let mut result = json!({
         "revisions": present.revision(),
         "log_bytes_per_revision": each(log_bytes),
@@ -73,6 +78,8 @@ fn measure(bench: HistoryBench, path: &Path) -> Result<Value, Failure> {
         "get": gets(&history, &moments)?,
         "changes": changes(&history, &moments)?,
         "list": lists(&history, &moments)?,
+        "why": answers::why(past)?,
+        "forecast": answers::forecast(bench.pods)?,
     });
     result["index_failures"] = history.index_status().failures.into();
     Ok(result)
@@ -154,25 +161,10 @@ fn lists(history: &History, moments: &[Moment]) -> Result<Value, Failure> {
     Ok(json!({"pod_count": count, "pods": latencies(&pods), "all_objects": latencies(&whole)}))
 }
 
-fn timed<T, E: std::fmt::Display>(
-    measured: &mut Measurement,
-    read: impl FnOnce() -> Result<T, E>,
-) -> Result<T, Failure> {
-    let started = rt::now();
-    let found = read();
-    measured.latencies_us.push(rt::now().since(started).as_micros() as u64);
-    found.map_err(recording::failure)
-}
-
 fn check(is_equal: bool, moment: &Moment) -> Result<(), Failure> {
     if is_equal {
         return Ok(());
     }
     let error = format!("the view at revision {} differs from the original", moment.revision);
     Err(Failure::new(error, "report this bug, with the benchmark's flags"))
-}
-
-fn latencies(measured: &Measurement) -> Value {
-    let ms = |percent| round(measured.percentile(percent) as f64 / 1e3);
-    json!({"p50_ms": ms(50.0), "p99_ms": ms(99.0)})
 }
