@@ -21,8 +21,9 @@ pub(super) fn why(past: Past<'_>) -> Result<Value, Failure> {
     let (mut measured, mut suspects) = (Measurement::default(), 0);
     for _ in 0..ROUNDS {
         let explain = || debugger::why::explain(past, INCIDENT, &question);
-        suspects =
-            timed(&mut measured, || explain().map_err(|status| status.message))?.suspects.len();
+        suspects = timed(&mut measured, || explain().map_err(|status| status.message.clone()))?
+            .suspects
+            .len();
     }
     let mut row = latencies(&measured);
     row["suspects"] = suspects.into();
@@ -47,7 +48,8 @@ pub(super) fn forecast(pods: u32) -> Result<Value, Failure> {
     for node in 1..=ROUNDS {
         let spec = &ForecastSpec::Drain(format!("n{node}"));
         let request = forecast::Request { namespace: "default", spec, is_late: &|| false };
-        let drain = || forecast::forecast(cluster.past(), request).map_err(|status| status.message);
+        let drain =
+            || forecast::forecast(cluster.past(), request).map_err(|status| status.message.clone());
         workloads = timed(&mut measured, drain)?.workloads.len();
     }
     Ok(json!({"nodes": nodes, "workloads": workloads, "drain": latencies(&measured)}))
