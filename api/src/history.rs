@@ -4,26 +4,17 @@
 mod changes;
 mod explanation;
 mod forecast;
+mod kind;
 
 use crate::kind::Kind;
 use crate::kinds::custom::from_crd;
+use kind::HistoryKind;
 use serde_json::{Value, json};
 
 /// The API group of the debugger.
 pub const GROUP: &str = "history.rutter.dev";
 /// The `apiVersion` of its objects.
 pub const API_VERSION: &str = "history.rutter.dev/v1";
-
-/// Describes one namespaced kind of the group.
-pub struct HistoryKind {
-    pub kind: &'static str,
-    pub plural: &'static str,
-    pub verbs: &'static [&'static str],
-    /// The `openAPIV3Schema`, which `kubectl explain` shows.
-    pub schema: fn() -> Value,
-    /// The name and the JSONPath of each column.
-    pub columns: &'static [(&'static str, &'static str)],
-}
 
 const KINDS: &[HistoryKind] = &[
     changes::BLAME,

@@ -64,7 +64,7 @@ enum Command {
     Blame(commands::blame::BlameFlags),
     /// Prints how the objects differ between two moments: `rutter diff 15m`.
     Diff(commands::diff::Diff),
-    /// Gives the present moment a name that the other commands accept: `rutter mark before-upgrade`.
+    /// Names the present moment for the other commands: `rutter mark before-upgrade`.
     Mark(commands::mark::Mark),
     /// Explains what is wrong with an object, who caused it, and which command repairs it:
     /// `rutter why deployment/web`.

@@ -89,11 +89,16 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("status --kubeconfig none", 1, "none"),
     ("log --from 5 --to 3", 1, "--from"),
     ("log --from x", 2, "rutter help log"),
+    ("log --entries pod/a", 2, "cannot be used with"),
+    ("log --field a[0]", 2, "is not a field"),
+    ("blame", 2, "no object given"),
+    ("diff 15m 25:00", 2, "invalid moment"),
+    ("mark 15m", 2, "starts with a letter"),
     ("token --role king", 2, "member"),
     ("replay --dir none", 1, "stopped member"),
     ("purge --dir none", 1, "no such directory"),
-    ("log --dir none", 1, "stopped member"),
-    ("log --dir none --follow", 1, "omit --follow"),
+    ("log --entries --dir none", 1, "stopped member"),
+    ("log --entries --dir none --follow", 1, "omit --follow"),
     ("simulate --runs 0", 2, "--runs"),
     ("simulate --from none", 1, "stopped member"),
     ("simulate --from none --nodes 2", 2, "cannot be used with"),
@@ -153,7 +158,7 @@ fn log_and_replay_read_the_logs_of_simulated_members() {
             .map(|line| serde_json::from_str(line).expect("an entry is JSON"))
             .collect()
     };
-    let all = lines("log --dir left/m1 --output json");
+    let all = lines("log --entries --dir left/m1 --output json");
     let replayed: Value =
         serde_json::from_str(&run("replay --dir left/m1 --output json")).expect("JSON");
     assert_eq!(
@@ -168,11 +173,11 @@ fn log_and_replay_read_the_logs_of_simulated_members() {
     assert!(
         !some.is_empty()
             && some.len() < all.len()
-            && run("log --dir left/m1").contains("having read revision")
+            && run("log --entries --dir left/m1").contains("having read revision")
     );
     std::fs::remove_file(dir.path().join("left/m1/log/segment-0000000000000001.log"))
         .expect("the first segment");
-    for line in ["log --dir left/m1", "replay --dir left/m1", "simulate --from left/m1"] {
+    for line in ["log --entries --dir left/m1", "replay --dir left/m1", "simulate --from left/m1"] {
         let output = Command::new(rutter())
             .args(line.split(' '))
             .current_dir(dir.path())

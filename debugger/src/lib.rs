@@ -6,6 +6,7 @@ pub mod changes;
 pub mod describe;
 pub mod forecast;
 pub mod limits;
+mod lookup;
 pub mod moment;
 pub mod operation;
 pub mod past;

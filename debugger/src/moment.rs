@@ -1,10 +1,10 @@
 //! Resolves a moment to a revision. A moment is a revision, an RFC 3339 time, an age such as
 //! `-15m`, or the name of a mark.
 //!
-//! The marks of a namespace are the entries of its ConfigMap `rutter-marks`, so they need no rights,
-//! quota or format of their own.
+//! The marks of a namespace are the entries of its ConfigMap `rutter-marks`, so they need no
+//! rights, quota or format of their own.
+use crate::lookup::{last_version, nearest};
 use crate::past::Past;
-use crate::reference::{last_version, nearest};
 use api::as_of::AsOf;
 use api::status::Status;
 use api::typed::core_v1::ConfigMap;

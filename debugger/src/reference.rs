@@ -1,6 +1,8 @@
 //! Finds the object that a text such as `deploy/web` names, even if it or its kind is deleted.
 use crate::describe::short_name;
-use crate::limits::{DELETIONS_SEARCHED_MAX, SIMILAR_CHARS_MAX, SIMILAR_NAMES_MAX};
+use crate::limits::{DELETIONS_SEARCHED_MAX, SIMILAR_NAMES_MAX};
+pub use crate::lookup::last_version;
+use crate::lookup::nearest;
 use crate::moment;
 use crate::past::Past;
 use crate::scan::Scan;
@@ -36,21 +38,6 @@ pub fn resolve(past: Past<'_>, namespace: &str, text: &str) -> Result<Key, Statu
 pub fn find(past: Past<'_>, namespace: &str, text: &str) -> Result<Arc<Object>, Status> {
     let key = resolve(past, namespace, text)?;
     last_version(past, &key)?.ok_or_else(|| not_found(past, &key))
-}
-
-/// Returns the present object, or else its last version, if the caller may read it.
-///
-/// # Errors
-/// 503 if the log cannot be read.
-pub fn last_version(past: Past<'_>, key: &Key) -> Result<Option<Arc<Object>>, Status> {
-    let last = match past.present.get_key(key) {
-        Some(present) => Some(present.clone()),
-        None => {
-            let newest = past.changes(&ChangeQuery::newest(Scope::object(key), 1))?;
-            newest.first().map(|change| change.event.object.clone())
-        }
-    };
-    Ok(last.filter(|object| past.access.may_read(object)))
 }
 
 /// Finds a stored kind by any name that kubectl accepts, also if its definition is deleted.
@@ -119,25 +106,4 @@ fn suggestion(past: Past<'_>, key: &Key) -> String {
 
 fn deletions(scope: Scope) -> ChangeQuery {
     ChangeQuery { only_deletions: true, ..ChangeQuery::newest(scope, DELETIONS_SEARCHED_MAX) }
-}
-
-/// Returns the first of the names that are most like `wanted`. A name that begins with it, as that
-/// of a pod begins with its Deployment's, counts as one edit.
-pub(crate) fn nearest<'n>(wanted: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
-    names.min_by_key(|name| if name.starts_with(wanted) { 1 } else { edit_distance(wanted, name) })
-}
-
-/// Levenshtein's distance.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len().min(SIMILAR_CHARS_MAX)).collect();
-    for letter in left.bytes().take(SIMILAR_CHARS_MAX) {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, other) in right.bytes().take(SIMILAR_CHARS_MAX).enumerate() {
-            let replaced = diagonal + usize::from(letter != other);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[row.len() - 1]
 }

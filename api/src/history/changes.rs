@@ -1,5 +1,5 @@
 //! The kinds that say what changed: Change, Version, Difference, Blame and Timeline.
-use super::HistoryKind;
+use crate::history::kind::HistoryKind;
 use serde_json::{Value, json};
 
 pub(super) const CHANGE: HistoryKind = HistoryKind {

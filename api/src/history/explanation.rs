@@ -1,5 +1,5 @@
 //! Explanation: why an object is in its state, and how to repair it.
-use super::HistoryKind;
+use crate::history::kind::HistoryKind;
 use serde_json::{Value, json};
 
 pub(super) const KIND: HistoryKind = HistoryKind {

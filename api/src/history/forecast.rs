@@ -1,5 +1,5 @@
 //! Forecast: asks what would happen after a change, without making it.
-use super::HistoryKind;
+use crate::history::kind::HistoryKind;
 use serde_json::{Value, json};
 
 pub(super) const KIND: HistoryKind =

@@ -1,7 +1,7 @@
 //! The fields in which two versions of an object differ, with their values. Fields and list items
 //! are told apart as server-side apply does it.
 pub use crate::server_side_apply::field_path::FieldPath;
-use crate::server_side_apply::field_path::{Step, text_of};
+use crate::server_side_apply::field_path::{FieldStep, text_of};
 use crate::server_side_apply::schema_path::{ListType, SchemaPath};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,7 +74,7 @@ fn pairs<'v>(
     path: &FieldPath,
     old: Option<&'v Value>,
     new: Option<&'v Value>,
-) -> Option<Vec<(Step, [Option<&'v Value>; 2])>> {
+) -> Option<Vec<(FieldStep, [Option<&'v Value>; 2])>> {
     let parts_of = |value: Option<&'v Value>| match value {
         Some(value) => parts(schema, path, value),
         // In a built-in kind, a missing map or list equals an empty one.
@@ -93,7 +93,7 @@ fn pairs<'v>(
         return None;
     }
     let added = new_parts.into_iter().filter(|(step, _)| !before.contains_key(step));
-    let pair = |(step, _): (Step, _)| {
+    let pair = |(step, _): (FieldStep, _)| {
         let values = [before.get(&step).copied(), after.get(&step).copied()];
         (step, values)
     };
@@ -104,24 +104,25 @@ fn parts<'v>(
     schema: SchemaPath<'_>,
     path: &FieldPath,
     value: &'v Value,
-) -> Option<Vec<(Step, &'v Value)>> {
+) -> Option<Vec<(FieldStep, &'v Value)>> {
     if path.0.len() >= DEPTH_MAX || matches!(schema, SchemaPath::Atomic) {
         return None;
     }
     let short = |text: &str| (text.len() <= NAME_BYTES_MAX).then(|| text.to_owned());
     if let Value::Object(fields) = value {
-        let field = |(name, value): (&String, _)| Some((Step::Field(short(name)?.into()), value));
+        let field =
+            |(name, value): (&String, _)| Some((FieldStep::Field(short(name)?.into()), value));
         return fields.iter().map(field).collect();
     }
 
     let list_type = schema.items();
     let step = |item: &Value| match &list_type {
         ListType::Atomic => None,
-        ListType::Values => Some(Step::Value(short(&text_of(item))?.into())),
+        ListType::Values => Some(FieldStep::Value(short(&text_of(item))?.into())),
         ListType::Keys(names) => {
             let key = |name: &&str| Some((short(name)?, short(&text_of(item.get(name)?))?));
             let keys: BTreeSet<_> = names.iter().map(key).collect::<Option<_>>()?;
-            (!keys.is_empty()).then(|| Step::Keys(keys.into_iter().collect()))
+            (!keys.is_empty()).then(|| FieldStep::Keys(keys.into_iter().collect()))
         }
     };
     let items = value.as_array().filter(|_| list_type != ListType::Atomic)?;
@@ -131,11 +132,11 @@ fn parts<'v>(
     (distinct == items.len()).then_some(items)
 }
 
-fn schema_of<'s>(parent: SchemaPath<'s>, step: &Step) -> SchemaPath<'s> {
+fn schema_of<'s>(parent: SchemaPath<'s>, step: &FieldStep) -> SchemaPath<'s> {
     match step {
-        Step::Field(name) => parent.field(name).0,
-        Step::Keys(_) => parent.item(),
-        Step::Value(_) => SchemaPath::Atomic,
+        FieldStep::Field(name) => parent.field(name).0,
+        FieldStep::Keys(_) => parent.item(),
+        FieldStep::Value(_) => SchemaPath::Atomic,
     }
 }
 

@@ -17,10 +17,10 @@ const AFTER_KEY: &[char] = &['=', ',', '[', ']', '"'];
 /// The default is the path of the whole object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct FieldPath(pub(super) Vec<Step>);
+pub struct FieldPath(pub(super) Vec<FieldStep>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Step {
+pub(super) enum FieldStep {
     Field(Arc<str>),
     /// A list's item, by the names and texts of its key fields, ordered by name.
     Keys(Arc<[(String, String)]>),
@@ -32,14 +32,14 @@ impl FieldPath {
     /// Returns the path through these fields.
     #[must_use]
     pub fn of(names: &[&str]) -> Self {
-        Self(names.iter().map(|name| Step::Field((*name).into())).collect())
+        Self(names.iter().map(|name| FieldStep::Field((*name).into())).collect())
     }
 
     /// Whether this field is `prefix`, or lies in it. The prefix may omit quotes and list items:
     /// `data.app.yaml` and `spec.containers.image` match as people expect.
     #[must_use]
     pub fn starts_with(&self, prefix: &Self) -> bool {
-        prefix.after(self).is_some_and(<[Step]>::is_empty)
+        prefix.after(self).is_some_and(<[FieldStep]>::is_empty)
     }
 
     /// Whether a change of this field can change `wanted`, because either lies in the other.
@@ -49,14 +49,14 @@ impl FieldPath {
     }
 
     /// Returns the steps that are left at the end of `exact`, or `None` if the paths diverge.
-    fn after(&self, exact: &Self) -> Option<&[Step]> {
+    fn after(&self, exact: &Self) -> Option<&[FieldStep]> {
         let mut left = &self.0[..];
         for step in &exact.0 {
             let used = match (step, left.first()) {
                 (_, None) => break,
-                (Step::Field(name), _) => steps_spelling(name, left)?,
-                (_, Some(Step::Field(_))) => 0,
-                (Step::Keys(all), Some(Step::Keys(some))) => {
+                (FieldStep::Field(name), _) => steps_spelling(name, left)?,
+                (_, Some(FieldStep::Field(_))) => 0,
+                (FieldStep::Keys(all), Some(FieldStep::Keys(some))) => {
                     some.iter().all(|key| all.contains(key)).then_some(1)?
                 }
                 (step, Some(wanted)) => (step == wanted).then_some(1)?,
@@ -70,7 +70,7 @@ impl FieldPath {
     #[must_use]
     pub fn get<'v>(&self, object: &'v Value) -> Option<&'v Value> {
         self.0.iter().try_fold(object, |value, step| match step {
-            Step::Field(name) => value.get(&**name),
+            FieldStep::Field(name) => value.get(&**name),
             _ => value.get(step.position(value)?),
         })
     }
@@ -96,9 +96,10 @@ impl FieldPath {
 
         let mut parent = object;
         for (at, step) in parents.iter().enumerate() {
-            let can_create = || parents[at..].iter().all(|step| matches!(step, Step::Field(_)));
+            let can_create =
+                || parents[at..].iter().all(|step| matches!(step, FieldStep::Field(_)));
             parent = match (step, step.position(parent)) {
-                (Step::Field(name), _) => {
+                (FieldStep::Field(name), _) => {
                     let is_missing = parent.get(&**name).is_none_or(Value::is_null);
                     if !(parent.is_object() || parent.is_null()) || is_missing && !can_create() {
                         return false;
@@ -113,7 +114,7 @@ impl FieldPath {
     }
 }
 
-impl Step {
+impl FieldStep {
     /// Returns the index of this item in `list`.
     fn position(&self, list: &Value) -> Option<usize> {
         list.as_array()?.iter().position(|item| match self {
@@ -144,13 +145,15 @@ impl Step {
     }
 }
 
-fn occurs(steps: &[Step], value: &Value) -> bool {
+fn occurs(steps: &[FieldStep], value: &Value) -> bool {
     match (steps.first(), value) {
         (None, _) => true,
-        (Some(Step::Field(_)), Value::Object(fields)) => fields.iter().any(|(name, value)| {
+        (Some(FieldStep::Field(_)), Value::Object(fields)) => fields.iter().any(|(name, value)| {
             steps_spelling(name, steps).is_some_and(|used| occurs(&steps[used..], value))
         }),
-        (Some(Step::Field(_)), Value::Array(items)) => items.iter().any(|item| occurs(steps, item)),
+        (Some(FieldStep::Field(_)), Value::Array(items)) => {
+            items.iter().any(|item| occurs(steps, item))
+        }
         (Some(step), _) => step.position(value).is_some_and(|at| occurs(&steps[1..], &value[at])),
     }
 }
@@ -161,9 +164,9 @@ pub(super) fn text_of(value: &Value) -> Cow<'_, str> {
 }
 
 /// Returns how many of the first steps, joined by dots, are `name`.
-fn steps_spelling(mut name: &str, steps: &[Step]) -> Option<usize> {
+fn steps_spelling(mut name: &str, steps: &[FieldStep]) -> Option<usize> {
     for (at, step) in steps.iter().enumerate() {
-        let Step::Field(part) = step else { break };
+        let FieldStep::Field(part) = step else { break };
         match name.strip_prefix(&**part)? {
             "" => return Some(at + 1),
             rest => name = rest.strip_prefix('.')?,
@@ -176,13 +179,13 @@ impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, step) in self.0.iter().enumerate() {
             match step {
-                Step::Field(name) => match quote(name, AFTER_NAME) {
+                FieldStep::Field(name) => match quote(name, AFTER_NAME) {
                     Cow::Owned(quoted) => write!(f, "[{quoted}]")?,
                     Cow::Borrowed(_) if at == 0 => f.write_str(name)?,
                     Cow::Borrowed(_) => write!(f, ".{name}")?,
                 },
-                Step::Value(value) => write!(f, "[={}]", quote(value, AFTER_KEY))?,
-                Step::Keys(keys) => {
+                FieldStep::Value(value) => write!(f, "[={}]", quote(value, AFTER_KEY))?,
+                FieldStep::Keys(keys) => {
                     let pair = |(name, value): &(String, String)| {
                         format!("{}={}", quote(name, AFTER_KEY), quote(value, AFTER_KEY))
                     };
@@ -224,20 +227,20 @@ impl FromStr for FieldPath {
     }
 }
 
-fn read_step(rest: &mut &str) -> Option<Step> {
+fn read_step(rest: &mut &str) -> Option<FieldStep> {
     if skip(rest, ".") {
-        return Some(Step::Field(read_word(rest, AFTER_NAME)?.into()));
+        return Some(FieldStep::Field(read_word(rest, AFTER_NAME)?.into()));
     }
     if skip(rest, "[=") {
         let value = read_word(rest, AFTER_KEY)?;
-        return skip(rest, "]").then(|| Step::Value(value.into()));
+        return skip(rest, "]").then(|| FieldStep::Value(value.into()));
     }
 
     *rest = rest.strip_prefix('[')?;
     let is_quoted = rest.starts_with('"');
     let mut name = read_word(rest, AFTER_KEY)?;
     if is_quoted && skip(rest, "]") {
-        return Some(Step::Field(name.into()));
+        return Some(FieldStep::Field(name.into()));
     }
     let mut keys = Vec::new();
     loop {
@@ -245,7 +248,7 @@ fn read_step(rest: &mut &str) -> Option<Step> {
         keys.push((name, read_word(rest, AFTER_KEY)?));
         if skip(rest, "]") {
             keys.sort();
-            return Some(Step::Keys(keys.into()));
+            return Some(FieldStep::Keys(keys.into()));
         }
         *rest = rest.strip_prefix(',')?;
         name = read_word(rest, AFTER_KEY)?;

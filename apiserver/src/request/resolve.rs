@@ -61,7 +61,7 @@ pub fn response_format(
             .subresource(&target.subresource)
             .is_some_and(|subresource| subresource.kind == kind.kind);
     let supported = SupportedFormats {
-        converted: kind.stored() && returns_object,
+        converted: (kind.stored() || kind.has("list")) && returns_object,
         protobuf: !kind.custom(),
         watch: verb == "watch",
     };

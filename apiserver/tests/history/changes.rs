@@ -42,6 +42,9 @@ async fn the_lists_need_the_rights_of_a_namespace() {
             assert_eq!(reply.code, code, "{user} {prefix} {plural}: {}", reply.body);
         }
     }
+    let table = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
+    let minutes = ask(&api, "GET", &format!("{IN_A}/timelines"), &[table], "").await.json();
+    assert_eq!(minutes["columnDefinitions"][2]["name"], "Clients");
     for query in ["fieldSelector=a=b", "fieldSelector=by!=a", "fieldSelector=field=[", "continue=x"]
     {
         assert_eq!(
@@ -55,7 +58,11 @@ async fn the_lists_need_the_rights_of_a_namespace() {
 #[tokio::test]
 async fn only_objects_that_the_user_may_read_today_appear() {
     let api = with_roles().await;
-    let rule = |verb: &str, group: &str, resource: &str, names: &[&str]| json!({"verbs": [verb], "apiGroups": [group], "resources": [resource], "resourceNames": names});
+    let rule = |verb: &str, group: &str, resource: &str, names: &[&str]| {
+        json!({
+            "verbs": [verb], "apiGroups": [group], "resources": [resource], "resourceNames": names,
+        })
+    };
     let rules = [
         rule("*", "history.rutter.dev", "*", &[]),
         rule("get", "", "configmaps", &["public"]),

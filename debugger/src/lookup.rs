@@ -1,0 +1,44 @@
+//! Finds the last version of an object, and the name that a user may have meant.
+use crate::limits::SIMILAR_CHARS_MAX;
+use crate::past::Past;
+use api::status::Status;
+use model::object::Object;
+use model::object::key::Key;
+use std::sync::Arc;
+use store::history::query::{ChangeQuery, Scope};
+
+/// Returns the present object, or else its last version, if the caller may read it.
+///
+/// # Errors
+/// 503 if the log cannot be read.
+pub fn last_version(past: Past<'_>, key: &Key) -> Result<Option<Arc<Object>>, Status> {
+    let last = match past.present.get_key(key) {
+        Some(present) => Some(present.clone()),
+        None => {
+            let newest = past.changes(&ChangeQuery::newest(Scope::object(key), 1))?;
+            newest.first().map(|change| change.event.object.clone())
+        }
+    };
+    Ok(last.filter(|object| past.access.may_read(object)))
+}
+
+/// Returns the first of the names that are most like `wanted`. A name that begins with it, as that
+/// of a pod begins with its Deployment's, counts as one edit.
+pub(crate) fn nearest<'n>(wanted: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
+    names.min_by_key(|name| if name.starts_with(wanted) { 1 } else { edit_distance(wanted, name) })
+}
+
+/// Levenshtein's distance.
+fn edit_distance(left: &str, right: &str) -> usize {
+    let mut row: Vec<usize> = (0..=right.len().min(SIMILAR_CHARS_MAX)).collect();
+    for letter in left.bytes().take(SIMILAR_CHARS_MAX) {
+        let mut diagonal = row[0];
+        row[0] += 1;
+        for (at, other) in right.bytes().take(SIMILAR_CHARS_MAX).enumerate() {
+            let replaced = diagonal + usize::from(letter != other);
+            diagonal = row[at + 1];
+            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
+        }
+    }
+    row[row.len() - 1]
+}
