@@ -61,7 +61,7 @@ fn the_page_about_changes_is_true() {
     let mut follow = shell(&cluster, "timeout 60 kubectl rutter log -A cm/web --limit 1 --follow");
     let mut follow = follow.stdout(Stdio::piped()).spawn().expect("a shell runs");
     let lines = BufReader::new(follow.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
-    let mut lines = lines.filter(|line| line.contains("configmap/web"));
+    let mut lines = lines.filter(|line| line.contains("default"));
     assert!(lines.next().expect("the last change").ends_with("tier: added front"));
     for (value, shown) in [("\\u001b[2J", "fast -> \"\\u001b[2J\""), ("good", " -> good")] {
         let patch = format!(r#"{{"data": {{"MODE": "{value}"}}}}"#);

@@ -67,7 +67,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     let omitted = listed.items.get(limit).map(|change| change.origin.revision.to_string());
     listed.items.truncate(limit);
 
-    let mut table = Table { flags, output, has_header: false };
+    let mut table = Table { flags, output, widest: Vec::new() };
     table.print(&listed.items);
     match omitted.or(listed.next) {
         _ if output == Output::Json => {}
@@ -113,7 +113,8 @@ impl Log {
 struct Table<'a> {
     flags: &'a Log,
     output: Output,
-    has_header: bool,
+    /// The longest cell of each column so far, so that later rows are aligned.
+    widest: Vec<String>,
 }
 
 impl Table<'_> {
@@ -123,11 +124,10 @@ impl Table<'_> {
             let lines = changes.iter().rev().map(|change| format!("{}\n", json!(change)));
             return output::write(self.output, &lines.collect::<String>());
         }
-        let mut rows = Vec::new();
-        if !self.has_header && !changes.is_empty() {
+        let mut rows = vec![self.widest.clone()];
+        if self.widest.is_empty() && !changes.is_empty() {
             let header = ["REVISION", "TIME", "NAMESPACE", "OBJECT", "WHO", "WITH", "CHANGED"];
             rows.push(self.row(header.map(String::from)));
-            self.has_header = true;
         }
         for Change { origin, difference, .. } in changes.iter().rev() {
             rows.push(self.row([
@@ -140,7 +140,13 @@ impl Table<'_> {
                 difference.summary.clone(),
             ]));
         }
-        output::write(self.output, &output::columns(&rows));
+        let table = output::columns(&rows);
+        output::write(self.output, table.split_once('\n').unwrap_or_default().1);
+
+        let longest = |at: usize| {
+            rows.iter().filter_map(|row| row.get(at)).max_by_key(|cell: &&String| cell.len())
+        };
+        self.widest = (0..).map_while(longest).cloned().collect();
     }
 
     /// Leaves out the namespace and the object if all rows have the same.

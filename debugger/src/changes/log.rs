@@ -141,6 +141,7 @@ impl Change {
         }
         let began = |change: &RecordedChange| {
             change.event.object.uid == object.uid
+                && past.access.may_read(&change.event.object)
                 && versions(change).action() == Action::Terminating
         };
         let query = ChangeQuery::newest(Scope::object(&object.key), 1);

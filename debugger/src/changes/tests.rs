@@ -6,6 +6,7 @@ use crate::testing::{TestCluster, objects};
 use crate::{moment, operation, reference};
 use model::object::key::Key;
 use model::revision::Revision;
+use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -253,5 +254,22 @@ fn an_operation_ends_at_a_pause_and_has_one_user_and_program() {
     for revision in want {
         let changes = operation::around(cluster.past(), revision).expect("an operation");
         assert_eq!(changes.iter().map(|one| one.event.revision).collect::<Vec<_>>(), want);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn the_lines_of_a_blame_are_the_object_in_yaml(
+        data in prop::collection::btree_map("[a0.-]{1,3}", "[a0 :#\n-]{0,8}", 1..6),
+    ) {
+        let mut cluster = TestCluster::new(0);
+        cluster.apply("carol", "kubectl", objects::namespace("shop"));
+        cluster.apply("bob", "helm", config_map("any", &json!(data)));
+        let page = blame::list(cluster.past(), &request("object=cm/any")).expect("a list");
+        let text: String = page.items[0].lines.iter().map(|line| line.text.clone() + "\n").collect();
+        let printed = api::codec::yaml::parse(text.as_bytes()).expect("YAML").value;
+        prop_assert_eq!(&printed["data"], &json!(data), "{}", text);
     }
 }
