@@ -5,6 +5,8 @@ mod changes;
 mod explanation;
 mod forecast;
 mod kind;
+mod restore;
+mod transaction;
 
 use crate::kind::Kind;
 use crate::kinds::custom::from_crd;
@@ -24,6 +26,8 @@ const KINDS: &[HistoryKind] = &[
     changes::VERSION,
     explanation::KIND,
     forecast::KIND,
+    restore::KIND,
+    transaction::KIND,
 ];
 
 /// Returns the kinds of the group. They are defined like custom kinds, because they have no

@@ -11,6 +11,7 @@ mod last_applied;
 mod list_order;
 pub mod managed_fields;
 mod merge;
+pub mod revert;
 pub mod schema_path;
 mod unowned;
 pub mod versions;

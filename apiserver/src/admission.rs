@@ -99,6 +99,7 @@ impl<'a> AdmissionChain<'a> {
         dry_run: bool,
         old: Option<&'a Value>,
     ) -> Self {
+        let dry_run = dry_run || request.draft.as_ref().is_some_and(|draft| draft.is_dry_run);
         Self { request, view, operation, dry_run, old, plugins: ORDER, loaded: OnceLock::new() }
     }
 
@@ -310,8 +311,8 @@ impl<'a> AdmissionChain<'a> {
     fn with_request<T>(&self, name: &str, step: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
         let request = self.request;
         let authorize = |attributes: &AuthorizationAttributes<'_>| {
-            authorization::authorize_at(&request.state, self.view, &request.user, attributes)
-                .is_ok()
+            let view = request.view_of_rights(self.view);
+            authorization::authorize_at(&request.state, &view, &request.user, attributes).is_ok()
         };
         step(&AdmissionRequest {
             operation: self.operation,

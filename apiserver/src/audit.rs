@@ -96,6 +96,11 @@ pub(crate) fn record_response(
     response
 }
 
+/// Emits ResponseComplete for one object of a transaction, as if it had been a request.
+pub(crate) fn record_part(state: &ServerState, context: &RequestContext, code: u16) {
+    emit(state, context, Stage::ResponseComplete, code, None);
+}
+
 /// Emits the Panic event.
 pub(crate) fn record_panic(state: &ServerState, context: &RequestContext) {
     emit(state, context, Stage::Panic, 500, None);
@@ -128,7 +133,9 @@ fn emit(
     }
     // The bodies of a request about Secrets have their values, and the file is not encrypted.
     let is_secret = context.target.as_ref().is_some_and(|target| {
-        target.group.is_empty() && crate::encryption::applies_to(&target.resource)
+        let may_contain_secrets = target.group == api::history::GROUP && context.verb == "create";
+        may_contain_secrets
+            || target.group.is_empty() && crate::encryption::applies_to(&target.resource)
     });
     let level = if is_secret { Level::Metadata } else { level };
     let annotations = context.admission.annotations();

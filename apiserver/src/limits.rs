@@ -238,3 +238,8 @@ pub const KEY_WAIT_MAX: Duration = Duration::from_secs(5);
 pub const KEY_POLL: Duration = Duration::from_millis(20);
 /// Decrypted Secrets that stay in memory although no request uses them.
 pub const OPENED_SECRETS_KEPT: usize = 16;
+
+/// How often a transaction is planned and staged again after one of its objects has changed.
+pub const TRANSACTION_ATTEMPTS: usize = 16;
+/// The bytes of the objects that a transaction reads and writes.
+pub const TRANSACTION_BYTES_MAX: usize = 48 << 20;

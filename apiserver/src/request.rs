@@ -1,6 +1,7 @@
 //! The parsed request: its path, options, kind and user, and the metadata of its object.
 pub(crate) mod admission_record;
 pub(crate) mod context;
+pub(crate) mod draft;
 pub mod info;
 pub(crate) mod metadata;
 pub mod options;

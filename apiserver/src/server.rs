@@ -273,7 +273,7 @@ async fn serve_resource(
         let mut request =
             timeout::within(limit, pin!(filter(state, context, request, target, body))).await?;
         if context.verb != "watch" {
-            request.seat = Seat::default();
+            request.seat = Arc::default();
         }
         return dispatch(request, context.verb).await;
     }
@@ -346,13 +346,14 @@ async fn filter(
         http,
         user,
         holder,
-        seat,
+        seat: Arc::new(seat),
         target,
         kind,
         query,
         format,
         past,
         origin,
+        draft: None,
     })
 }
 

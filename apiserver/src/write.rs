@@ -27,7 +27,6 @@ use crate::limits::{DRAW_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::request::metadata;
 use crate::request::options::{DeleteOptions, WriteOptions, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
-use crate::state::consistency;
 use api::status::Status;
 use api::{kinds, unimplemented};
 use commit::{UpdateAttempt, Written};
@@ -125,7 +124,7 @@ async fn create_object(
 
 /// A view in which the namespace of the new `object` is active.
 async fn view_for_create(request: &ResourceRequest, object: &Value) -> Result<Arc<View>, Status> {
-    let view = consistency::for_write(&request.state).await?;
+    let view = request.view_for_write().await?;
     namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))
         .await?;
     Ok(view)
@@ -244,7 +243,7 @@ async fn before_update(
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
     }
-    if kind.conversion.is_some() && !options.applies {
+    if kind.conversion.is_some() && !options.applies && request.draft.is_none() {
         Box::pin(managed_fields::update_other_versions(request, old, new, options)).await;
     }
     (strategy.update_unmanaged_fields)(old, new);
@@ -379,12 +378,12 @@ async fn read_current(
 ) -> Result<(Arc<View>, Arc<Object>), Status> {
     let key = request.key(&request.target.name);
     if attempt == 1 {
-        let view = consistency::for_write(&request.state).await?;
+        let view = request.view_for_write().await?;
         if let Some(current) = view.get_key(&key).cloned() {
             return Ok((view, current));
         }
     }
-    let view = consistency::newest(&request.state).await?;
+    let view = request.newest_view().await?;
     let current = view.get_key(&key).cloned().ok_or_else(|| request.not_found())?;
     Ok((view, current))
 }

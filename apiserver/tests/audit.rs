@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
 #[derive(Default)]
-struct RecordingSink(Mutex<Vec<Value>>);
+pub(crate) struct RecordingSink(pub(crate) Mutex<Vec<Value>>);
 
 impl Sink for RecordingSink {
     fn take(&self, line: Bytes) -> bool {
@@ -24,7 +24,7 @@ impl Sink for RecordingSink {
 
 impl RecordingSink {
     /// The events since the last call, as `stage level verb name code`.
-    fn summaries(&self) -> Vec<String> {
+    pub(crate) fn summaries(&self) -> Vec<String> {
         let events = std::mem::take(&mut *self.0.lock().expect("unpoisoned"));
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let line = |event: &Value| {
@@ -50,7 +50,7 @@ impl RecordingSink {
     }
 }
 
-async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
+pub(crate) async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
     let recorded = Arc::new(RecordingSink::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
     let audit = AuditConfig {

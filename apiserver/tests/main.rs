@@ -37,6 +37,7 @@ mod subresources;
 #[path = "../../tools/fuzz/src/targets/mod.rs"]
 mod targets;
 mod tokens;
+mod transactions;
 mod validation_rules;
 mod watches;
 mod webhooks;

@@ -24,6 +24,7 @@ pub(crate) mod secrets;
 pub(crate) mod simulate;
 pub(crate) mod status;
 pub(crate) mod token;
+pub(crate) mod transaction;
 pub(crate) mod up;
 pub(crate) mod verify;
 pub(crate) mod why;

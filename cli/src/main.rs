@@ -13,6 +13,7 @@ mod flags;
 mod kubeconfig;
 mod listing;
 mod local_time;
+mod manifests;
 mod operator;
 mod output;
 mod stopped;
@@ -77,6 +78,12 @@ enum Command {
     Verify(commands::verify::Verify),
     /// Says what a drain, a lost node or a scaling would do, and changes nothing.
     Forecast(commands::forecast::ForecastFlags),
+    /// Applies the objects of files as one change: all of them, or none.
+    Apply(commands::transaction::Apply),
+    /// Takes back a change, a field, or a whole operation such as a Helm upgrade.
+    Undo(commands::transaction::Undo),
+    /// Brings back a deleted object or namespace: `rutter restore namespace/shop`.
+    Restore(commands::transaction::Restore),
     /// Runs a client such as kubectl or k9s against a past state:
     /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
@@ -237,6 +244,9 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Why(why) => why::run(why, cli.output).await,
         Command::Verify(verify) => commands::verify::run(verify, cli.output),
         Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,
+        Command::Apply(apply) => commands::transaction::apply(apply, cli.output).await,
+        Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
+        Command::Restore(restore) => commands::transaction::restore(restore, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
         Command::Completion { shell } => {

@@ -39,6 +39,18 @@ pub(crate) fn print(output: Output, value: &Value, text: impl Fn(&Value) -> Stri
     }
 }
 
+/// Asks a question, and fails unless the answer on standard input is yes.
+pub(crate) fn confirm(question: &str) -> Result<(), Failure> {
+    write(Output::Text, &format!("{question} [y/N] "));
+    let mut answer = String::new();
+    // An answer that cannot be read is no.
+    let _ = std::io::stdin().read_line(&mut answer);
+    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(Failure::new("nothing was changed", "answer y, or add --yes"))
+}
+
 /// Writes to standard output, with all control characters escaped except line feed and tab. On a
 /// closed pipe (`rutter log | head`) the process exits silently; on any other error it exits with a
 /// failure.

@@ -17,7 +17,7 @@ fn helm_binary(minor: u32) -> PathBuf {
     path
 }
 
-fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
+pub(crate) fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
     let output = Command::new("timeout")
         .arg("120")
         .arg(helm_binary(minor))

@@ -44,6 +44,7 @@ mod runtime_classes;
 mod secrets;
 mod space;
 mod tokens;
+mod undo;
 mod upgrade;
 mod volumes;
 mod why;

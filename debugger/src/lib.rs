@@ -14,5 +14,6 @@ pub mod reconciler;
 pub mod reference;
 pub mod scan;
 pub mod testing;
+pub mod undo;
 pub mod verify;
 pub mod why;

@@ -119,3 +119,26 @@ pub const FORECAST_WORKLOADS_MAX: usize = 500;
 pub const FORECAST_WARNINGS_MAX: usize = 20;
 /// The nodes or servers that one of its sentences names.
 pub const FORECAST_NAMES_MAX: usize = 6;
+
+/// The objects that one transaction applies or takes back.
+pub const TRANSACTION_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX;
+/// The changed fields of one object that its answer lists.
+pub const TRANSACTION_FIELDS_SHOWN_MAX: usize = 100;
+/// The remarks of its answer.
+pub const TRANSACTION_REMARKS_MAX: usize = 500;
+/// The conflicts of its answer.
+pub const CONFLICTS_MAX: usize = 100;
+/// The changes that are searched for a user's last one, or for the author of a conflict.
+pub const LATER_CHANGES_MAX: usize = 1_000;
+/// The bytes that one undo reads to find the authors of its conflicts.
+pub const CONFLICT_BYTES_MAX: usize = 128 << 20;
+/// The fields that one undo merges into objects that were changed since.
+pub const MERGED_FIELDS_MAX: usize = 4_096;
+/// The objects that come back in one command. It also has their addresses, volumes and quotas.
+pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
+/// Their bytes, without the last one. Encryption makes Secrets larger.
+pub const RESTORED_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
+/// The objects that a restore in parts may bring back altogether.
+pub const REVIVAL_OBJECTS_MAX: usize = 200_000;
+/// The length of a chain of owners up to which owners come back before their dependents.
+pub const OWNER_DEPTH_MAX: usize = 8;

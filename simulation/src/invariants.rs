@@ -50,6 +50,8 @@ mod secrets_encrypted;
 mod state_machine_safety;
 mod stateful_set_identity;
 mod stateful_set_order;
+mod transaction_atomic;
+pub(crate) mod undo_exact;
 mod unique_identity;
 mod volume_binding;
 mod volume_data;
@@ -252,6 +254,8 @@ pub const ALL: &[Invariant] = &[
         secrets_encrypted,
         "in format 2 no password is logged, each one reads back, and no Secret has a forgotten key"
     ),
+    invariant!(transaction_atomic, "a transaction writes all of its objects, or none"),
+    invariant!(undo_exact, "an undo, also of an undo, brings back exactly the earlier data"),
     invariant!(dry_run, "a dry run stores nothing"),
     invariant!(
         preemption,

@@ -27,6 +27,8 @@ mod rollouts;
 pub(crate) mod secrets;
 mod stateful_sets;
 pub(crate) mod timers;
+pub(crate) mod transactions;
+mod undo;
 mod verbs;
 mod volumes;
 pub(crate) mod webhooks;
@@ -40,7 +42,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 28] = [
+pub const ALL: [&Workload; 30] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -69,6 +71,8 @@ pub const ALL: [&Workload; 28] = [
     &secrets::WORKLOAD,
     &hogs::WORKLOAD,
     &forecasts::WORKLOAD,
+    &transactions::WORKLOAD,
+    &undo::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

@@ -8,7 +8,7 @@ use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refu
 use model::injected_bugs::{Bug, injected};
 use model::object::{Body, Object, Uid};
 use model::record::{self, RecordError};
-use model::revision::Millis;
+use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -81,10 +81,25 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
 /// unchanged if a condition fails.
 #[must_use]
 pub fn preview(view: &View, writes: Vec<Write>) -> View {
+    preview_above(view, Revision(0), writes).unwrap_or_else(|_| view.clone())
+}
+
+/// As `preview`, with revisions above `floor`.
+///
+/// # Errors
+/// The index of the write that is refused, and the reason.
+pub fn preview_above(
+    view: &View,
+    floor: Revision,
+    writes: Vec<Write>,
+) -> Result<View, (u32, Refusal)> {
     let mut state = State { view: view.clone(), ..State::default() };
     let command = Command { writes, ..Command::default() };
-    apply(&mut state, view.index + 1, &Entry::new(view.time, 0, vec![command]));
-    state.view
+    let entry = Entry { floor, ..Entry::new(view.time, 0, vec![command]) };
+    match apply(&mut state, view.index + 1, &entry).outcomes.pop() {
+        Some(Outcome::Refused { write, refusal }) => Err((write, refusal)),
+        _ => Ok(state.view),
+    }
 }
 
 /// Returns the stored outcome of command `id`, without its objects.

@@ -41,6 +41,17 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
 }
 
+/// Splits a stream into its documents, which may be empty.
+pub fn documents(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let is_mark = |at: &usize| text[at + 3..].chars().next().is_none_or(char::is_whitespace);
+        let next = text.match_indices("\n---").map(|(at, _)| at + 1).find(is_mark);
+        let document;
+        (document, text) = text.split_at(next.unwrap_or(text.len()));
+        (!document.is_empty()).then_some(document)
+    })
+}
+
 /// Returns the first document of a stream. Go's decoder also ignores the others.
 fn first_document(text: &str) -> &str {
     let mark = |line: &str, mark: &str| {

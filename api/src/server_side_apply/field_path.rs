@@ -116,7 +116,7 @@ impl FieldPath {
 
 impl FieldStep {
     /// Returns the index of this item in `list`.
-    fn position(&self, list: &Value) -> Option<usize> {
+    pub(super) fn position(&self, list: &Value) -> Option<usize> {
         list.as_array()?.iter().position(|item| match self {
             Self::Field(_) => false,
             Self::Value(wanted) => *text_of(item) == **wanted,

@@ -277,6 +277,20 @@ impl<'o> ManagedFields<'o> {
         self.merge_oldest_updaters();
     }
 
+    /// Gives the changed fields to the managers that own them in `earlier`.
+    pub(crate) fn revert(&mut self, earlier: &ManagedFields<'_>, difference: &Difference) {
+        let changed = difference.set();
+        let touched = changed.union(&difference.removed);
+        for owner in self.owners.iter_mut().filter(|owner| owner.set.intersects(&touched)) {
+            owner.set = owner.set.difference(&touched);
+            owner.entry = None;
+        }
+        for owner in earlier.owners.iter().filter(|owner| owner.set.intersects(&changed)) {
+            let kept = self.get(&owner.manager).cloned().unwrap_or_default();
+            self.put(&owner.manager, kept.union(&owner.set.intersection(&changed)));
+        }
+    }
+
     fn remove_from_others(&mut self, own: &Manager, removed: &FieldSet) {
         for owner in self
             .owners

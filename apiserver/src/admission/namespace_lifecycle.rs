@@ -1,7 +1,6 @@
 //! The admission plug-in NamespaceLifecycle: rejects new objects in a missing or terminating
 //! namespace, and protects the system namespaces.
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::{Cause, Status};
 use serde_json::Value;
@@ -41,9 +40,7 @@ pub async fn check_namespace_active(
     }
     let found = match view.get("namespaces", "", namespace) {
         Some(found) => Some(found.clone()),
-        None => {
-            consistency::newest(&request.state).await?.get("namespaces", "", namespace).cloned()
-        }
+        None => request.newest_view().await?.get("namespaces", "", namespace).cloned(),
     };
     let found = found.ok_or_else(|| Status::not_found("", "namespaces", namespace))?;
     if found.facet.deleting.is_none() {

@@ -4,7 +4,6 @@ use crate::encoding::negotiation::ResponseFormat;
 use crate::encryption::{self, MissingKey};
 use crate::extension::conversion;
 use crate::filters::holder::Holder;
-use crate::filters::seat::Seat;
 use crate::http::request::Request;
 use crate::limits::REQUEST_MAX;
 use crate::request::context::RequestOrigin;
@@ -210,12 +209,13 @@ fn request(
         user: user.clone(),
         // A tenant's workloads use the tenant's share of each webhook.
         holder: Holder::Namespace(key.namespace.clone()),
-        seat: Seat::default(),
+        seat: Arc::default(),
         target: Arc::new(target),
         kind,
         query: Default::default(),
         format: ResponseFormat::Json,
         past: None,
         origin: RequestOrigin { audit_id, from: None, rule, impersonator: None, admission },
+        draft: None,
     })
 }

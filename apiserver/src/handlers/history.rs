@@ -3,6 +3,7 @@ mod changes;
 mod explanations;
 mod forecasts;
 pub mod reading;
+mod transactions;
 
 use crate::http::request::Response;
 use crate::request::resource::{ResourceRequest, not_allowed};
@@ -20,6 +21,8 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
         }
         "explanations" => explanations::create(request).await,
         "forecasts" => Box::pin(forecasts::create(request)).await,
+        "restores" => Box::pin(transactions::create_restore(request)).await,
+        "transactions" => Box::pin(transactions::create_transaction(request)).await,
         _ => Err(not_allowed()),
     }
 }

@@ -36,13 +36,14 @@ pub struct RequestOrigin {
 impl RequestOrigin {
     /// Returns the note of the request's commands.
     #[must_use]
-    pub fn note(&self) -> Box<str> {
+    pub fn note(&self, transaction: Option<&str>) -> Box<str> {
         let note = RequestNote {
             admission: self.admission.changes(),
             audit: Some(self.audit_id.to_string()),
             by: self.impersonator.as_deref().map(Into::into),
             from: self.from.map(|from| from.to_string()),
             rule: self.rule.to_string(),
+            transaction: transaction.map(Into::into),
         };
         Note::Request(note).encode().into()
     }

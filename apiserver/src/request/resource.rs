@@ -4,15 +4,17 @@ use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::http::request::Request;
 use crate::request::context::RequestOrigin;
+use crate::request::draft::Draft;
 use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
-use crate::state::ServerState;
+use crate::state::{ServerState, consistency};
 use api::kind::Kind;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::status::Status;
 use api::user::UserInfo;
 use model::object::key::Key;
 use rt::turns::Pace;
+use std::borrow::Cow;
 use std::sync::Arc;
 use store::view::View;
 
@@ -22,7 +24,7 @@ pub struct ResourceRequest {
     pub user: UserInfo,
     /// The client whose share of the limits the request uses.
     pub holder: Holder,
-    pub(crate) seat: Seat,
+    pub(crate) seat: Arc<Seat>,
     pub target: Arc<RequestInfo>,
     pub kind: Arc<Kind>,
     pub query: Parameters,
@@ -32,6 +34,8 @@ pub struct ResourceRequest {
     pub past: Option<Arc<View>>,
     /// Recorded in the log with each write.
     pub origin: RequestOrigin,
+    /// Set if the request is a part of a transaction. It then reads and writes only the draft.
+    pub(crate) draft: Option<Arc<Draft>>,
 }
 
 impl ResourceRequest {
@@ -39,6 +43,31 @@ impl ResourceRequest {
     #[must_use]
     pub fn key(&self, name: &str) -> Key {
         Key::new(&self.kind.resource, &self.target.namespace, name)
+    }
+
+    /// As `consistency::for_write`, or the view of the draft.
+    pub(crate) async fn view_for_write(&self) -> Result<Arc<View>, Status> {
+        match &self.draft {
+            Some(draft) => Ok(draft.view()),
+            None => consistency::for_write(&self.state).await,
+        }
+    }
+
+    /// As `consistency::newest`, or the view of the draft.
+    pub(crate) async fn newest_view(&self) -> Result<Arc<View>, Status> {
+        match &self.draft {
+            Some(draft) => Ok(draft.view()),
+            None => consistency::newest(&self.state).await,
+        }
+    }
+
+    /// The view that gives the user's rights during a write on `view`. The roles of a draft give
+    /// none, because all requests share one index of roles.
+    pub(crate) fn view_of_rights<'a>(&self, view: &'a View) -> Cow<'a, View> {
+        match self.draft {
+            Some(_) => Cow::Owned(View::clone(&self.state.member().view())),
+            None => Cow::Borrowed(view),
+        }
     }
 
     /// Divides long work for this request into turns.

@@ -7,7 +7,6 @@ use crate::http::request::Response;
 use crate::limits::{DRAW_ATTEMPTS, QUOTA_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::request::metadata;
 use crate::request::resource::{MODIFIED, ResourceRequest};
-use crate::state::consistency;
 use crate::write::quota;
 use crate::write::submit::submit;
 use api::kinds;
@@ -94,14 +93,14 @@ async fn try_create(
         let charges = match quota::charges(request, &view, None, value) {
             Err(_) if !linearizable => {
                 // This view may be stale: check the quota again on a linearizable read.
-                (view, linearizable) = (consistency::newest(&request.state).await?, true);
+                (view, linearizable) = (request.newest_view().await?, true);
                 continue;
             }
             Err(_)
                 if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? =>
             {
                 quota_conflicts += 1;
-                view = consistency::newest(&request.state).await?;
+                view = request.newest_view().await?;
                 continue;
             }
             charges => charges?,
@@ -137,7 +136,7 @@ async fn try_create(
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
                 quota_conflicts += 1;
-                (view, linearizable) = (consistency::newest(&request.state).await?, true);
+                (view, linearizable) = (request.newest_view().await?, true);
             }
             None => return Err(quota::contended()),
         }

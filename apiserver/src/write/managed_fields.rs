@@ -50,13 +50,17 @@ pub async fn apply(
     Ok(merged)
 }
 
-/// Records in `new` the fields that a write other than apply has set.
+/// Records in `new` the fields that a write other than apply has set. An object that a transaction
+/// takes from the past keeps the managers that it comes with.
 pub fn update(
     request: &ResourceRequest,
     old: Option<&Value>,
     new: &mut Value,
     options: &WriteOptions,
 ) {
+    if request.draft.is_some() {
+        return;
+    }
     // The creator does not own the status if that is a subresource.
     let unowned = old.is_none() && request.kind.subresource("status").is_some();
     let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));

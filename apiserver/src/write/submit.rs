@@ -2,6 +2,7 @@
 //! outcome is unknown.
 use super::secrets;
 use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
+use crate::request::draft::Draft;
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
@@ -10,6 +11,7 @@ use consensus::SubmitError;
 use model::command::{Change, Command, CommandId, Outcome, Refusal, Write};
 use model::object::Object;
 use model::revision::Revision;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The write whose condition failed, by its index in the command. The command changed nothing.
@@ -17,6 +19,13 @@ use std::sync::Arc;
 pub struct RefusedWrite {
     pub write: usize,
     pub refusal: Refusal,
+}
+
+/// The result of a command that was applied.
+struct Done {
+    revisions: RangeInclusive<Revision>,
+    /// Empty if the first reply was lost.
+    objects: Vec<Arc<Object>>,
 }
 
 /// Submits `writes` as one command. Returns the resulting objects, or the write whose condition
@@ -29,10 +38,29 @@ pub async fn submit(
     read: Revision,
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
+    if let Some(draft) = &request.draft {
+        return Ok(draft.stage(writes).map_err(|(write, refusal)| RefusedWrite { write, refusal }));
+    }
     if crate::encryption::applies_to(&request.kind.resource) {
         return Box::pin(submit_secrets(request, read, writes)).await;
     }
     submit_unchanged(request, read, writes).await
+}
+
+/// Submits the writes of a draft as one command, whose note names it `transaction`. Returns its
+/// revisions, or `None` if an object has changed since the draft began.
+///
+/// # Errors
+/// As `submit`.
+pub async fn submit_draft(
+    request: &ResourceRequest,
+    draft: &Draft,
+    transaction: &str,
+) -> Result<Option<RangeInclusive<Revision>>, Status> {
+    let writes = secrets::seal_all(&request.state, &draft.writes()).await?;
+    let note = request.origin.note(Some(transaction));
+    let command = Command { note, ..command(request, draft.base.revision(), writes) };
+    Ok(await_outcome(&request.state, command).await?.ok().map(|done| done.revisions))
 }
 
 /// Seals the Secrets, again if the key changes meanwhile, and opens the results.
@@ -57,17 +85,20 @@ async fn submit_unchanged(
     read: Revision,
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
-    let command = Command {
+    submit_command(&request.state, command(request, read, writes)).await
+}
+
+fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Command {
+    Command {
         id: CommandId(rt::unique()),
         actor: request.user.name.clone(),
         agent: request.agent().into(),
         cause: Revision(0),
         read,
         read_index: 0,
-        note: request.origin.note(),
+        note: request.origin.note(None),
         writes,
-    };
-    submit_command(&request.state, command).await
+    }
 }
 
 /// As `submit`, for the API server's own writes.
@@ -102,9 +133,21 @@ async fn submit_command(
         .iter()
         .map(|write| (write.key.clone(), write.change == Change::Delete))
         .collect();
+    match await_outcome(state, command).await? {
+        Ok(Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
+        Ok(Done { revisions, .. }) => reread(state, *revisions.end(), &keys).await.map(Ok),
+        Err(refused) => Ok(Err(refused)),
+    }
+}
+
+async fn await_outcome(
+    state: &ServerState,
+    command: Command,
+) -> Result<Result<Done, RefusedWrite>, Status> {
     match state.member().submit(command).await {
-        Ok(Outcome::Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
-        Ok(Outcome::Done { last, .. }) => reread(state, last, &keys).await.map(Ok),
+        Ok(Outcome::Done { first, last, objects }) => {
+            Ok(Ok(Done { revisions: first..=last, objects }))
+        }
         Ok(Outcome::Refused { write, refusal: Refusal::Malformed(reason) }) => {
             tracing::error!(
                 error = %reason, write,

@@ -224,12 +224,5 @@ fn confirm(output: Output) -> Result<(), Failure> {
         let failure = Failure::new("--output json cannot ask", "add --yes or --dry-run");
         return Err(failure.with_code(EXIT_USAGE));
     }
-    output::write(output, "Go on? [y/N] ");
-    let mut answer = String::new();
-    // An answer that cannot be read is no.
-    let _ = std::io::stdin().read_line(&mut answer);
-    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-        return Ok(());
-    }
-    Err(Failure::new("nothing was changed", "answer y, or add --yes"))
+    output::confirm("Go on?")
 }

@@ -46,6 +46,9 @@ pub struct RequestNote {
     pub from: Option<String>,
     /// The rule that allowed the request.
     pub rule: String,
+    /// Set if the command is a transaction: `apply`, `restore`, `undo 47810` or `completion`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<String>,
 }
 
 impl Note {

@@ -34,7 +34,11 @@ pub fn main(target: Option<&str>) -> i32 {
             }
         };
     }
-    let port: u16 = std::env::var("PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(8080);
+    let text = env_var("PORT").unwrap_or_else(|| "8080".into());
+    let Ok(port) = text.parse::<u16>() else {
+        eprintln!("PORT is {text:?}, which is not a port; set it to a number");
+        return 1;
+    };
     let listener = match listen(port) {
         Ok(listener) => listener,
         Err(error) => {

@@ -19,6 +19,10 @@ pub const REMOVAL_DEPTH_MAX: usize = 32;
 /// A volume counts as full if its file system has less than this many bytes, and less than 1 %,
 /// free.
 pub const VOLUME_FREE_BYTES_MIN: u64 = 16 << 20;
+/// Deleted volumes are kept only while this share of their disk's space and inodes is free.
+pub const DELETED_VOLUMES_FREE_PERCENT: u64 = 10;
+/// This much free space is enough on a large disk.
+pub const DELETED_VOLUMES_FREE_BYTES: u64 = 10 << 30;
 /// Bytes of one line in a log file before it is written as a partial line (CRI: 16 KiB).
 pub const LOG_LINE_MAX: usize = 16 * 1024;
 /// A log file is rotated beyond this size; one older file is kept (kubelet: 10 MiB).

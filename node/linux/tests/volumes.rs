@@ -1,13 +1,15 @@
 //! Tests the driver of local volumes: the contract, `fsGroup`, container mounts, and what it
 //! refuses to delete.
 use crate::volume_contract::{self, Storage, directory_volumes, pod};
+use api::kinds::core::persistent_volume::{DELETED_DATA_KEPT, RESTORED};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::volume::Volumes as _;
-use node::volume::driver::VolumeDriver;
+use node::volume::driver::{Purge, VolumeDriver};
 use node_linux::volume::Directory;
 use node_linux::volume::local::LocalDriver;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
@@ -88,6 +90,38 @@ async fn provisioned_local_and_host_path_volumes_pass_the_contract() {
     for index in 0..3 {
         let disk = Disk::new();
         volume_contract::check(&disk, &directory_volumes(disk.dir.path())[index]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_volume_comes_back_until_it_is_purged() {
+    let disk = Disk::new();
+    let (driver, [[volume, _], ..]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    let mut restored = volume.clone();
+    restored["metadata"]["annotations"][RESTORED] = "n1".into();
+    let delete = async || {
+        driver.unpublish("p").await.expect("it is unpublished");
+        driver.reclaim(&volume).await.expect("it is deleted");
+    };
+    let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
+    let wanted = BTreeSet::from([volume["metadata"]["name"].as_str().expect("a name").to_owned()]);
+    let (unwanted, tomorrow) = (BTreeSet::new(), rt::wall() + 2 * DELETED_DATA_KEPT);
+
+    for purge in [Purge::Due(tomorrow), Purge::Shortage] {
+        disk.write(&path, "data");
+        delete().await;
+        assert!(!driver.purge_oldest(Purge::Due(rt::wall()), &unwanted), "it has not expired");
+        assert!(!driver.purge_oldest(purge, &wanted), "it is restored");
+        driver.publish(&restored, &pod("p"), false).await.expect("it comes back");
+        assert_eq!(disk.has(&path, "data"), Some(true));
+
+        delete().await;
+        assert!(driver.purge_oldest(purge, &unwanted));
+        let kept = fs::read_dir(path.with_file_name(".deleted")).expect("the directory exists");
+        assert_eq!(kept.count(), 0);
+        let error = driver.publish(&restored, &pod("p"), false).await.expect_err("it is gone");
+        assert!(error.to_string().contains("no longer has its data"), "{error}");
+        driver.publish(&volume, &pod("p"), false).await.expect("a new volume starts empty");
     }
 }
 

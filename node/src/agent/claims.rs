@@ -3,7 +3,7 @@
 use super::object_cache::{ObjectCache, ObjectKey};
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::pod::spec::{Pod, Volume};
-use api::kinds::core::persistent_volume::reclaim_node;
+use api::kinds::core::persistent_volume::{reclaim_node, restored_node};
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use api::typed::meta_v1::OwnerReference;
 use api::volume_binding::local_path;
@@ -73,6 +73,12 @@ pub(crate) fn resolve(
     } else {
         Ok(volume.json().clone())
     }
+}
+
+/// Returns the names of the restored volumes, whose deleted data must stay until a pod uses it.
+pub(crate) fn restored_volumes(cache: &ObjectCache) -> BTreeSet<String> {
+    let restored = cache.list(VOLUMES).filter(|volume| restored_node(volume).is_some());
+    restored.map(|volume| PersistentVolume::new(volume).metadata().name().to_owned()).collect()
 }
 
 /// The state of the released volumes that this node must delete or recycle.

@@ -19,6 +19,7 @@ use crate::pod::eviction::{
 use crate::pod::resources::requested;
 use crate::pod::spec::Pod;
 use crate::pod::storage::format_bytes;
+use crate::volume::driver::Purge;
 use model::backoff::doubling;
 use model::revision::Millis;
 use std::collections::BTreeMap;
@@ -165,7 +166,8 @@ impl EvictionManager {
         }
     }
 
-    /// Removes unused images if a disk is low, and measures the pods if that was not enough.
+    /// Removes unused images and deleted volumes if a disk is low, and measures the pods if that
+    /// was not enough.
     fn search(&self, shortage: Shortage, pods: &PodManager, context: &NodeContext, now: Millis) {
         let signal = shortage.signal;
         let is_disk = signal.pressure() == Pressure::Disk;
@@ -176,6 +178,7 @@ impl EvictionManager {
             Some((state.pod.clone().ok()?, claims.map(|request| request.volume).collect()))
         });
         let measured: Vec<MeasuredPod> = measured.collect();
+        let restored = super::claims::restored_volumes(&context.cache);
 
         let (interfaces, meter) = (context.interfaces.clone(), self.meter.clone());
         context.tasks.spawn("eviction search", async move {
@@ -184,6 +187,13 @@ impl EvictionManager {
                 Some(images) if has_images => images.run(&*interfaces.runtime, &*meter).await,
                 _ => CollectedImages::default(),
             };
+            for driver in interfaces.drivers.iter().filter(|one| one.keeps_deleted_data()) {
+                while is_disk
+                    && !signal.is_of_images()
+                    && shortage.confirm(&meter.measure()).is_some()
+                    && driver.purge_oldest(Purge::Shortage, &restored)
+                {}
+            }
             let search = async {
                 shortage.confirm(&meter.measure())?;
                 let usage = consumption::measure(signal, &measured, &interfaces, &*meter).await;

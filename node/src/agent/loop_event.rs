@@ -39,7 +39,7 @@ pub(crate) enum LoopEvent {
     VolumesChecked(String, Upkeep),
     /// All CSI drivers that have registered.
     CsiDrivers(Vec<CsiNodeDriver>),
-    VolumeReclaimed(Value, Result<(), DriverError>),
+    Reclaim(ReclaimEvent),
     DiskMeasured(String, DiskUsage),
     /// An action recorded a Kubernetes Event.
     PodEvent(String, Event),
@@ -51,6 +51,12 @@ pub(crate) enum LoopEvent {
     /// The pods that have a sandbox or volumes here and were unknown when the search began.
     OrphansListed(Result<BTreeSet<String>, RuntimeError>),
     OrphanRemoved(String, Result<(), RemoveError>),
+}
+
+/// The end of a call that removes the data of volumes.
+pub(crate) enum ReclaimEvent {
+    Reclaimed(Value, Result<(), DriverError>),
+    Purged,
 }
 
 /// Runs the calls for which the loop must not wait.

@@ -33,7 +33,7 @@ use crate::runtime::{RuntimeError, SandboxView};
 use crate::state_file::StateFile;
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
-use api::typed::core_v1::{Node, PersistentVolume, Pod};
+use api::typed::core_v1::{Node, Pod};
 use link::message::{FromNode, IssuedToken, ToNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -226,9 +226,7 @@ impl SyncLoop {
             LoopEvent::DiskMeasured(uid, usage) => self.with_pod(&uid, |state, context| {
                 volume_manager::finish_measurement(state, &usage, context);
             }),
-            LoopEvent::VolumeReclaimed(volume, result) => {
-                self.volumes.finish_reclaim(PersistentVolume::new(&volume), result, &self.context);
-            }
+            LoopEvent::Reclaim(event) => self.volumes.handle(event, &self.context),
             LoopEvent::PodEvent(uid, event) => {
                 self.with_pod(&uid, |state, context| {
                     context.outbox.record_pod_event(state, &event)

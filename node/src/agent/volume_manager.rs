@@ -5,7 +5,7 @@ use super::claims::{self, Reclaims};
 use super::clock;
 use super::context::NodeContext;
 use super::events::Event;
-use super::loop_event::LoopEvent;
+use super::loop_event::{LoopEvent, ReclaimEvent};
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
@@ -16,7 +16,7 @@ use crate::pod::action_key::ActionKey;
 use crate::pod::eviction::{DataRemoval, EVICTED, Eviction, EvictionCause};
 use crate::pod::spec::{Pod, Volume};
 use crate::pod::storage::{self, DiskUsage};
-use crate::volume::driver;
+use crate::volume::driver::{self, Purge};
 use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
 use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Secret};
@@ -31,6 +31,8 @@ pub(super) struct VolumeManager {
     reclaims: Reclaims,
     /// The time of the next measurements and checks.
     check_at: Millis,
+    /// The data of deleted volumes is being removed.
+    is_purging: bool,
 }
 
 impl VolumeManager {
@@ -48,6 +50,7 @@ impl VolumeManager {
 
         measure_disk_usage(pods, context);
         self.reclaim(pods, context);
+        self.purge(context);
         for state in pods.iter_mut().filter(|state| has_unfinished_call(state)) {
             count_unfinished(state, context);
         }
@@ -72,13 +75,38 @@ impl VolumeManager {
                 let reclaim =
                     async { driver::find(&interfaces.drivers, &volume)?.reclaim(&volume).await };
                 let result = reclaim.await;
-                LoopEvent::VolumeReclaimed(volume, result)
+                LoopEvent::Reclaim(ReclaimEvent::Reclaimed(volume, result))
             });
         }
     }
 
+    /// Starts to remove the data of deleted volumes that is due. An outdated cache could lack a
+    /// volume that was restored.
+    fn purge(&mut self, context: &NodeContext) {
+        let drivers = context.interfaces.drivers.iter().filter(|one| one.keeps_deleted_data());
+        let drivers: Vec<_> = drivers.cloned().collect();
+        if self.is_purging || !self.reclaims.current || drivers.is_empty() {
+            return;
+        }
+        self.is_purging = true;
+        let restored = claims::restored_volumes(&context.cache);
+        context.tasks.spawn("volume purge", async move {
+            while drivers.iter().any(|one| one.purge_oldest(Purge::Due(rt::wall()), &restored)) {}
+            LoopEvent::Reclaim(ReclaimEvent::Purged)
+        });
+    }
+
+    pub(super) fn handle(&mut self, event: ReclaimEvent, context: &NodeContext) {
+        match event {
+            ReclaimEvent::Reclaimed(volume, result) => {
+                self.finish_reclaim(PersistentVolume::new(&volume), result, context);
+            }
+            ReclaimEvent::Purged => self.is_purging = false,
+        }
+    }
+
     /// Reports the result of a reclaim to the leader.
-    pub(super) fn finish_reclaim(
+    fn finish_reclaim(
         &mut self,
         volume: PersistentVolume<'_>,
         result: Result<(), DriverError>,

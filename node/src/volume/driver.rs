@@ -6,8 +6,10 @@ use crate::pod::storage::FileUsage;
 use api::kinds::core::persistent_volume::source_name;
 use api::typed::core_v1::PersistentVolume;
 use futures::future::BoxFuture;
+use model::revision::Millis;
 use serde_json::Value;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -47,6 +49,25 @@ pub trait VolumeDriver: Send + Sync {
     /// volume is published. The agent never calls it for a volume that an external provisioner
     /// deletes.
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()>;
+    /// Whether `reclaim` keeps a deleted volume's data for a while, so that `publish` finds it
+    /// again if the volume is restored. It must not block.
+    fn keeps_deleted_data(&self) -> bool {
+        false
+    }
+    /// Removes the kept data of the volume that was deleted first, if `purge` asks for that and it
+    /// is not one of the `restored`. Returns whether it has removed any. The call blocks.
+    fn purge_oldest(&self, _purge: Purge, _restored: &BTreeSet<String>) -> bool {
+        false
+    }
+}
+
+/// Why the data of a deleted volume is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purge {
+    /// It has expired at this time, or its disk is nearly full.
+    Due(Millis),
+    /// The agent's own disk is short.
+    Shortage,
 }
 
 /// Returns the first driver that supports the volume.

@@ -68,8 +68,8 @@ pub fn parse_path(path: &str) -> PathTarget {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     let (group, rest) = match parts.as_slice() {
         ["api", _, rest @ ..] => ("", rest),
-        // Metrics are not in the log.
-        ["apis", api::usage::GROUP, ..] => return PathTarget::Other,
+        // Metrics and the debugger's answers are not in the log.
+        ["apis", api::usage::GROUP | api::history::GROUP, ..] => return PathTarget::Other,
         ["apis", group, _, rest @ ..] => (*group, rest),
         _ => return PathTarget::Other,
     };

@@ -107,8 +107,24 @@ pub(crate) fn count(
     ]);
     counts.extend(super::scheduling::count(&evidence.commands));
     counts.extend(count_ended_pods(evidence));
+    counts.extend(count_transactions(evidence));
     counts.extend(count_log(&evidence.members));
     counts
+}
+
+fn count_transactions(evidence: &Evidence) -> [(&'static str, u64); 3] {
+    use crate::invariants::undo_exact::{transaction, undos};
+    let named = |name: &str| {
+        let names = evidence.commands.iter().filter_map(transaction);
+        names.filter(|own| own == name).count() as u64
+    };
+    let undone = undos(evidence).into_iter().filter_map(|(_, undone)| transaction(undone));
+    let undos_undone = undone.filter(|name| name.starts_with("undo")).count() as u64;
+    [
+        ("transactions applied", named("apply")),
+        ("undos undone", undos_undone),
+        ("restores", named("restore")),
+    ]
 }
 
 fn count_ended_pods(evidence: &Evidence) -> [(&'static str, u64); 2] {

@@ -19,7 +19,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 45] = [
+pub const COUNTERS: [&str; 48] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -65,6 +65,9 @@ pub const COUNTERS: [&str; 45] = [
     "pods evicted by nodes",
     "pods stopped by shutdowns",
     "agents given --join",
+    "transactions applied",
+    "undos undone",
+    "restores",
 ];
 
 impl Expectation {

@@ -50,6 +50,7 @@ file_cases! { two_seeds_pass:
     shared_disk,
     shutdown,
     stateful_sets,
+    transactions,
     verbs,
     volumes,
     webhooks,

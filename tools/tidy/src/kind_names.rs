@@ -227,6 +227,15 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("debugger/src/why/rules/routing.rs", "Ingress", EXPLAINS),
     ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
     ("debugger/src/why/suspects.rs", "Namespace Node", EXPLAINS),
+    ("debugger/src/undo/kinds.rs",
+        "ClusterRoleBinding ConfigMap CustomResourceDefinition Deployment EndpointSlice Endpoints \
+        IPAddress Job Namespace PersistentVolumeClaim Pod ResourceQuota RoleBinding Secret Service \
+        ServiceAccount",
+        "the order of a transaction, and what a restore leaves out, are one policy"),
+    ("debugger/src/undo/plan.rs", "Secret", "a digest must not depend on a Secret's values"),
+    ("debugger/src/undo/reversal.rs", "PersistentVolumeClaim", "warns that data may be deleted"),
+    ("debugger/src/undo/revival.rs", "PersistentVolumeClaim", "a claim gets its volume again"),
+    ("debugger/src/undo/volumes.rs", "PersistentVolume", "recognises a volume that it has written"),
     ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
         "lists the resources of each feature"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),

@@ -16,6 +16,7 @@ use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::key::Key;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "persistentvolumes",
@@ -27,7 +28,7 @@ pub const STRATEGY: Strategy = Strategy {
         SelectableField::computed(CLAIM_FIELD, claim_cell),
         // The store indexes this path, so a node's session finds its volumes as it finds its pods.
         SelectableField::computed("spec.nodeName", |volume| {
-            reclaim_node(volume).unwrap_or_default().into()
+            reclaim_node(volume).or(restored_node(volume)).unwrap_or_default().into()
         }),
     ],
     columns: COLUMNS,
@@ -50,6 +51,11 @@ pub const CLAIM_FIELD: &str = "spec.claimRef";
 pub const RECLAIM_NODE: &str = "rutter.dev/reclaim-node";
 /// The `status.reason` of a volume whose node has removed the data.
 pub const RECLAIMED: &str = "Reclaimed";
+/// The annotation of a volume that came back with its claim. Its value names the node that may
+/// still have the deleted directory, and is empty for a volume of another provisioner.
+pub const RESTORED: &str = "rutter.dev/restored-on";
+/// How long a node keeps the directory of a deleted volume, unless its disk is short.
+pub const DELETED_DATA_KEPT: Duration = Duration::from_hours(24);
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
@@ -99,6 +105,12 @@ pub fn reclaim_node(volume: &Value) -> Option<&str> {
         && !text(&spec["claimRef"], "uid").is_empty()
         && status["reason"] != RECLAIMED;
     volume["metadata"]["annotations"][RECLAIM_NODE].as_str().filter(|_| due)
+}
+
+/// Returns the node that must keep the deleted directory of a restored volume.
+#[must_use]
+pub fn restored_node(volume: &Value) -> Option<&str> {
+    volume["metadata"]["annotations"][RESTORED].as_str().filter(|node| !node.is_empty())
 }
 
 /// Returns the name of the volume's source, such as `hostPath` or `csi`.

@@ -122,8 +122,11 @@ impl DynamicAdmission<'_> {
         work: impl Fn(&Attributes, EvaluationContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let (state, kinds) = (self.request.state.clone(), self.kinds.clone());
+        // As in `ResourceRequest::view_of_rights`.
+        let rights = self.request.draft.as_ref().map(|_| state.member().view());
         let run = move |view: &View, attributes: &Attributes, effort: &Effort| {
             let authorize = &|user: &UserInfo, action: &AuthorizationAttributes<'_>| {
+                let view = rights.as_deref().unwrap_or(view);
                 authorization::authorize_at(&state, view, user, action).map(|why| why.to_string())
             };
             let reader = OpeningReader::new(view, &state.config.keys);

@@ -99,7 +99,8 @@ fn allowed(
     view: &View,
     attributes: &AuthorizationAttributes<'_>,
 ) -> bool {
-    authorization::authorize_at(&request.state, view, &request.user, attributes).is_ok()
+    let view = request.view_of_rights(view);
+    authorization::authorize_at(&request.state, &view, &request.user, attributes).is_ok()
 }
 
 /// Checks that the user may `bind` the role or has all its permissions.
@@ -136,8 +137,9 @@ fn check_rules_held(
     new: &Value,
     rules: &[Rule],
 ) -> Result<(), Status> {
+    let view = request.view_of_rights(view);
     let granted =
-        request.state.rbac.effective_rules(view, &request.user, &request.target.namespace);
+        request.state.rbac.effective_rules(&view, &request.user, &request.target.namespace);
     let missing = missing(&granted.rules, rules);
     if missing.is_empty() {
         return Ok(());

@@ -3,22 +3,25 @@
 //!
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
+mod deleted;
+
 use super::layout::{KUBELET_DIR, path_component};
 use super::{empty_dir, fs_group, host_path, mount};
 use crate::limits::VOLUME_FREE_BYTES_MIN;
 use crate::tree::{self, ignore_missing};
-use api::kinds::core::persistent_volume::source_name;
+use api::kinds::core::persistent_volume::{restored_node, source_name};
 use api::typed::ReclaimPolicy;
 use api::typed::core_v1::PersistentVolume;
+use deleted::DeletedVolumes;
 use node::volume::{DriverError, ReclaimRefusal, VolumeError};
 
 use api::volume_binding::local_path;
 use node::pod::spec::{HostPath, Pod};
 use node::pod::storage::FileUsage;
-use node::volume::driver::{DriverFuture, VolumeDriver};
+use node::volume::driver::{DriverFuture, Purge, VolumeDriver};
 use node::volume::plugin::Users;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -59,6 +62,7 @@ const SYSTEM_DIRS: [&str; 8] =
 pub struct LocalDriver {
     agent_dir: PathBuf,
     root: PathBuf,
+    deleted: DeletedVolumes,
     /// By volume name. A volume is never published while it is being reclaimed.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -68,7 +72,9 @@ impl LocalDriver {
     /// point or a symlink.
     #[must_use]
     pub fn new(agent_dir: &Path) -> Self {
-        Self { agent_dir: agent_dir.to_owned(), root: agent_dir.join(DIR), locks: Mutex::default() }
+        let root = agent_dir.join(DIR);
+        let deleted = DeletedVolumes::new(&root, agent_dir);
+        Self { agent_dir: agent_dir.to_owned(), root, deleted, locks: Mutex::default() }
     }
 
     fn lock(&self, name: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
@@ -111,7 +117,11 @@ impl LocalDriver {
     ) -> io::Result<()> {
         let marks = self.agent_dir.join(PROVISIONED);
         if local_path::node_of(volume.json()).is_some() && !marks.join(name).try_exists()? {
-            empty_dir::directory(path, None)?;
+            if restored_node(volume.json()).is_none() {
+                empty_dir::directory(path, None)?;
+            } else if !path.try_exists()? {
+                self.deleted.bring_back(name, path)?;
+            }
             // A program that syncs its files expects them to survive a power loss.
             File::open(&self.root)?.sync_all()?;
             fs::create_dir_all(&marks)?;
@@ -172,10 +182,14 @@ impl LocalDriver {
         {
             return Ok(Err(ReclaimRefusal::NestedMount));
         }
-        tree::empty(&real)?;
         if delete {
             ignore_missing(fs::remove_file(mark))?;
-            fs::remove_dir(&real)?;
+            if let Err(error) = self.deleted.keep(name, &real, rt::wall()) {
+                tracing::warn!(volume = name, %error, "keeping the data failed; removing it");
+                tree::remove(&real)?;
+            }
+        } else {
+            tree::empty(&real)?;
         }
         // After a power loss, the next claim must not find the old files.
         File::open(if delete { &self.root } else { &real })?.sync_all().map(Ok)
@@ -280,6 +294,17 @@ impl VolumeDriver for LocalDriver {
             let removed = self.remove_data(volume, name, &path);
             let removed = removed.map_err(|error| VolumeError::disk(&path, error))?;
             removed.map_err(|reason| DriverError::NotReclaimed { path, reason })
+        })
+    }
+
+    fn keeps_deleted_data(&self) -> bool {
+        true
+    }
+
+    fn purge_oldest(&self, purge: Purge, restored: &BTreeSet<String>) -> bool {
+        self.deleted.purge_oldest(purge, restored).unwrap_or_else(|error| {
+            tracing::warn!(%error, "removing the data of a deleted volume failed; will retry");
+            false
         })
     }
 }

@@ -7,6 +7,7 @@ use crate::cluster_network::ClusterNetwork;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
 use crate::status::{Cause, Status};
+use crate::unstructured::unset;
 use crate::validation::invalid::invalid;
 use core::net::Ipv4Addr;
 use model::injected_bugs::{Bug, injected};
@@ -80,6 +81,34 @@ pub(super) fn allocated(service: &Value) -> BTreeMap<Key, String> {
         keys.insert(port_key(node_port, "TCP"), "spec.healthCheckNodePort".to_owned());
     }
     keys
+}
+
+/// Removes the address and the node ports that other Services have, so that new ones are drawn.
+/// Returns words such as `address 10.96.0.7` for each.
+pub fn remove_taken(cluster: &dyn ObjectReader, service: &mut Value) -> Vec<String> {
+    let is_taken = |key: &Key| cluster.get(&key.resource, "", &key.name).is_some();
+    let mut taken = Vec::new();
+    let spec = &mut service["spec"];
+    let address = spec["clusterIP"].as_str().unwrap_or_default().to_owned();
+    if is_taken(&Key::new(ADDRESSES, "", &address)) {
+        unset(spec, &["clusterIP"]);
+        unset(spec, &["clusterIPs"]);
+        taken.push(format!("address {address}"));
+    }
+
+    let mut remove_port = |parent: &mut Value, field: &str| {
+        if let Some(port) = parent[field].as_u64()
+            && is_taken(&port_key(port, protocol(parent)))
+        {
+            unset(parent, &[field]);
+            taken.push(format!("node port {port}"));
+        }
+    };
+    remove_port(spec, "healthCheckNodePort");
+    for port in list_mut(spec, "ports") {
+        remove_port(port, "nodePort");
+    }
+    taken
 }
 
 /// The IPAddress or NodePort object that records an allocation.

@@ -1,0 +1,23 @@
+//! Restore: brings back an object, or a namespace with its content, as one command.
+use super::kind::HistoryKind;
+use super::transaction::{field, with_spec};
+use serde_json::{Value, json};
+
+pub(super) const KIND: HistoryKind =
+    HistoryKind { kind: "Restore", plural: "restores", verbs: &["create"], schema, columns: &[] };
+
+fn schema() -> Value {
+    let spec = json!({
+        "object": field("string", "KIND/NAME, such as namespace/shop."),
+        "at": field(
+            "string",
+            "A revision, a time, an age like -15m, or a mark. Existing objects then get their \
+             earlier fields too. Default: just before the last deletion.",
+        ),
+        "inParts": field("boolean", "Bring back only as many missing objects as one change holds."),
+    });
+    with_spec(
+        "Brings back an object, or a namespace with its content. It is written like a Transaction.",
+        spec,
+    )
+}

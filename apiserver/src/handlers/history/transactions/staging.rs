@@ -1,0 +1,389 @@
+//! Passes each object of a transaction through the usual write path, as a request of its own whose
+//! writes go to a draft.
+use crate::audit;
+use crate::authorization::{attributes, authorize};
+use crate::encoding::negotiation::ResponseFormat;
+use crate::extension::conversion;
+use crate::handlers::history::reading::with_past;
+use crate::http::request::{JSON, Request, Response};
+use crate::limits::TRANSACTION_BYTES_MAX;
+use crate::request::context::{RequestContext, RequestOrigin};
+use crate::request::draft::Draft;
+use crate::request::info::RequestInfo;
+use crate::request::options::Parameters;
+use crate::request::resolve;
+use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::write::{self, submit};
+use api::kind::Kind;
+use api::status::{Cause, Status};
+use api::typed::AnyObject;
+use api::user::UserInfo;
+use debugger::describe::short_name;
+use debugger::undo::messages::{Topic, TransactionStatus};
+use debugger::undo::plan::{Step, too_large};
+use debugger::undo::{conflicts_of_apply, needs_token};
+use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT, WARNING};
+use hyper::{HeaderMap, Method};
+use model::object::key::Key;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::view::View;
+
+const APPLY_PATCH: HeaderValue = HeaderValue::from_static("application/apply-patch+yaml");
+
+#[derive(Clone, Copy)]
+pub(super) struct Options<'a> {
+    pub is_dry_run: bool,
+    /// The field manager of applied objects.
+    pub manager: &'a str,
+    pub force: bool,
+    pub rights: Rights,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rights {
+    /// The caller needs the right to each write.
+    Checked,
+    /// They follow from writes that were checked.
+    Implied,
+}
+
+pub(super) struct Staging<'a> {
+    request: &'a ResourceRequest,
+    options: Options<'a>,
+    draft: Arc<Draft>,
+    keys: BTreeSet<Key>,
+    /// The size of the objects that were read and written.
+    bytes: usize,
+    /// The audit record and the status code of each part.
+    audited: Vec<(RequestContext, u16)>,
+}
+
+/// One object of the transaction.
+struct Part {
+    kind: Arc<Kind>,
+    key: Key,
+    verb: &'static str,
+    /// Null for a deletion.
+    body: Value,
+    /// It is written as the cluster, and the caller learns nothing about it.
+    is_volume: bool,
+}
+
+impl<'a> Staging<'a> {
+    pub(super) fn new(request: &'a ResourceRequest, base: Arc<View>, options: Options<'a>) -> Self {
+        let draft = Arc::new(Draft::new(base, options.is_dry_run));
+        Self { request, options, draft, keys: BTreeSet::new(), bytes: 0, audited: Vec::new() }
+    }
+
+    /// Adds the changes, the warnings and the conflicts of server-side apply to `status`.
+    pub(super) async fn stage_all(
+        &mut self,
+        steps: Vec<Step>,
+        status: &mut TransactionStatus,
+    ) -> Result<(), Status> {
+        let mut pace = self.request.pace();
+        let mut conflicts = Vec::new();
+        for step in steps {
+            pace.step().await;
+            let part = self.part(step)?;
+            let name = short_name(&self.request.state.kinds(&self.draft.view()), &part.key);
+            if !self.keys.insert(part.key.clone()) {
+                return Err(Status::bad_request(format!("{name} is listed twice; remove one")));
+            }
+            let key = part.key.clone();
+            match Box::pin(self.stage(part, &name, status)).await {
+                Err(error) if is_apply_conflict(&error) => {
+                    conflicts.push((key, name, error.causes.clone()));
+                }
+                Err(mut error) => {
+                    let reason = error.message.replace("; ", ": ");
+                    error.message = format!(
+                        "nothing was written, because {name} is refused: {reason}; correct that, \
+                         and try again"
+                    );
+                    return Err(error);
+                }
+                Ok(()) => {}
+            }
+            if self.bytes > TRANSACTION_BYTES_MAX {
+                return Err(too_large("write them in several parts"));
+            }
+        }
+        self.describe_conflicts(conflicts, status).await
+    }
+
+    /// Writes the draft, and sets `status.revisions`. Returns `false` if an object has changed
+    /// since the draft began.
+    pub(super) async fn submit(
+        &self,
+        note: &str,
+        status: &mut TransactionStatus,
+    ) -> Result<bool, Status> {
+        if self.keys.is_empty() {
+            return Ok(true);
+        }
+        let submitted = submit::submit_draft(self.request, &self.draft, note).await;
+        // After an error, the command may still be applied.
+        if !matches!(submitted, Ok(None)) {
+            self.audit_with(submitted.as_ref().err().map(|error| error.code));
+        }
+        let Some(revisions) = submitted? else { return Ok(false) };
+        status.revisions =
+            (!revisions.is_empty()).then(|| [revisions.start().0, revisions.end().0]);
+        Ok(true)
+    }
+
+    /// Emits an audit event for each object.
+    pub(super) fn audit(&self) {
+        self.audit_with(None);
+    }
+
+    pub(super) fn secrets_without_token(&self) -> Vec<Key> {
+        let view = self.draft.view();
+        let is_new = |key: &&Key| self.draft.base.get_key(key).is_none();
+        let created = self.keys.iter().filter(is_new).filter_map(|key| view.get_key(key));
+        created.filter(|object| needs_token(object)).map(|object| object.key.clone()).collect()
+    }
+
+    fn audit_with(&self, error_code: Option<u16>) {
+        for (context, code) in &self.audited {
+            audit::record_part(&self.request.state, context, error_code.unwrap_or(*code));
+        }
+    }
+
+    fn part(&self, step: Step) -> Result<Part, Status> {
+        let view = self.draft.view();
+        let kinds = self.request.state.kinds(&view);
+        let is_volume = matches!(step, Step::PutVolume(..));
+        let (key, verb, body) = match step {
+            Step::Apply(body) => (None, "patch", body),
+            Step::Delete(key) => (Some(key), "delete", Value::Null),
+            Step::Put(key, body) | Step::PutVolume(key, body) => {
+                let verb = if view.get_key(&key).is_some() { "update" } else { "create" };
+                (Some(key), verb, body)
+            }
+        };
+
+        let object = AnyObject::new(&body);
+        let kind = kinds.by_api_version(object.api_version(), object.kind());
+        // An object of the past may be in a version that is no longer served.
+        let kind = kind.or_else(|| kinds.by_resource(&key.as_ref()?.resource));
+        let kind = kind.filter(|kind| kind.stored()).cloned().ok_or_else(|| {
+            Status::bad_request(format!(
+                "nothing was written, because the cluster stores no kind {:?} of {:?}; add its \
+                 CustomResourceDefinition, or restore that first",
+                object.kind(),
+                object.api_version()
+            ))
+        })?;
+        let namespace = match object.metadata().namespace() {
+            _ if !kind.namespaced => "",
+            "" => &self.request.target.namespace,
+            namespace => namespace,
+        };
+        let key =
+            key.unwrap_or_else(|| Key::new(&kind.resource, namespace, object.metadata().name()));
+        if key.name.is_empty() {
+            let message = format!("a {} has no name; set its metadata.name", kind.kind);
+            return Err(Status::bad_request(message));
+        }
+        Ok(Part { kind, key, verb, body, is_volume })
+    }
+
+    async fn stage(
+        &mut self,
+        mut part: Part,
+        name: &str,
+        status: &mut TransactionStatus,
+    ) -> Result<(), Status> {
+        let state = &self.request.state;
+        let mut request = self.request_for(&part)?;
+        let mut context = self.audit_context(&request, part.verb);
+        if self.options.rights == Rights::Checked && !part.is_volume {
+            let attributes = attributes::of(&request.target, part.verb, &[]);
+            let rule = authorize(state, &request.user, &attributes).await;
+            let denied = |error: &Status| audit::record_part(state, &context, error.code);
+            context.rule = Some(rule.inspect_err(denied)?);
+        }
+
+        // Admission may quote what the caller may not see.
+        let is_withheld = part.is_volume
+            || part.verb != "patch" && crate::encryption::applies_to(&part.key.resource);
+        let written = write_part(&mut request, part.verb, part.body.take()).await;
+        context.body = request.http.body.clone();
+        let denied = |error: &Status| audit::record_part(state, &context, error.code);
+        let written = written.inspect_err(denied);
+        let response =
+            written.map_err(|error| if is_withheld { withheld(&error) } else { error })?;
+        if state.config.audit.is_some() {
+            self.audited.push((context, response.code.as_u16()));
+        }
+        if part.is_volume {
+            return Ok(());
+        }
+
+        let warnings = warnings(&response).chain(request.origin.admission.take_warnings());
+        for warning in warnings.filter(|_| !is_withheld) {
+            status.remark(Topic::Note, format!("{name}: {warning}"));
+        }
+        let view = self.draft.view();
+        // A Secret whose key is lost can still be deleted.
+        let open = |view: &View| {
+            let stored = view.get_key(&part.key)?;
+            Some(state.config.keys.open(stored).unwrap_or_else(|_| stored.clone()))
+        };
+        let versions = [open(&self.draft.base), open(&view)];
+        self.bytes += versions.iter().flatten().map(|object| object.bytes.len()).sum::<usize>();
+        status.record(&state.kinds(&view), &part.key, versions.each_ref().map(Option::as_deref));
+        Ok(())
+    }
+
+    /// The request that a client would send for `part`, without its body.
+    fn request_for(&self, part: &Part) -> Result<ResourceRequest, Status> {
+        let (outer, Part { kind, key, verb, .. }) = (self.request, part);
+        let target = RequestInfo {
+            group: kind.group.to_string(),
+            version: kind.version.to_string(),
+            resource: kind.plural.to_string(),
+            namespace: key.namespace.to_string(),
+            name: if *verb == "create" { String::new() } else { key.name.to_string() },
+            ..RequestInfo::default()
+        };
+        resolve::check_path(kind, &target, verb)?;
+        if !kind.has(verb) {
+            return Err(not_allowed());
+        }
+
+        let Options { manager, force, is_dry_run, .. } = self.options;
+        let (method, media_type, query) = match *verb {
+            "patch" => (
+                Method::PATCH,
+                APPLY_PATCH,
+                format!("fieldManager={}&force={force}", escape(manager)),
+            ),
+            "delete" => (Method::DELETE, JSON, "propagationPolicy=Background".into()),
+            "update" => (Method::PUT, JSON, "fieldValidation=Ignore".into()),
+            _ => (Method::POST, JSON, "fieldValidation=Ignore".into()),
+        };
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, media_type)]);
+        headers.extend(outer.http.headers.get(USER_AGENT).map(|agent| (USER_AGENT, agent.clone())));
+        // Only the audit log reads the URI. The writes of a dry run are staged like any others.
+        let dry_run = if is_dry_run { "&dryRun=All" } else { "" };
+        let uri = format!("{}?{query}{dry_run}", path(&target)).parse();
+        let uri = uri.map_err(|_| Status::bad_request("its name is too long"))?;
+        let (body, user, from) = (Default::default(), None, outer.http.from);
+
+        Ok(ResourceRequest {
+            state: outer.state.clone(),
+            http: Request { method, uri, headers, body, user, from },
+            user: if part.is_volume { UserInfo::cluster() } else { outer.user.clone() },
+            holder: outer.holder.clone(),
+            seat: outer.seat.clone(),
+            target: Arc::new(target),
+            kind: kind.clone(),
+            query: Parameters::parse(Some(&query))?,
+            format: ResponseFormat::Json,
+            past: None,
+            origin: RequestOrigin { admission: Default::default(), ..outer.origin.clone() },
+            draft: Some(self.draft.clone()),
+        })
+    }
+
+    fn audit_context(&self, request: &ResourceRequest, verb: &'static str) -> RequestContext {
+        let (origin, user) = (&request.origin, self.request.user.clone());
+        let (user, impersonated) = match &origin.impersonator {
+            Some(impersonator) => (UserInfo::new(impersonator, &[]), Some(user)),
+            None => (user, None),
+        };
+        RequestContext {
+            audit_id: origin.audit_id.clone(),
+            user: Some(user),
+            impersonated,
+            verb,
+            target: Some(request.target.clone()),
+            rule: (self.options.rights == Rights::Implied).then(|| origin.rule.clone()),
+            admission: origin.admission.clone(),
+            ..RequestContext::new(&request.http)
+        }
+    }
+
+    /// Names the authors if the caller may read the history, and otherwise the field managers.
+    async fn describe_conflicts(
+        &self,
+        conflicts: Vec<(Key, String, Vec<Cause>)>,
+        status: &mut TransactionStatus,
+    ) -> Result<(), Status> {
+        if conflicts.is_empty() {
+            return Ok(());
+        }
+        let copy = conflicts.clone();
+        let described = with_past(self.request, move |past| conflicts_of_apply(Some(past), &copy));
+        status.conflicts = described.await.or_else(|_| conflicts_of_apply(None, &conflicts))?;
+        Ok(())
+    }
+}
+
+async fn write_part(
+    request: &mut ResourceRequest,
+    verb: &str,
+    mut body: Value,
+) -> Result<Response, Status> {
+    if matches!(verb, "create" | "update") {
+        body = conversion::value(request, body, request.kind.api_version()).await?;
+        body["apiVersion"] = request.kind.api_version().into();
+    }
+    if verb != "delete" {
+        request.http.body = body.to_string().into();
+    }
+    match verb {
+        "patch" => write::patch(request).await,
+        "delete" => write::delete(request).await,
+        "update" => write::update(request).await,
+        _ => write::create(request).await,
+    }
+}
+
+fn is_apply_conflict(error: &Status) -> bool {
+    error.code == 409 && error.causes.iter().any(|cause| cause.reason == "FieldManagerConflict")
+}
+
+fn withheld(error: &Status) -> Status {
+    let message = format!(
+        "validation, admission or a quota answered with {} {}, and its message is withheld because \
+         it may quote the object",
+        error.code, error.reason
+    );
+    Status::new(error.code, error.reason, message)
+}
+
+/// The texts of the response's `Warning` headers, whose quoting is that of JSON.
+fn warnings(response: &Response) -> impl Iterator<Item = String> {
+    let headers = response.headers.get_all(WARNING).iter();
+    headers.filter_map(|header| {
+        serde_json::from_slice(header.as_bytes().strip_prefix(b"299 - ")?).ok()
+    })
+}
+
+fn path(target: &RequestInfo) -> String {
+    let RequestInfo { group, version, resource, namespace, name, .. } = target;
+    let mut segments =
+        if group.is_empty() { vec!["api", version] } else { vec!["apis", group, version] };
+    if !namespace.is_empty() {
+        segments.push("namespaces");
+        segments.push(namespace);
+    }
+    segments.extend([&**resource, name].into_iter().filter(|segment| !segment.is_empty()));
+    segments.into_iter().map(|segment| format!("/{}", escape(segment))).collect::<Vec<_>>().concat()
+}
+
+/// Percent-encoding (RFC 3986).
+fn escape(text: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'-' | b'.' | b'_' | b':' => char::from(byte).into(),
+        _ if byte.is_ascii_alphanumeric() => char::from(byte).into(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escape).collect()
+}

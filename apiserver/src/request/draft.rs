@@ -1,0 +1,88 @@
+//! The private copy of the state in which a transaction collects its writes.
+use model::cluster::Format;
+use model::command::{Change, Condition, Refusal, Write};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use store::apply::preview_above;
+use store::view::View;
+
+pub(crate) struct Draft {
+    /// The view at which the transaction began.
+    pub base: Arc<View>,
+    /// The writes will not be submitted, which webhooks must know.
+    pub is_dry_run: bool,
+    /// Caches identify objects by their revisions, so those of a draft lie in a distant, random
+    /// range.
+    floor: Revision,
+    staged: Mutex<Staged>,
+}
+
+struct Staged {
+    /// Its Secrets are not sealed yet.
+    view: Arc<View>,
+    /// The written keys in the order of their first writes, possibly repeated.
+    keys: Vec<Key>,
+}
+
+impl Draft {
+    pub(crate) fn new(base: Arc<View>, is_dry_run: bool) -> Self {
+        let floor = Revision((1 << 62) + (rt::random() >> 3));
+        let staged = Mutex::new(Staged { view: base.clone(), keys: Vec::new() });
+        Self { base, is_dry_run, floor, staged }
+    }
+
+    /// The base with the writes so far.
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.staged().view.clone()
+    }
+
+    /// Applies `writes` as the log would, and returns the object that each has left.
+    ///
+    /// # Errors
+    /// The index of a write whose condition fails.
+    pub(crate) fn stage(&self, writes: Vec<Write>) -> Result<Vec<Arc<Object>>, (usize, Refusal)> {
+        let mut staged = self.staged();
+        let before = staged.view.clone();
+        let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
+        let after = preview_above(&before, self.floor, writes)
+            .map_err(|(write, refusal)| (write as usize, refusal))?;
+
+        let objects = keys.iter().filter_map(|key| after.get_key(key).or(before.get_key(key)));
+        let objects = objects.cloned().collect();
+        staged.keys.extend(keys);
+        staged.view = Arc::new(after);
+        Ok(objects)
+    }
+
+    /// One write for each key, on the condition that the object is still that of the base. So
+    /// several charges of one quota become one write.
+    pub(crate) fn writes(&self) -> Vec<Write> {
+        let Staged { view, keys } = &*self.staged();
+        // Nothing is created in a namespace whose deletion has begun meanwhile.
+        let can_check = self.base.cluster().format >= Format::V2;
+        let namespaces = keys.iter().filter(|key| can_check && !key.namespace.is_empty());
+        let namespaces = namespaces.map(|key| Key::new("namespaces", "", &key.namespace));
+
+        let mut seen = BTreeSet::new();
+        let keys = keys.iter().cloned().chain(namespaces).filter(|key| seen.insert(key.clone()));
+        let write = |key: Key| {
+            let (old, new) = (self.base.get_key(&key), view.get_key(&key));
+            let change = match (old, new) {
+                (None, None) => return None,
+                (Some(old), Some(new)) if can_check && old.hash == new.hash => Change::Check,
+                (_, Some(new)) => Change::Put(new.body()),
+                (Some(_), None) => Change::Delete,
+            };
+            let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+            Some(Write { key, condition, change })
+        };
+        keys.filter_map(write).collect()
+    }
+
+    fn staged(&self) -> MutexGuard<'_, Staged> {
+        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,203 @@
+//! Restores. The server runs no controllers, so the tests delete and bind in their place.
+use super::{Cluster, MAPS, SECRETS, WEB, assert_has, definition, map, object, secret, workload};
+use serde_json::{Value, json};
+
+const CLAIM: &str = "/api/v1/namespaces/a/persistentvolumeclaims/data";
+const VOLUME: &str = "/api/v1/persistentvolumes/pvc-1";
+const SET: &str = "/apis/apps/v1/namespaces/a/replicasets/web-1";
+const SERVICE: &str = "/api/v1/namespaces/a/services/web";
+const JOBS: &str = "/apis/batch/v1/namespaces/a/jobs";
+
+impl Cluster {
+    /// Deletes objects, whatever their finalizers.
+    async fn remove(&self, paths: &[&str]) {
+        for path in paths {
+            self.ok("root", "DELETE", &format!("{path}?propagationPolicy=Background"), Value::Null)
+                .await;
+            self.ask("root", "PATCH", path, json!({"metadata": {"finalizers": null}})).await;
+        }
+    }
+
+    async fn restore(&self, user: &str, object: &str) -> Value {
+        self.write(user, "restores", json!({"object": object})).await
+    }
+
+    async fn add_owned(&self, owner: &str, mut dependent: Value) {
+        let owner = self.get(owner).await;
+        dependent["metadata"]["ownerReferences"] = json!([{
+            "apiVersion": owner["apiVersion"], "kind": owner["kind"], "controller": true,
+            "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"],
+        }]);
+        self.apply("root", json!([dependent])).await;
+    }
+
+    /// Adds a bound claim and its volume of the built-in provisioner.
+    async fn add_claim(&self) {
+        let (modes, size) = (json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+        let spec =
+            json!({"accessModes": modes, "resources": {"requests": size}, "volumeName": "pvc-1"});
+        self.apply("ann", json!([object("PersistentVolumeClaim", "data", json!({"spec": spec}))]))
+            .await;
+        self.patch("root", &format!("{CLAIM}/status"), json!({"status": {"phase": "Bound"}})).await;
+
+        let on_node =
+            json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
+        let uid = self.get(CLAIM).await["metadata"]["uid"].take();
+        let volume = json!({
+            "metadata": {"annotations": {
+                "pv.kubernetes.io/provisioned-by": "rutter.dev/local-path",
+                "volume.kubernetes.io/selected-node": "n1",
+            }},
+            "spec": {
+                "accessModes": modes, "capacity": size, "local": {"path": "/storage/pvc-1"},
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [on_node]}},
+                "claimRef": {"namespace": "a", "name": "data", "uid": uid},
+            },
+        });
+        let objects =
+            [object("PersistentVolume", "pvc-1", volume), object("Node", "n1", json!({}))];
+        self.apply("root", json!(objects)).await;
+    }
+}
+
+fn pod() -> Value {
+    json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "web:1"}]}})
+}
+
+#[tokio::test]
+async fn a_namespace_comes_back_with_its_owners_tokens_and_free_addresses() {
+    let cluster = Cluster::new().await;
+    let account = json!({"kubernetes.io/service-account.name": "robot"});
+    let token = json!({
+        "type": "kubernetes.io/service-account-token", "metadata": {"annotations": account},
+    });
+    let service = object("Service", "web", json!({"spec": {"ports": [{"port": 80}]}}));
+    let objects = json!([
+        object("Secret", "token", token),
+        object("ServiceAccount", "robot", json!({})),
+        service,
+        workload("Deployment", "web", &[]),
+        object("Job", "done", json!({"spec": {"template": pod()}})),
+    ]);
+    cluster.apply("ann", objects).await;
+    cluster.add_owned(WEB, workload("ReplicaSet", "web-1", &[])).await;
+    cluster.add_owned(SET, object("Pod", "web-1-x", pod())).await;
+    let time = "2026-01-01T00:00:00Z";
+    let conditions =
+        ["SuccessCriteriaMet", "Complete"].map(|kind| json!({"type": kind, "status": "True"}));
+    let status =
+        json!({"status": {"conditions": conditions, "startTime": time, "completionTime": time}});
+    cluster.patch("root", &format!("{JOBS}/done/status"), status).await;
+    let (token, job) = (format!("{SECRETS}/token"), format!("{JOBS}/done"));
+    let old_token = cluster.get(&token).await["data"]["token"].take();
+    let address = cluster.get(SERVICE).await["spec"]["clusterIP"].take();
+
+    let mut namespace = cluster.ok("root", "DELETE", "/api/v1/namespaces/a", Value::Null).await;
+    let error = cluster.refused("root", "restores", json!({"object": "ns/a"})).await;
+    assert_has(error, &["409 namespace/a is still being deleted"]);
+    let (robot, pod) =
+        ("/api/v1/namespaces/a/serviceaccounts/robot", "/api/v1/namespaces/a/pods/web-1-x");
+    cluster.remove(&[WEB, SET, SERVICE, robot, pod, &token, &job]).await;
+    namespace["spec"]["finalizers"] = json!([]);
+    cluster.ok("root", "PUT", "/api/v1/namespaces/a/finalize", namespace).await;
+    let mut rival = service.clone();
+    rival["spec"]["clusterIP"] = address;
+    cluster.ok("root", "POST", "/api/v1/namespaces/default/services", rival).await;
+    let error = cluster.refused("root", "restores", json!({"object": "deploy/web"})).await;
+    assert_has(error, &["run `rutter restore namespace/a`"]);
+
+    let restored = cluster.restore("root", "ns/a").await;
+    assert_has(&restored["summary"], &["Restore namespace/a as it was before root deleted it at"]);
+    let remarks =
+        ["pods (1)", "left out: jobs (1)", "service/web: another service has its address"];
+    assert_has(&restored["remarks"], &remarks);
+    assert!(
+        !cluster.exists(pod).await && !cluster.exists(&job).await && cluster.exists(SERVICE).await
+    );
+    let uid = async |path| cluster.get(path).await["metadata"]["uid"].take();
+    assert_eq!(cluster.get(SET).await["metadata"]["ownerReferences"][0]["uid"], uid(WEB).await);
+    let token = cluster.get(&token).await;
+    assert_eq!(
+        token["metadata"]["annotations"]["kubernetes.io/service-account.uid"],
+        uid(robot).await
+    );
+    assert!(old_token.is_string() && token["data"]["token"].is_string());
+    assert_ne!(token["data"]["token"], old_token);
+}
+
+#[tokio::test]
+async fn a_moment_reverts_existing_objects_and_deletes_none() {
+    let cluster = Cluster::new().await;
+    cluster.apply("ann", json!([map("changed", json!({"k": "1"})), secret("deleted", "x")])).await;
+    let moment = cluster.revision().await.to_string();
+    cluster.apply("bob", json!([map("changed", json!({"k": "2"})), map("new", json!({}))])).await;
+    cluster.remove(&[&format!("{SECRETS}/deleted")]).await;
+
+    let error = cluster.refused("ann", "restores", json!({"object": "cm/changed"})).await;
+    assert_has(error, &["configmap/changed was not deleted", "--at"]);
+    let error = cluster.refused("ann", "restores", json!({"object": "secret/delted"})).await;
+    assert_has(error, &["the oldest kept moment", "the nearest name is secret/deleted"]);
+    let restored = cluster.write("ann", "restores", json!({"object": "ns/a", "at": moment})).await;
+    assert_has(&restored["remarks"], &["created later, and stay: configmaps (1)"]);
+    assert_eq!(cluster.get(&format!("{MAPS}/changed")).await["data"]["k"], "1");
+    assert_eq!(cluster.get(&format!("{SECRETS}/deleted")).await["data"]["password"], "eA==");
+}
+
+#[tokio::test]
+async fn a_definition_comes_back_with_its_objects_in_parts_if_they_are_large() {
+    let cluster = Cluster::new().await;
+    cluster.apply("root", json!([definition()])).await;
+    let boats: Vec<_> =
+        (0..7).map(|n| format!("/apis/sea.dev/v1/namespaces/a/boats/b{n}")).collect();
+    for number in 0..boats.len() {
+        let boat = object("Boat", &format!("b{number}"), json!({"cargo": "x".repeat(1_500_000)}));
+        cluster.ok("root", "POST", "/apis/sea.dev/v1/namespaces/a/boats", boat).await;
+    }
+    let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/boats.sea.dev";
+    cluster.ok("root", "DELETE", path, Value::Null).await;
+    cluster.remove(&boats.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    cluster.patch("root", path, json!({"metadata": {"finalizers": null}})).await;
+
+    let mut spec = json!({"object": "crd/boats.sea.dev"});
+    assert_has(cluster.refused("root", "restores", spec.clone()).await, &["413", "--in-parts"]);
+    spec["inParts"] = true.into();
+    assert_eq!(cluster.write("root", "restores", spec.clone()).await["remaining"], 1);
+    assert_eq!(cluster.write("root", "restores", spec).await["remaining"], 0);
+    assert!(cluster.exists(&boats[0]).await && cluster.exists(&boats[6]).await);
+}
+
+#[tokio::test]
+async fn an_admin_of_the_namespace_gets_back_only_the_volume_of_the_claim() {
+    let reclaimed = json!({"status": {"phase": "Released", "reason": "Reclaimed"}});
+    let taken = json!({"spec": {"claimRef": {"namespace": "other", "uid": "1"}}});
+    let earlier = json!({"spec": {"claimRef": {"uid": "of-an-earlier-tenant"}}});
+    let node = "/api/v1/nodes/n1";
+    for (subresource, patch, removed, loss) in [
+        ("", json!({}), &[][..], None),
+        ("/status", reclaimed.clone(), &[VOLUME], None),
+        ("/status", reclaimed, &[VOLUME, node], Some("its node was deleted")),
+        ("", json!({}), &[VOLUME], Some("its volume was deleted")),
+        ("", taken, &[], Some("its volume was given to another claim")),
+        ("", earlier, &[], Some("its volume was given to another claim")),
+    ] {
+        let cluster = Cluster::new().await;
+        cluster.add_claim().await;
+        cluster.remove(&[CLAIM]).await;
+        cluster.patch("root", &format!("{VOLUME}{subresource}"), patch).await;
+        cluster.remove(removed).await;
+
+        let restored = cluster.restore("ann", "pvc/data").await;
+        let volume_name = cluster.get(CLAIM).await["spec"]["volumeName"].take();
+        if let Some(loss) = loss {
+            assert_has(&restored["remarks"], &["lost", loss]);
+            assert_eq!(volume_name, Value::Null);
+            assert_eq!(restored["revisions"][0], restored["revisions"][1], "no volume is written");
+        } else {
+            let volume = cluster.get(VOLUME).await;
+            assert_eq!(volume_name, "pvc-1");
+            assert_eq!(volume["spec"]["claimRef"], json!({"namespace": "a", "name": "data"}));
+            assert_eq!(volume["metadata"]["annotations"]["rutter.dev/restored-on"], "n1");
+            cluster.undo("ann", json!({})).await;
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! `rutter apply`, `undo` and `restore` on a real cluster, with stock kubectl and helm.
+#![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
+
+use crate::cluster::{Cluster, eventually, rutter, text};
+use crate::helm::helm;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+const SHOP: &str = "
+{apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {MODE: good, LOG_LEVEL: info}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: hunter2}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {selector: {app: db}, ports: [port: 80]}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: db, image: rutter.dev/hello, volumeMounts: [{name: v, mountPath: /data}]}]
+      volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {team: shop}}}
+";
+
+#[test]
+fn changes_a_helm_upgrade_and_a_namespace_are_taken_back() {
+    let cluster = Cluster::start(18_471, &["--members", "1"]);
+    apply_asks_first(&cluster);
+    undo_a_field(&cluster);
+    restore_a_namespace_with_its_data(&cluster);
+    for minor in [35, 32] {
+        undo_helm(&cluster, minor);
+    }
+}
+
+/// Runs `rutter` with `input`, and returns all that it prints, with `N` for each number and time.
+fn transcript(cluster: &Cluster, line: &str, input: &str) -> String {
+    let mut command = Command::new(rutter());
+    command.args(line.split(' ')).arg("--kubeconfig").arg(cluster.kubeconfig());
+    command.current_dir(cluster.dir.path());
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = child.expect("rutter starts");
+    child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("the input is written");
+    let output = child.wait_with_output().expect("rutter ends");
+    let (out, err) = (text(&output.stdout), text(&output.stderr));
+    println!("$ rutter {line}\n{out}{err}");
+    assert_eq!(output.status.success(), err.is_empty());
+
+    let mut masked = String::new();
+    for letter in (out + &err).chars() {
+        if !letter.is_ascii_digit() {
+            masked.push(letter);
+        } else if !masked.ends_with('N') {
+            masked.push('N');
+        }
+    }
+    masked.replace("N-N-N ", "").replace("N:N:N", "N")
+}
+
+fn kubectl(cluster: &Cluster, line: &str) -> String {
+    cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn apply_asks_first(cluster: &Cluster) {
+    std::fs::write(cluster.path("shop.yaml"), SHOP).expect("the file is written");
+    let shown = "  create     namespace/shop
+  create     configmap/web
+  create     secret/db
+  create     service/db
+  create     persistentvolumeclaim/data
+  create     deployment/db
+Write these N objects as one change? [y/N] ";
+    let refused = transcript(cluster, "apply -n shop -f shop.yaml", "n\n");
+    assert_eq!(refused, format!("{shown}rutter: nothing was changed; answer y, or add --yes\n"));
+    assert_eq!(kubectl(cluster, "get namespace shop --ignore-not-found"), "");
+    let written = transcript(cluster, "apply -n shop -f shop.yaml", "y\n");
+    assert_eq!(written, format!("{shown}Written as revision N; `rutter undo N` takes it back.\n"));
+    assert!(transcript(cluster, "apply -n shop -f - --yes", SHOP).starts_with("Nothing to write"));
+}
+
+fn undo_a_field(cluster: &Cluster) {
+    let patch = |user: &str, data: &str| {
+        let who = format!("--as={user} --as-group=system:masters");
+        let revision = "-o jsonpath={.metadata.resourceVersion}";
+        kubectl(cluster, &format!("patch -n shop cm web {who} {revision} -p {{\"data\":{data}}}"))
+    };
+    let bad = patch("bob", r#"{"MODE":"fast","LOG_LEVEL":"debug"}"#);
+    patch("carol", r#"{"LOG_LEVEL":"trace"}"#);
+    assert_eq!(
+        transcript(cluster, &format!("undo -n shop {bad}"), ""),
+        "Take back N, written by kubernetes-admin as bob with kubectl-N.N at N:
+  conflict   configmap/web  data.LOG_LEVEL: debug -> trace by kubernetes-admin as carol at N \
+(revision N)
+rutter: nothing was written, because of the conflicts; add --force to overwrite these changes
+"
+    );
+    assert_eq!(
+        transcript(cluster, &format!("undo -n shop {bad} --field data.MODE"), "y\n"),
+        "Take back N, written by kubernetes-admin as bob with kubectl-N.N at N:
+  update     configmap/web  data.MODE: fast -> good
+Write this? [y/N] Written as revision N; `rutter undo N` takes it back.
+"
+    );
+    let data = kubectl(cluster, "get -n shop cm web -o jsonpath={.data}");
+    assert_eq!(data, r#"{"LOG_LEVEL":"trace","MODE":"good"}"#);
+}
+
+fn restore_a_namespace_with_its_data(cluster: &Cluster) {
+    let await_pod = || kubectl(cluster, "rollout status -n shop deployment/db --timeout=90s");
+    let kept = || {
+        let fields = "{.items[*].spec.clusterIP}{.items[*].data}{.items[*].metadata.name}";
+        kubectl(cluster, &format!("get -n shop service,secret,replicaset,pv -o jsonpath={fields}"))
+    };
+    await_pod();
+    let directory = kubectl(cluster, "get pv -o jsonpath={.items[0].spec.local.path}");
+    let file = PathBuf::from(directory).join("orders");
+    std::fs::write(&file, "42").expect("the volume exists");
+    let before = kept();
+    kubectl(cluster, "delete namespace shop");
+    eventually("the volume is deleted", || {
+        kubectl(cluster, "get pv -o name").is_empty().then_some(())
+    });
+    assert!(!file.exists());
+
+    let restored = transcript(cluster, "restore -n shop namespace/shop", "y\n");
+    let lines = restored.lines().filter(|line| !line.starts_with("  create     replicaset/db-"));
+    assert_eq!(
+        lines.collect::<Vec<_>>().join("\n"),
+        "Restore namespace/shop as it was before kubernetes-admin deleted it at N (revision N):
+  create     namespace/shop
+  create     serviceaccount/default
+  create     configmap/web
+  create     deployment/db
+  create     persistentvolumeclaim/data
+  create     secret/db
+  create     service/db
+  note       the data of persistentvolumeclaim/data comes back, unless its node was short of disk \
+space
+  made anew  endpoints (N), endpointslices (N), pods (N)
+Write these N objects as one change? [y/N] Written as revision N; `rutter undo N` takes it back."
+    );
+    await_pod();
+    assert_eq!(std::fs::read_to_string(file).expect("the data is back"), "42");
+    assert_eq!(kept(), before);
+}
+
+fn undo_helm(cluster: &Cluster, minor: u32) {
+    let state = || {
+        let fields = "{.spec.replicas},{.spec.template.spec.containers[0].env[0].value}";
+        let deployment = kubectl(cluster, &format!("get deployment ship -o jsonpath={fields}"));
+        let releases = "{range.items[*]}{.metadata.labels.version}={.metadata.labels.status},{end}";
+        deployment
+            + ","
+            + &kubectl(cluster, &format!("get secrets -l owner=helm -o jsonpath={releases}"))
+    };
+    helm(cluster, minor, "install ship chart");
+    helm(cluster, minor, "upgrade ship chart --set replicas=2,greeting=hello --wait --timeout 90s");
+    assert_eq!(state(), "2,hello,1=superseded,2=deployed,");
+    let undone = transcript(cluster, "undo --yes", "");
+    assert!(undone.contains("deployment/ship  spec.replicas: N -> N"), "{undone}");
+    assert_eq!(state(), "1,ahoy,1=deployed,");
+
+    // Helm goes on from there, and its apply has no conflict.
+    helm(cluster, minor, "upgrade ship chart --set greeting=again");
+    helm(cluster, minor, "uninstall ship");
+    transcript(cluster, "undo --yes", "");
+    assert_eq!(state(), "1,again,1=superseded,2=deployed,");
+    helm(cluster, minor, "uninstall ship");
+}

@@ -1,0 +1,18 @@
+//! Plans transactions: `apply`, `undo` and `restore`. A plan lists whole objects, which the API
+//! server passes through authorization, admission and quotas, and writes as one command.
+mod conflicts;
+mod helm;
+mod kinds;
+pub mod messages;
+pub mod plan;
+pub mod restore;
+mod reversal;
+mod revival;
+mod selection;
+mod version;
+mod volumes;
+
+pub use conflicts::of_apply as conflicts_of_apply;
+pub use kinds::needs_token;
+pub use reversal::plan;
+pub use selection::Caller;

@@ -1,0 +1,89 @@
+//! Finds the changes of one run of Helm. Pauses do not delimit it: `--wait` pauses for minutes, and
+//! a script starts the next run at once. But the release's Secret is marked while Helm runs.
+use super::selection::collect;
+use crate::describe::program;
+use crate::limits::LATER_CHANGES_MAX;
+use crate::past::Past;
+use crate::scan::Scan;
+use api::status::Status;
+use api::typed::core_v1::Secret;
+use model::object::Object;
+use model::revision::Revision;
+use model::watch_event::{EventType, WatchEvent};
+use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
+
+#[derive(PartialEq, Eq)]
+struct Release {
+    namespace: String,
+    name: String,
+}
+
+/// Returns the changes of the install, upgrade, rollback or uninstall that made `origin`, oldest
+/// first, or `None` if Helm did not make it. Hooks are not part of a release, and are left out.
+pub(super) fn run_around(
+    past: Past<'_>,
+    origin: &RecordedChange,
+) -> Result<Option<Vec<RecordedChange>>, Status> {
+    let Some(release) = release_of(&origin.event.object) else { return Ok(None) };
+    let is_of_release = |change: &RecordedChange| {
+        program(&change.command) == program(&origin.command)
+            && release_of(&change.event.object).as_ref() == Some(&release)
+    };
+    let authors = Authors::User(origin.command.actor.clone());
+
+    let records = Scope::resource(Secret::RESOURCE, Some(&release.namespace));
+    let records = ChangeQuery {
+        through: origin.event.revision,
+        authors: authors.clone(),
+        ..ChangeQuery::newest(records, LATER_CHANGES_MAX)
+    };
+    let is_start = |change: &RecordedChange| is_of_release(change) && starts_run(&change.event);
+    let start = Scan::new(past, records).find(|change| change.as_ref().map_or(true, is_start));
+    let Some(start) = start.transpose()? else { return Ok(None) };
+    let through = end_of_run(past, &start.event)?;
+    if through < origin.event.revision {
+        return Ok(None);
+    }
+
+    let query = ChangeQuery { authors, ..ChangeQuery::revisions(start.event.revision, through) };
+    collect(past, query, is_of_release).map(Some)
+}
+
+/// Returns the revision at which the record lost its mark, or the newest one if Helm was killed.
+fn end_of_run(past: Past<'_>, start: &WatchEvent) -> Result<Revision, Status> {
+    let query = ChangeQuery::newest(Scope::object(&start.object.key), LATER_CHANGES_MAX);
+    let mut end = past.present.revision();
+    for change in Scan::new(past, ChangeQuery { after: start.revision, ..query }) {
+        let event = change?.event;
+        if event.event_type == EventType::Deleted || !is_marked(&event.object) {
+            end = event.revision;
+        }
+    }
+    Ok(end)
+}
+
+fn starts_run(event: &WatchEvent) -> bool {
+    let status = |record: &Object| record.facet.label("status").map(str::to_owned);
+    is_marked(&event.object) && event.before.as_deref().and_then(status) != status(&event.object)
+}
+
+fn is_marked(record: &Object) -> bool {
+    let status = record.facet.label("status").unwrap_or_default();
+    is_record(record) && (status.starts_with("pending-") || status == "uninstalling")
+}
+
+fn is_record(object: &Object) -> bool {
+    object.facet.label("owner") == Some("helm")
+}
+
+fn release_of(object: &Object) -> Option<Release> {
+    if is_record(object) {
+        let name = object.facet.label("name")?.into();
+        return Some(Release { namespace: object.key.namespace.to_string(), name });
+    }
+    let annotations = object.value_at(&["metadata", "annotations"]);
+    Some(Release {
+        namespace: annotations["meta.helm.sh/release-namespace"].as_str()?.into(),
+        name: annotations["meta.helm.sh/release-name"].as_str()?.into(),
+    })
+}

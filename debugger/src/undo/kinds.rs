@@ -1,0 +1,185 @@
+//! All that `undo` and `restore` know about single kinds, apart from volumes and Helm's records.
+use crate::describe::NOISE;
+use crate::moment::holds_marks;
+use api::kinds::conditions;
+use api::kinds::core::service::allocation::{self, ALLOCATOR_LABEL};
+use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET};
+use api::unstructured::{self, annotation, set, unset};
+use api::volume_binding::objects::CLAIMS;
+use model::object::Object;
+use model::object::key::Key;
+use serde_json::Value;
+use store::history::query::Scope;
+use store::view::View;
+
+pub(super) const NAMESPACES: &str = "namespaces";
+const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+const JOBS: &str = "jobs.batch";
+const PODS: &str = "pods";
+const SECRETS: &str = "secrets";
+const SERVICES: &str = "services";
+
+/// The labels and annotations by which a tool marks the objects that it keeps as they are in Git.
+const GITOPS_MARKS: [(&str, &str); 4] = [
+    ("argocd.argoproj.io/tracking-id", "Argo CD"),
+    ("argocd.argoproj.io/instance", "Argo CD"),
+    ("kustomize.toolkit.fluxcd.io/name", "Flux"),
+    ("helm.toolkit.fluxcd.io/name", "Flux"),
+];
+
+/// Whether the object is the Secret of a service account's token, and lacks the token.
+#[must_use]
+pub fn needs_token(object: &Object) -> bool {
+    holds_token(object) && annotation(&object.value(), ACCOUNT_UID).is_empty()
+}
+
+/// Objects of a lower rank are written first.
+pub(super) fn rank(resource: &str) -> u8 {
+    match resource {
+        NAMESPACES | DEFINITIONS => 0,
+        "serviceaccounts" => 1,
+        PODS
+        | "rolebindings.rbac.authorization.k8s.io"
+        | "clusterrolebindings.rbac.authorization.k8s.io" => 3,
+        // A new quota has no usage yet, and a new webhook no server.
+        "resourcequotas" => 4,
+        _ if resource.ends_with(".admissionregistration.k8s.io") => 4,
+        _ => 2,
+    }
+}
+
+pub(super) fn plural(key: &Key) -> &str {
+    key.resource.split('.').next().unwrap_or_default()
+}
+
+/// Whether the object records something, and is never taken back or brought back.
+pub(super) fn is_record(object: &Object) -> bool {
+    let (label, allocator) = ALLOCATOR_LABEL;
+    match &*object.key.resource {
+        "ipaddresses.networking.k8s.io" => object.facet.label(label) == Some(allocator),
+        resource => NOISE.contains(&resource),
+    }
+}
+
+/// Whether `undo` ignores the changes of this object.
+pub(super) fn is_never_undone(object: &Object) -> bool {
+    is_record(object) || holds_marks(&object.key)
+}
+
+/// Whether a controller makes such an object again when it is missing.
+pub(super) fn is_made_anew(object: &Object) -> bool {
+    match &*object.key.resource {
+        PODS => has_controller(object),
+        "endpoints" => object.facet.label("endpoints.kubernetes.io/managed-by").is_some(),
+        "endpointslices.discovery.k8s.io" => has_controller(object),
+        "configmaps" => &*object.key.name == ROOT_CA,
+        _ => false,
+    }
+}
+
+/// Whether each namespace has this object from its beginning.
+pub(super) fn is_initial(key: &Key) -> bool {
+    matches!(
+        (&*key.resource, &*key.name),
+        ("serviceaccounts", service_account::DEFAULT) | ("configmaps", ROOT_CA)
+    )
+}
+
+/// Whether the object has done its work, which it would repeat without its status.
+pub(super) fn is_finished(object: &Object) -> bool {
+    match &*object.key.resource {
+        PODS => matches!(object.facet.field("status.phase"), Some("Succeeded" | "Failed")),
+        JOBS => {
+            let job = object.value();
+            conditions::is_true(&job, "Complete") || conditions::is_true(&job, "Failed")
+        }
+        _ => false,
+    }
+}
+
+/// Whether the restore of a namespace may give an existing object its earlier fields.
+pub(super) fn can_be_reverted(object: &Object) -> bool {
+    !matches!(&*object.key.resource, PODS | JOBS | CLAIMS)
+        && !has_controller(object)
+        && !holds_token(object)
+        && !is_made_anew(object)
+        && !holds_marks(&object.key)
+}
+
+/// The objects that are deleted with a namespace or a definition.
+pub(super) fn content(key: &Key) -> Option<Scope> {
+    match &*key.resource {
+        NAMESPACES => Some(Scope::namespace(&key.name)),
+        DEFINITIONS => Some(Scope::resource(&key.name, None)),
+        _ => None,
+    }
+}
+
+/// The fields that the cluster sets for one object, so that an earlier object's values do not fit.
+pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
+    match &*key.resource {
+        SERVICES => &[&["spec", "clusterIP"], &["spec", "clusterIPs"]],
+        PODS => &[&["spec", "nodeName"]],
+        CLAIMS => &[&["spec", "volumeName"]],
+        "deployments.apps" => &[&["metadata", "annotations", "deployment.kubernetes.io/revision"]],
+        _ => &[],
+    }
+}
+
+/// Copies the assigned fields and the owners from `present`.
+pub(super) fn keep_assigned(key: &Key, present: &Value, object: &mut Value) {
+    let owners: &[&str] = &["metadata", "ownerReferences"];
+    for path in assigned(key).iter().chain([&owners]) {
+        match path.iter().fold(present, |value, name| &value[*name]) {
+            Value::Null => unset(object, path),
+            value => set(object, path, value.clone()),
+        }
+    }
+}
+
+/// Removes what belonged to the deleted `source` alone. Returns how the new object will differ.
+pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Value) -> Vec<String> {
+    let mut differences = Vec::new();
+    match &*source.key.resource {
+        SERVICES => {
+            let taken = allocation::remove_taken(present, value).into_iter();
+            differences.extend(taken.map(|what| format!("another service has its {what}")));
+        }
+        PODS => {
+            unset(value, &["spec", "nodeName"]);
+            unset(value, &["spec", "ephemeralContainers"]);
+        }
+        JOBS if !unstructured::flag(value, "/spec/manualSelector") => {
+            unset(value, &["spec", "selector"]);
+            for label in ["batch.kubernetes.io/controller-uid", "controller-uid"] {
+                unset(value, &["metadata", "labels", label]);
+                unset(value, &["spec", "template", "metadata", "labels", label]);
+            }
+        }
+        SECRETS if holds_token(source) => {
+            unset(value, &["metadata", "annotations", ACCOUNT_UID]);
+            unset(value, &["data"]);
+            differences.push("it gets a new token".into());
+        }
+        _ => {}
+    }
+    if is_finished(source) {
+        differences.push("it had finished, and runs again".into());
+    }
+    differences
+}
+
+/// Returns the tool that will undo a change of this object.
+pub(super) fn gitops_tool(object: &Object) -> Option<&'static str> {
+    let annotations = object.value_at(&["metadata", "annotations"]);
+    let has = |name: &str| object.facet.label(name).is_some() || annotations.get(name).is_some();
+    GITOPS_MARKS.into_iter().find(|(name, _)| has(name)).map(|(_, tool)| tool)
+}
+
+fn has_controller(object: &Object) -> bool {
+    object.facet.owners.iter().any(|owner| owner.controller)
+}
+
+fn holds_token(object: &Object) -> bool {
+    &*object.key.resource == SECRETS && object.facet.field("type") == Some(TOKEN_SECRET)
+}

@@ -1,0 +1,134 @@
+//! The `spec` and the `status` of Transactions and Restores.
+use crate::describe::{Author, VisibleField};
+use api::server_side_apply::difference::FieldPath;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Has either `apply` or `undo`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct TransactionSpec {
+    /// Configurations for server-side apply.
+    pub apply: Vec<Value>,
+    /// The manager of the applied fields. Default: `kubectl`.
+    pub field_manager: Option<String>,
+    pub undo: Option<UndoSpec>,
+    /// Overwrite the fields that are in conflict.
+    pub force: bool,
+    /// The digest of a dry run. Nothing is written if the result would differ.
+    pub expect: Option<String>,
+}
+
+/// Selects the changes to take back. The default is the caller's last operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct UndoSpec {
+    /// The command that made this revision.
+    pub revision: Option<u64>,
+    /// Clients' changes from `revision` up to this one.
+    pub through: Option<u64>,
+    /// The whole operation around `revision`.
+    pub operation: bool,
+    /// Only this object, as `KIND/NAME`. Without `revision`, its last change by a client.
+    pub object: Option<String>,
+    /// Only this field.
+    pub field: Option<FieldPath>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct RestoreSpec {
+    /// `KIND/NAME`.
+    pub object: String,
+    /// A moment. Default: just before the object's last deletion.
+    pub at: Option<String>,
+    /// Bring back only missing objects, and only as many as one command holds.
+    pub in_parts: bool,
+    /// As in `TransactionSpec`.
+    pub expect: Option<String>,
+}
+
+/// What a transaction or a restore has written, or in a dry run would write.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TransactionStatus {
+    /// One sentence about the source of the objects.
+    pub summary: String,
+    /// Without the objects that stay as they are.
+    pub objects: Vec<ObjectChange>,
+    /// Only a dry run has any, and then no objects. A write fails with 409 instead.
+    pub conflicts: Vec<Conflict>,
+    pub remarks: Vec<Remark>,
+    pub digest: String,
+    /// Selects the same changes again, whatever is written later.
+    pub undo: Option<UndoSpec>,
+    /// The revision whose objects a restore brings back.
+    pub at: Option<u64>,
+    /// The objects that a restore in parts has left for the next part.
+    pub remaining: usize,
+    /// The first and the last revision of the command, if it has changed anything.
+    pub revisions: Option<[u64; 2]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ObjectChange {
+    /// Such as `configmap/web`.
+    pub object: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// Such as `configmaps`.
+    pub plural: String,
+    pub action: ObjectAction,
+    /// The first changed fields of an update.
+    pub fields: Vec<VisibleField>,
+    /// The number of its other changed fields.
+    pub more_fields: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ObjectAction {
+    Create,
+    Update,
+    Delete,
+}
+
+/// A later change that the transaction would overwrite.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Conflict {
+    pub object: String,
+    /// Missing if the whole object was created or deleted.
+    pub field: Option<String>,
+    /// This, `time` and `revision` are missing if the history does not have the change.
+    pub author: Option<Author>,
+    pub time: Option<String>,
+    pub revision: Option<u64>,
+    /// All of it in one sentence.
+    pub message: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remark {
+    pub topic: Topic,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Topic {
+    /// Controllers make these objects again.
+    MadeAnew,
+    /// This cannot come back.
+    Lost,
+    /// This comes back, but not as it was.
+    Different,
+    /// The objects are written, but the second command has failed.
+    Incomplete,
+    /// A conflict that `force` overrides.
+    Overwritten,
+    /// A warning, such as one of admission.
+    #[serde(other)]
+    Note,
+}

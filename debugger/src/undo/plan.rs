@@ -1,0 +1,168 @@
+//! The steps of a transaction, and the description of their results.
+use super::kinds;
+use super::messages::{ObjectAction, ObjectChange, Remark, Topic, TransactionStatus};
+use super::version::essential;
+use crate::describe::{self, Detail, VisibleField};
+use crate::limits::{
+    TRANSACTION_FIELDS_SHOWN_MAX, TRANSACTION_OBJECTS_MAX, TRANSACTION_REMARKS_MAX,
+};
+use api::kinds::registry::KindRegistry;
+use api::server_side_apply::difference::difference;
+use api::status::Status;
+use api::typed::AnyObject;
+use api::typed::core_v1::Secret;
+use model::note::Note;
+use model::object::key::Key;
+use model::object::{Object, hash};
+use serde_json::Value;
+use store::history::query::CommandHeader;
+use store::view::View;
+
+/// The note of the second command, which fills in what depends on the uids of new objects.
+pub const COMPLETION: &str = "completion";
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// For `RequestNote::transaction`. It names no object.
+    pub note: String,
+    /// In the order of writing.
+    pub steps: Vec<Step>,
+    /// The owner references that the second command sets.
+    pub links: Vec<Link>,
+    /// The answer, without the parts that only the steps can show.
+    pub status: TransactionStatus,
+}
+
+#[derive(Debug)]
+pub enum Step {
+    /// A configuration for server-side apply.
+    Apply(Value),
+    /// Creates or replaces an object. It keeps the managed fields that it has.
+    Put(Key, Value),
+    /// As `Put`, without the caller's rights: the volume of a claim that the caller brings back.
+    PutVolume(Key, Value),
+    Delete(Key),
+}
+
+/// An owner reference to an object that the same transaction creates.
+#[derive(Debug)]
+pub struct Link {
+    pub dependent: Key,
+    pub owner: Key,
+    /// It still has the owner's old uid.
+    pub reference: Value,
+}
+
+impl Plan {
+    /// # Errors
+    /// 413 for too many objects.
+    pub fn apply(kinds: &KindRegistry, mut configurations: Vec<Value>) -> Result<Self, Status> {
+        if configurations.len() > TRANSACTION_OBJECTS_MAX {
+            return Err(too_large("apply them in several parts"));
+        }
+        configurations.sort_by_cached_key(|configuration| {
+            let object = AnyObject::new(configuration);
+            let kind = kinds.by_api_version(object.api_version(), object.kind());
+            kinds::rank(kind.map_or("", |kind| &kind.resource))
+        });
+        let steps = configurations.into_iter().map(Step::Apply).collect();
+        Ok(Self { note: "apply".into(), steps, ..Self::default() })
+    }
+
+    /// Puts deletions first, because they free quota and ports, and then what others depend on.
+    pub(super) fn sort(&mut self) {
+        self.steps.sort_by_key(|step| match step {
+            Step::Delete(key) => (0, u8::MAX - kinds::rank(&key.resource)),
+            Step::Put(key, _) | Step::PutVolume(key, _) => (1, kinds::rank(&key.resource)),
+            Step::Apply(_) => (2, 0),
+        });
+    }
+}
+
+impl Link {
+    /// Adds the reference to `dependent`, unless its owner is missing or has adopted it already.
+    pub fn complete(&self, view: &View, dependent: &mut Value) {
+        let Some(owner) = view.get_key(&self.owner) else { return };
+        let mut reference = self.reference.clone();
+        reference["uid"] = owner.uid.to_string().into();
+
+        let mut references =
+            AnyObject::new(dependent).metadata().owner_references().as_slice().to_vec();
+        if references.iter().all(|known| known["uid"] != reference["uid"]) {
+            references.push(reference);
+            AnyObject::FIELD.metadata().owner_references().set_items(dependent, references);
+        }
+    }
+}
+
+impl TransactionStatus {
+    /// Adds a remark, unless there are too many.
+    pub fn remark(&mut self, topic: Topic, message: String) {
+        let remark = Remark { topic, message };
+        if self.remarks.len() < TRANSACTION_REMARKS_MAX && !self.remarks.contains(&remark) {
+            self.remarks.push(remark);
+        }
+    }
+
+    /// Starts the digest with the source of the objects, and with what is lost or different.
+    pub fn begin_digest(&mut self) {
+        let remarks = self.remarks.iter().filter(|remark| remark.topic != Topic::Note);
+        let remarks: Vec<_> = remarks.map(|remark| &remark.message).collect();
+        let key = Key::new("", "", &self.summary);
+        self.digest = format!("{:032x}", hash(&key, format!("{remarks:?}").as_bytes()));
+    }
+
+    /// Adds the result of one step, also to the digest. Both versions are opened.
+    pub fn record(&mut self, kinds: &KindRegistry, key: &Key, versions: [Option<&Object>; 2]) {
+        let [old, new] = versions.map(|version| version.map(|object| essential(kinds, object)));
+        // A digest of a Secret's values would let a reader test guesses.
+        let state = match (&*key.resource, versions[0]) {
+            (Secret::RESOURCE, Some(secret)) => secret.revision.to_string(),
+            _ => old.as_ref().map(Value::to_string).unwrap_or_default(),
+        };
+        self.digest = format!("{:032x}", hash(key, format!("{}{state}", self.digest).as_bytes()));
+
+        let is_deleting = |at: usize| versions[at].is_some_and(|one| one.facet.deleting.is_some());
+        let (action, changes) = match (old, new) {
+            (None, None) => return,
+            (None, Some(_)) => (ObjectAction::Create, Vec::new()),
+            (Some(_), None) => (ObjectAction::Delete, Vec::new()),
+            _ if is_deleting(1) && !is_deleting(0) => (ObjectAction::Delete, Vec::new()),
+            _ if is_unchanged(versions) => return,
+            (Some(old), Some(new)) => {
+                let [old, new] =
+                    [old, new].map(|one| describe::without_hidden(one, Detail::Status));
+                (ObjectAction::Update, difference(describe::schema(kinds, key), &old, &new))
+            }
+        };
+        let more_fields = changes.len().saturating_sub(TRANSACTION_FIELDS_SHOWN_MAX);
+        let shown = changes.into_iter().take(TRANSACTION_FIELDS_SHOWN_MAX);
+        self.objects.push(ObjectChange {
+            object: describe::short_name(kinds, key),
+            namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),
+            plural: kinds::plural(key).into(),
+            action,
+            fields: shown.map(|change| VisibleField::new(key, change)).collect(),
+            more_fields,
+        });
+    }
+}
+
+/// Returns what the note of a transaction's command calls it.
+pub(super) fn transaction_of(command: &CommandHeader) -> Option<String> {
+    match Note::parse(&command.note) {
+        Note::Request(note) => note.transaction,
+        _ => None,
+    }
+}
+
+/// The 413 for a transaction that exceeds one command.
+#[must_use]
+pub fn too_large(next: &str) -> Status {
+    let message = format!("the objects are too many or too large for one change; {next}");
+    Status::new(413, "RequestEntityTooLarge", message)
+}
+
+fn is_unchanged([old, new]: [Option<&Object>; 2]) -> bool {
+    old.zip(new).is_some_and(|(old, new)| old.has_text(&new.body().text))
+}

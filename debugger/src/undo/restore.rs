@@ -1,0 +1,90 @@
+//! Plans the return of an object, or of a namespace with its content, to an earlier moment.
+use super::messages::RestoreSpec;
+use super::plan::{Plan, too_large};
+use super::revival::{Existing, Revival};
+use super::selection::is_deletion;
+use super::version::Version;
+use crate::describe::{Author, short_name};
+use crate::limits::LATER_CHANGES_MAX;
+use crate::past::Past;
+use crate::scan::Scan;
+use crate::{moment, reference};
+use api::status::Status;
+use model::object::Object;
+use model::revision::Revision;
+use store::history::query::{ChangeQuery, RecordedChange, Scope};
+
+/// Without a moment, only missing objects come back. With one, existing objects get their earlier
+/// fields too. Nothing is deleted.
+///
+/// # Errors
+/// 404 if the object did not exist then, 409 while its deletion is unfinished, 410 if the moment is
+/// not retained, 413 if it exceeds one command and `spec.in_parts` is not set.
+pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan, Status> {
+    let last = reference::find(past, namespace, &spec.object)?;
+    let name = short_name(past.kinds, &last.key);
+    let (moment, when) = match &spec.at {
+        Some(text) => {
+            let moment = moment::resolve(past, namespace, text)?;
+            (moment, format!("at revision {moment}"))
+        }
+        None => {
+            let RecordedChange { event, command } = deletion_of(past, &last)?;
+            let (author, time) = (Author::of(&command), event.time.rfc3339());
+            let when =
+                format!("before {author} deleted it at {time} (revision {})", event.revision);
+            (Revision(command.first.0 - 1), when)
+        }
+    };
+
+    let object = past.object_at(&last.key, moment)?.filter(|object| past.access.may_read(object));
+    let object = object.ok_or_else(|| {
+        let message = format!("there was no {name} {when}; `rutter log {name}` shows its history");
+        Status::new(404, "NotFound", message)
+    })?;
+    let version = Version::open(past, &object).ok_or_else(|| {
+        let message = format!("the key that encrypted {name} is forgotten; create the Secret anew");
+        Status::new(410, "Expired", message)
+    })?;
+
+    let mut plan = Plan { note: "restore".into(), ..Plan::default() };
+    plan.status.summary = format!("Restore {name} as it was {when}");
+    plan.status.at = Some(moment.0);
+    let reverts = spec.at.is_some() && !spec.in_parts;
+    let mut revival = Revival::new(past, moment);
+    revival.add(version, if reverts { Existing::Revert } else { Existing::Keep })?;
+    revival.finish(&mut plan)?;
+
+    if plan.status.remaining > 0 && !spec.in_parts {
+        return Err(too_large("add --in-parts to bring back the missing ones in several changes"));
+    }
+    if plan.steps.is_empty() && spec.at.is_none() && !spec.in_parts {
+        return Err(Status::bad_request(format!(
+            "{name} exists again; add --at {moment} to give it the fields that it had {when}"
+        )));
+    }
+    Ok(plan)
+}
+
+/// Returns the change that began the last deletion of an object of this name.
+fn deletion_of(past: Past<'_>, last: &Object) -> Result<RecordedChange, Status> {
+    let mut query = ChangeQuery::newest(Scope::object(&last.key), LATER_CHANGES_MAX);
+    if last.facet.deleting.is_none() {
+        let removals = ChangeQuery { only_deletions: true, limit: 1, ..query.clone() };
+        let removal = Scan::new(past, removals).next().transpose()?;
+        query.through = removal.map_or(Revision(0), |removal| removal.event.revision);
+    }
+
+    let is_beginning = |change: &RecordedChange| {
+        let before = change.event.before.as_ref();
+        is_deletion(&change.event) && before.is_some_and(|before| before.facet.deleting.is_none())
+    };
+    let found = Scan::new(past, query).find(|change| change.as_ref().map_or(true, is_beginning));
+    found.unwrap_or_else(|| {
+        Err(Status::bad_request(format!(
+            "{} was not deleted since {}; name an earlier state with --at, as in --at 15m",
+            short_name(past.kinds, &last.key),
+            moment::describe_oldest(past),
+        )))
+    })
+}

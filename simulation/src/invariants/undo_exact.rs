@@ -1,0 +1,87 @@
+//! An undo gives each ConfigMap that nobody has changed since exactly its earlier data, and deletes
+//! it if it is new. The undone command may be an undo, so an undo of an undo changes nothing.
+use crate::evidence::Evidence;
+use crate::evidence::commands::AppliedCommand;
+use model::object::Object;
+use model::watch_event::EventType;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+    for (undo, undone) in undos(evidence) {
+        let maps =
+            undone.changes.iter().filter(|event| &*event.object.key.resource == "configmaps");
+        for event in maps.filter(|event| &*event.object.key.name != "kube-root-ca.crt") {
+            let key = &event.object.key;
+            let left = (event.event_type != EventType::Deleted).then_some(event.revision);
+            let read = undo.read.get_key(key);
+            if read.map(|object| object.revision) != left {
+                continue;
+            }
+            let result = match undo.changes.iter().find(|change| change.object.key == *key) {
+                Some(change) if change.event_type == EventType::Deleted => None,
+                Some(change) => Some(&change.object),
+                None => read,
+            };
+            let (found, wanted) = (data(result), data(event.before.as_ref()));
+            if found != wanted {
+                return Err(format!(
+                    "the undo of revision {} gives {key} the data {found:?}, but it had {wanted:?}",
+                    event.revision
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns each undo with the command that it takes back. The workloads undo single commands.
+pub(crate) fn undos(evidence: &Evidence) -> Vec<(&AppliedCommand, &AppliedCommand)> {
+    let (mut by_first_revision, mut undos) = (BTreeMap::new(), Vec::new());
+    for command in &evidence.commands {
+        let name = transaction(command).unwrap_or_default();
+        let revision = name.strip_prefix("undo ").and_then(|range| range.split('.').next());
+        if let Some(revision) = revision.and_then(|revision| revision.parse::<u64>().ok()) {
+            let undone = by_first_revision.range(..=revision).next_back();
+            undos.extend(undone.map(|(_, undone)| (command, *undone)));
+        }
+        by_first_revision.extend(command.changes.first().map(|first| (first.revision.0, command)));
+    }
+    undos
+}
+
+/// Returns what the command's note calls its transaction.
+pub(crate) fn transaction(command: &AppliedCommand) -> Option<String> {
+    let note: Value = serde_json::from_str(&command.note).ok()?;
+    note["transaction"].as_str().map(Into::into)
+}
+
+fn data(object: Option<&Arc<Object>>) -> Option<Value> {
+    object.map(|object| object.value_at(&["data"]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::api_example::LogBuilder;
+    use serde_json::json;
+
+    #[test]
+    fn violations_are_found() {
+        let checked = |values: &[&str]| {
+            let put = |log: LogBuilder, value: &&str| {
+                let map = json!({
+                    "apiVersion": "v1", "kind": "ConfigMap",
+                    "metadata": {"namespace": "d", "name": "m"}, "data": {"k": value},
+                });
+                log.put("a", "configmaps", map)
+            };
+            let mut evidence = values.iter().fold(LogBuilder::default(), put).build();
+            evidence.commands[2].note = json!({"transaction": "undo 2"}).to_string().into();
+            check(&evidence)
+        };
+        assert_eq!(checked(&["old", "new", "old"]), Ok(()));
+        assert!(checked(&["old", "new", "other"]).is_err_and(|found| found.contains("but it had")));
+    }
+}
