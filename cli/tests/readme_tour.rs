@@ -57,6 +57,14 @@ fn the_tour_of_the_readme() {
     );
     for line in &tour {
         let out = shell(&cluster, line);
+        if line.starts_with("rutter why") {
+            eventually("the answer names the change", || {
+                shell(&cluster, line).contains("data.PORT: 8080 -> eighty").then_some(())
+            });
+        }
+        if line.starts_with("rutter undo") {
+            assert!(out.contains("configmap/settings  data.PORT: eighty -> 8080"), "{out}");
+        }
         if line.contains("get nodes") {
             assert!(out.contains(" Ready "), "{out}");
         }
