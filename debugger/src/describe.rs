@@ -103,6 +103,8 @@ pub fn without_hidden(mut object: Value, detail: Detail) -> Value {
     if detail != Detail::All {
         remove(&["metadata", "managedFields"]);
         remove(&["metadata", "generation"]);
+        remove(&["metadata", "uid"]);
+        remove(&["metadata", "creationTimestamp"]);
         remove(&["metadata", "annotations", LAST_APPLIED]);
     }
     if detail == Detail::Usual {

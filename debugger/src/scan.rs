@@ -49,7 +49,9 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// 503 if the log cannot be read.
     pub fn next_of(scans: &mut [Self]) -> Result<Option<RecordedChange>, Status> {
-        while let Some(scan) = scans.iter_mut().max_by_key(|scan| scan.rest())
+        // An unread scan goes first, so that each `rest` is below the change that is returned.
+        let order = |scan: &&mut Self| (scan.rest(), scan.page.is_empty());
+        while let Some(scan) = scans.iter_mut().max_by_key(order)
             && scan.query.limit > 0
         {
             if let Some(change) = scan.page.pop_front() {

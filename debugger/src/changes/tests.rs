@@ -55,6 +55,7 @@ fn the_log_selects_by_object_moment_author_field_and_deletion() {
     let (cluster, before) = incident();
     let mode = "bob (helm) configmap/web data.MODE: good -> fast";
     let created = "alice (kubectl) configmap/web created";
+    let account = "carol (kubectl) serviceaccount/default created";
     let deleted = "dave (kubectl) configmap/old deleted";
     let image = "service account ci/deploy (argo) deployment/web \
         spec.template.spec.containers[name=web].image: web:1 -> web:2";
@@ -62,7 +63,7 @@ fn the_log_selects_by_object_moment_author_field_and_deletion() {
         ("object=cm/web", &[mode, created][..]),
         ("since=-90s", &[deleted, image, mode]),
         ("since=-90s,by=people", &[deleted, mode]),
-        ("by=carol", &["carol (kubectl) namespace/shop created"]),
+        ("by=carol", &[account, "carol (kubectl) namespace/shop created"]),
         ("field=data.MODE", &[mode, created]),
         ("field=data.LOG", &[created]),
         ("object=deploy,since=-90s,field=spec.template.spec.containers[name\\=web]", &[image]),
@@ -268,7 +269,8 @@ proptest! {
         cluster.apply("carol", "kubectl", objects::namespace("shop"));
         cluster.apply("bob", "helm", config_map("any", &json!(data)));
         let page = blame::list(cluster.past(), &request("object=cm/any")).expect("a list");
-        let text: String = page.items[0].lines.iter().map(|line| line.text.clone() + "\n").collect();
+        let lines = &page.items[0].lines;
+        let text: String = lines.iter().map(|line| line.text.clone() + "\n").collect();
         let printed = api::codec::yaml::parse(text.as_bytes()).expect("YAML").value;
         prop_assert_eq!(&printed["data"], &json!(data), "{}", text);
     }
