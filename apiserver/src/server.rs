@@ -22,6 +22,7 @@ use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
+use crate::handlers::history::reading::resolve_mark;
 use crate::handlers::non_resource::{self, NonResourceRequest};
 use crate::http::large_response::{self, Preferences};
 use crate::http::request::{PendingBody, Request, Response};
@@ -31,6 +32,7 @@ use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
 use crate::request::resolve;
 use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::request::scopes;
 use crate::state::consistency;
 use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
@@ -271,7 +273,7 @@ async fn serve_resource(
         let mut request =
             timeout::within(limit, pin!(filter(state, context, request, target, body))).await?;
         if context.verb != "watch" {
-            request.seat = Seat::default();
+            request.seat = Arc::default();
         }
         return dispatch(request, context.verb).await;
     }
@@ -325,7 +327,7 @@ async fn filter(
 
     let past = match &as_of {
         Some(moment) if reads_history => {
-            Some(Box::pin(history::view_at(state, moment, &user, &attributes)).await?)
+            Some(Box::pin(history::view_at(state, moment, &target, &user, &attributes)).await?)
         }
         Some(_) => Some(state.member().view()),
         None => None,
@@ -344,13 +346,14 @@ async fn filter(
         http,
         user,
         holder,
-        seat,
+        seat: Arc::new(seat),
         target,
         kind,
         query,
         format,
         past,
         origin,
+        draft: None,
     })
 }
 
@@ -414,7 +417,8 @@ async fn serve_non_resource(
             if !authorization::allows_anonymous(path)
                 && history::allowed_in_any_namespace(state, &user) =>
         {
-            timeout::within(limit, consistency::past(state, moment)).await.ok()
+            let past = consistency::past(state, moment, scopes::of_discovery());
+            timeout::within(limit, past).await.ok()
         }
         _ => None,
     };
@@ -485,7 +489,7 @@ async fn serve_aggregated(
 /// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a
 /// registered kind.
 async fn serve_moment(
-    state: &ServerState,
+    state: &Arc<ServerState>,
     context: &mut RequestContext,
     request: &ParsedRequest<'_>,
     target: &RequestInfo,
@@ -506,7 +510,11 @@ async fn serve_moment(
         return Err(not_allowed());
     }
     let _seat = take_seat(state, context, request.path, &request.query, true).await?;
-    history::resolve_moment(state, target).await
+    let moment = match AsOf::parse(&target.name) {
+        Some(moment) => moment,
+        None => AsOf::Revision(resolve_mark(state, user, target).await?.0),
+    };
+    history::resolve_moment(state, target, &moment).await
 }
 
 /// Watches, streams, fixed documents and the responses of other servers are never reformatted.

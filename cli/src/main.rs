@@ -11,15 +11,19 @@ mod escape;
 mod failure;
 mod flags;
 mod kubeconfig;
+mod listing;
+mod local_time;
+mod manifests;
 mod operator;
 mod output;
+mod stopped;
 
 use crate::commands::{
     asof, bench, control, image, log, manual, member, node, purge, replay, simulate, status, token,
     up, why,
 };
 use crate::flags::cluster;
-use clap::{CommandFactory as _, Parser};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use failure::{EXIT_USAGE, Failure, Output};
 use std::process::ExitCode;
 use tracing_subscriber::field::MakeExt as _;
@@ -55,11 +59,31 @@ enum Command {
     /// Rotates and forgets the keys that encrypt Secrets.
     #[command(subcommand)]
     Secrets(commands::secrets::SecretsCommand),
-    /// Prints the cluster's log: who changed what, and why.
+    /// Prints who changed what, with the old and the new values: `rutter log configmap/web`.
     Log(log::Log),
-    /// Explains why a pod runs on its node, or what would have to change for it to run:
-    /// `rutter why pod/web-0`.
+    /// Prints an object with the author of each field: `rutter blame deployment/web`.
+    Blame(commands::blame::BlameFlags),
+    /// Prints how the objects differ between two moments: `rutter diff 15m`.
+    Diff(commands::diff::Diff),
+    /// Names the present moment for the other commands: `rutter mark before-upgrade`.
+    Mark(commands::mark::Mark),
+    /// Explains what is wrong with an object, who caused it, and which command repairs it:
+    /// `rutter why deployment/web`.
+    ///
+    /// Without an object, it finds what is unhealthy in the namespace. A name alone is that of a
+    /// pod. With a revision, it follows that change back to a person.
     Why(why::Why),
+    /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
+    /// version would make differently.
+    Verify(commands::verify::Verify),
+    /// Says what a drain, a lost node or a scaling would do, and changes nothing.
+    Forecast(commands::forecast::ForecastFlags),
+    /// Applies the objects of files as one change: all of them, or none.
+    Apply(commands::transaction::Apply),
+    /// Takes back a change, a field, or a whole operation such as a Helm upgrade.
+    Undo(commands::transaction::Undo),
+    /// Brings back a deleted object or namespace: `rutter restore namespace/shop`.
+    Restore(commands::transaction::Restore),
     /// Runs a client such as kubectl or k9s against a past state:
     /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
@@ -73,6 +97,8 @@ enum Command {
     Backup(commands::backup::BackupFlags),
     /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
     Recover(commands::recover::Recover),
+    /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
+    Fork(commands::fork::Fork),
     /// Replays the log of a stopped member and prints the resulting revision and state hash.
     Replay(replay::Replay),
     /// Runs deterministic simulations of clusters with injected faults.
@@ -119,7 +145,9 @@ fn main() -> ExitCode {
     if let Some(code) = code {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
-    let cli = match Cli::try_parse() {
+    let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
+    let matches = Cli::command().bin_name(name).try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return report_usage_error(&error, &arguments),
     };
@@ -210,7 +238,15 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
         Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,
         Command::Log(log) => log::run(log, cli.output).await,
+        Command::Blame(blame) => commands::blame::run(blame, cli.output).await,
+        Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
+        Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
+        Command::Verify(verify) => commands::verify::run(verify, cli.output),
+        Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,
+        Command::Apply(apply) => commands::transaction::apply(apply, cli.output).await,
+        Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
+        Command::Restore(restore) => commands::transaction::restore(restore, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
         Command::Completion { shell } => {
@@ -220,6 +256,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Manual { folder } => manual::pages(Cli::command(), folder, cli.output),
         Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
         Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
+        Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
         Command::Replay(replay) => replay::run(replay, cli.output),
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Token(token) => token::run(token, cli.output).await,

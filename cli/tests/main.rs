@@ -5,6 +5,7 @@ mod asof;
 mod authority;
 mod backup;
 mod bench;
+mod changes;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/client.rs"]
 mod client;
@@ -19,6 +20,7 @@ mod escape;
 #[allow(dead_code, reason = "the tests use only a part of this module")]
 #[path = "../src/failure.rs"]
 mod failure;
+mod fork;
 mod helm;
 mod hosts;
 mod ingress;
@@ -43,6 +45,7 @@ mod runtime_classes;
 mod secrets;
 mod space;
 mod tokens;
+mod undo;
 mod upgrade;
 mod volumes;
 mod why;

@@ -6,7 +6,7 @@ pub(crate) mod start;
 
 use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
-use crate::history::{Watch, find_change, lines, oldest, view_at, view_at_time};
+use crate::history::{Watch, find_change, lines, oldest, read_history, scoped_view};
 use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
 use crate::member::start::{Options, StartError};
@@ -27,6 +27,7 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
+use store::history::query::{Point, Scope};
 use store::log::frame::ChainHash;
 use store::replay::Line;
 use store::time_jumps::TimeJump;
@@ -54,6 +55,23 @@ impl Member {
         let standalone = StandaloneMember::default();
         let shared = Arc::new(MemberState::standalone(standalone.history()));
         Self { shared, kind: Backend::Standalone(Arc::new(standalone)) }
+    }
+
+    /// Creates a member that serves the committed entries of a log, and refuses commands. Its time
+    /// stays that of the last entry. The call blocks.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn stopped(log: store::log::Log) -> Result<Self, store::log_replay::HistoryError> {
+        let (standalone, shared) = StandaloneMember::stopped(log)?;
+        Ok(Self { shared: Arc::new(shared), kind: Backend::Standalone(Arc::new(standalone)) })
+    }
+
+    /// Whether it is stopped or belongs to a fork. Its objects then name the servers of another
+    /// cluster, which must not be called.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.shared.is_stopped || self.view().cluster_object(model::cluster::FORK).is_some()
     }
 
     /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an
@@ -255,7 +273,30 @@ impl Member {
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at(&self, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at(&self.shared, revision).await
+        self.scoped_view(Point::Revision(revision), vec![Scope::default()]).await
+    }
+
+    /// Like `view_at`, but the view is exact only for the objects in `scopes`, and costs less.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub async fn scoped_view(
+        &self,
+        point: Point,
+        scopes: Vec<Scope>,
+    ) -> Result<Option<Arc<View>>, Unavailable> {
+        scoped_view(&self.shared, point, scopes).await
+    }
+
+    /// Calls `read` on a blocking thread. Only a few such calls run at a time.
+    ///
+    /// # Errors
+    /// If the member keeps no history, or stops.
+    pub async fn read_history<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&store::history::History) -> T + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        read_history(&self.shared, read).await
     }
 
     /// Returns the first change at or after the time `since` that is `wanted`, with the command
@@ -319,7 +360,7 @@ impl Member {
     /// # Errors
     /// If the log cannot be read.
     pub async fn view_at_time(&self, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
-        view_at_time(&self.shared, time).await
+        self.scoped_view(Point::Time(time), vec![Scope::default()]).await
     }
 
     /// Returns the revision that was newest at `time` or up to a minute earlier, without reading

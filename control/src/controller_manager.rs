@@ -4,7 +4,6 @@
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
 mod limit_events;
-pub mod reconciler;
 mod reviews;
 mod slow_lanes;
 pub mod timings;
@@ -17,6 +16,8 @@ use crate::stop::Stop;
 use apiserver::server::ApiServer;
 use consensus::{Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
+pub use debugger::reconciler::MEMBER_ACTOR;
+use debugger::reconciler::Reconciler;
 use futures::FutureExt;
 use limit_events::Notice;
 use model::answers::Answers;
@@ -26,7 +27,6 @@ use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
-use reconciler::Reconciler;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
 use std::any::Any;
@@ -41,9 +41,6 @@ use timings::SchedulerTimings;
 use tokio::sync::mpsc;
 use tracing::Instrument as _;
 use work_queue::{ControllerKey, QueueMetrics, SubmitResult, WorkQueue};
-
-/// The actor of the member's own commands: ticks, node liveness and tokens.
-pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
 /// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions
 /// are timed. `api` passes the controllers' writes through admission webhooks and policies.

@@ -11,7 +11,6 @@ use crate::cloud::provider::CloudProvider;
 use crate::config::AddressSettings;
 use crate::controller_manager;
 use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
-use crate::controller_manager::reconciler::Reconciler;
 use crate::directory::MemberIdentity;
 use crate::encryption::Encryption;
 use crate::encryption::key_store::KeyStore;
@@ -21,7 +20,6 @@ use crate::link_server::{LinkServer, NodeServices};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use crate::operator::Operator;
-use crate::operator::why::Explainer;
 use crate::peers::Peers;
 use crate::peers::addresses::OwnAddresses;
 use crate::stop::Stop;
@@ -35,12 +33,14 @@ use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::state::metrics_source::MetricsSource;
 use consensus::{CheckpointStore, Member, MemberInfo, Options, Tuning};
+use debugger::reconciler::Reconciler;
 use futures::future::BoxFuture;
 use link::authority::Authority;
 use link::sessions::Sessions;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::Disk;
+use store::history::index::IndexStore;
 use store::log::Log;
 
 /// The inputs of `wire`.
@@ -54,6 +54,8 @@ pub struct MemberParts {
     pub disk: Arc<dyn Disk>,
     /// `None`: a restart folds the log from its beginning.
     pub checkpoints: Option<Arc<dyn CheckpointStore>>,
+    /// `None`: each read of the past folds the log.
+    pub index: Option<Arc<dyn IndexStore>>,
     pub sessions: Arc<dyn Sessions>,
     pub tuning: Tuning,
     pub addresses: AddressSettings,
@@ -97,11 +99,12 @@ pub struct WiredMember {
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
-        let MemberParts { tuning, addresses, pid, .. } = parts;
+        let MemberParts { tuning, addresses, pid, index, .. } = parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
-        let options = Options { info: info.clone(), log, disk, checkpoints, transport, tuning };
+        let options =
+            Options { info: info.clone(), log, disk, checkpoints, index, transport, tuning };
         let member = Member::start(options).await?;
         let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
         let keys = parts.keys.keys.clone();
@@ -134,7 +137,6 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             link_server,
             peers,
             timings: Default::default(),
-            explainer: Explainer::new(member.clone()),
             serves_load_generator: parts.load_generator,
             backups: crate::backup::source::BackupSource::new(member.clone(), cluster),
         };
@@ -156,6 +158,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let api = ApiServer::new(parts);
         api.set_keys(cluster_keys);
         nodes.review_with(NodeAccess::new(&api));
+        let cloud = if member.is_copy() { None } else { cloud };
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
             vec![crate::peers::format::register(&member), crate::peers::clocks::register(&member)];

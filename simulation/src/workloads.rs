@@ -7,6 +7,7 @@ mod counters;
 mod custom_resources;
 mod disruption_budgets;
 mod drain;
+pub(crate) mod forecasts;
 mod history;
 mod hogs;
 mod host_ports;
@@ -26,6 +27,8 @@ mod rollouts;
 pub(crate) mod secrets;
 mod stateful_sets;
 pub(crate) mod timers;
+pub(crate) mod transactions;
+mod undo;
 mod verbs;
 mod volumes;
 pub(crate) mod webhooks;
@@ -39,7 +42,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 27] = [
+pub const ALL: [&Workload; 30] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -67,6 +70,9 @@ pub const ALL: [&Workload; 27] = [
     &webhooks::WORKLOAD,
     &secrets::WORKLOAD,
     &hogs::WORKLOAD,
+    &forecasts::WORKLOAD,
+    &transactions::WORKLOAD,
+    &undo::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

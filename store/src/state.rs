@@ -89,6 +89,13 @@ impl Outcomes {
     }
 }
 
+impl From<View> for State {
+    /// The state has no outcomes, so it would apply a retried command of the log again.
+    fn from(view: View) -> Self {
+        Self { view, outcomes: Outcomes::default() }
+    }
+}
+
 impl State {
     /// Returns the current view, in O(1).
     #[must_use]
@@ -160,6 +167,19 @@ impl State {
             }
         }
     }
+}
+
+/// Returns a copy of `view` in which `key` has exactly this object, with its uid and revision, or
+/// none.
+#[must_use]
+pub fn substitute(view: &View, key: &Key, object: Option<Arc<Object>>) -> View {
+    let mut state = State::from(view.clone());
+    match (object, view.get_key(key)) {
+        (Some(object), current) => state.insert(object, current),
+        (None, Some(current)) => state.remove(current),
+        (None, None) => {}
+    }
+    state.view
 }
 
 /// Updates the index of owners. Unchanged entries are not touched, because each change copies a

@@ -7,12 +7,14 @@ use crate::authorization;
 use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
-use crate::request::info::{self, RequestInfo, Route};
+use crate::request::info::{RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
+use crate::request::scopes;
 use crate::state::ServerState;
 use crate::state::consistency;
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
+use api::history::GROUP;
 use api::kinds::core::secret::WITHHELD;
 use api::rbac::rule::Rule;
 use api::status::Status;
@@ -25,7 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 
-const GROUP: &str = "history.rutter.dev";
 const MOMENTS: &str = "moments";
 const SECRETS: &str = "secrets";
 /// The API groups of access, token and user reviews.
@@ -167,7 +168,7 @@ async fn same_namespace(
         && authorization::evaluate(state, user, &moments("")).await?.is_ok())
 }
 
-/// The view for a request under `/asof/`.
+/// The view for a request under `/asof/`. It is exact only for what that request reads.
 ///
 /// # Errors
 /// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks
@@ -175,10 +176,11 @@ async fn same_namespace(
 pub async fn view_at(
     state: &ServerState,
     moment: &AsOf,
+    target: &RequestInfo,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Arc<View>, Status> {
-    let past = consistency::past(state, moment).await?;
+    let past = consistency::past(state, moment, scopes::of_request(state, target)).await?;
     if same_namespace(state, user, attributes, &past).await? {
         return Ok(past);
     }
@@ -356,16 +358,16 @@ pub fn is_moment(target: &RequestInfo) -> bool {
         && target.subresource.is_empty()
 }
 
-/// Resolves the named moment to a revision.
+/// Answers with the revision of `moment`, which the target names.
 ///
 /// # Errors
-/// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
-pub async fn resolve_moment(state: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
-    let past = consistency::past(
-        state,
-        &AsOf::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?,
-    )
-    .await?;
+/// 400 if the moment is in the future, 410 if it is no longer retained.
+pub async fn resolve_moment(
+    state: &ServerState,
+    target: &RequestInfo,
+    moment: &AsOf,
+) -> Result<Response, Status> {
+    let past = consistency::past(state, moment, Vec::new()).await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
     let moment = json!({

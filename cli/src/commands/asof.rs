@@ -4,16 +4,19 @@
 use crate::client::ApiClient;
 use crate::failure::{EXIT_USAGE, Failure};
 use crate::flags::cluster::ClusterFlags;
+use crate::flags::scope::refusal;
+use crate::flags::when::When;
 use crate::kubeconfig;
+use crate::stopped::TemporaryKubeconfig;
+use debugger::moment::is_mark_name;
 use futures::future::{Either, select};
 use hyper::Method;
+use model::revision::Revision;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::process::ExitStatus;
 use tokio::process::{Child, Command};
@@ -23,8 +26,8 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 pub(crate) struct AsOf {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// A revision (48123), an age (15m, 1h30m, 2d), a time (2026-12-18T14:02:11Z), now or
-    /// yesterday.
+    /// A revision (48123), an age (15m, 1h30m, 2d), a time (14:02, 2026-12-18T14:02:11Z), now,
+    /// yesterday, or a mark.
     #[arg(allow_hyphen_values = true)]
     when: String,
     /// The client and its arguments. It runs with $KUBECONFIG pointing at the past state.
@@ -39,13 +42,16 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Runs the command and ends this process with its exit code.
 pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
-    let path = flags.cluster.path()?;
-    let revision = resolve_revision(&path, &normalize_moment(&flags.when)?).await?;
+    let stopped = flags.cluster.serve_if_stopped().await?;
+    let path = stopped.as_ref().map_or_else(|| flags.cluster.path(), |file| Ok(file.0.clone()))?;
+    let revision = resolve(&path, &flags.when).await?;
+    let config = kubeconfig::as_of(&path, &revision.to_string())?;
+    drop(stopped);
     // Catch signals first, so that the temporary kubeconfig is always removed.
     let mut signals = Signals::new().map_err(|error| {
         Failure::new(format!("cannot install signal handlers: {error}"), "run it again")
     })?;
-    let file = TemporaryKubeconfig::new(&kubeconfig::as_of(&path, &revision)?)?;
+    let file = TemporaryKubeconfig::new(&config.to_string())?;
     let (program, arguments) = flags.command.split_first().ok_or_else(|| {
         Failure::new(
             "no command given",
@@ -73,28 +79,21 @@ pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
 
 /// Converts WHEN to the server's syntax, in which an age starts with a minus sign.
 fn normalize_moment(when: &str) -> Result<String, Failure> {
-    let age =
-        when.starts_with(|c: char| c.is_ascii_digit()) && when.ends_with(['s', 'm', 'h', 'd']);
-    let written = match when {
-        "now" => "-0s".into(),
-        "yesterday" => "-1d".into(),
-        _ if age => format!("-{when}"),
-        _ => when.to_owned(),
-    };
-    if api::as_of::AsOf::parse(&written).is_none() {
-        let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
-        return Err(Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE));
-    }
-    Ok(written)
+    let parsed = when.parse().map(|When(moment)| moment);
+    parsed.map_err(|error| Failure::new(error, "see `rutter help asof`").with_code(EXIT_USAGE))
 }
 
-/// Parses WHEN.
+/// Parses WHEN where no server can resolve a mark.
 pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
-    Ok(api::as_of::AsOf::parse(&normalize_moment(when)?).expect("a normalized moment is valid"))
+    api::as_of::AsOf::parse(&normalize_moment(when)?).ok_or_else(|| {
+        let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
+        Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE)
+    })
 }
 
-/// The revision of `moment`, from the cluster of the kubeconfig at `path`.
-async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> {
+/// The revision of WHEN, from the cluster of the kubeconfig at `path`.
+pub(crate) async fn resolve(path: &Path, when: &str) -> Result<Revision, Failure> {
+    let moment = normalize_moment(when)?;
     let mut config = kubeconfig::log_in(path)?;
     config.server = kubeconfig::without_as_of(&config.server).to_owned();
     let url =
@@ -102,8 +101,9 @@ async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> 
     let (status, body) =
         ApiClient::new(&config)?.connect().await?.call(Method::GET, &url, None).await?;
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if let (200, Some(revision)) = (status, response["metadata"]["resourceVersion"].as_str()) {
-        return Ok(revision.to_owned());
+    let revision = response["metadata"]["resourceVersion"].as_str();
+    if let (200, Some(Ok(revision))) = (status, revision.map(str::parse)) {
+        return Ok(Revision(revision));
     }
     let message =
         response["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
@@ -112,6 +112,7 @@ async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> 
             format!("{} does not serve history", config.server),
             "use the kubeconfig of a Rutter cluster",
         ),
+        400 if is_mark_name(&moment) => refusal(status, &body).with_code(EXIT_USAGE),
         400 => Failure::new(message, "give an earlier moment"),
         410 => Failure::new(message, "give a later moment"),
         401 | 403 => Failure::new(
@@ -153,66 +154,6 @@ impl Signals {
                     let _ = pid.map(|pid| kill(pid, Signal::SIGTERM));
                 }
             }
-        }
-    }
-}
-
-/// A kubeconfig file with mode 0600 that is removed on drop.
-struct TemporaryKubeconfig(PathBuf);
-
-impl TemporaryKubeconfig {
-    fn new(config: &Value) -> Result<Self, Failure> {
-        let path = std::env::temp_dir().join(format!("rutter-asof-{:016x}", rt::random()));
-        let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-        let written = file.and_then(|mut file| {
-            let temporary = Self(path.clone());
-            file.write_all(config.to_string().as_bytes()).map(|()| temporary)
-        });
-        written.map_err(|error| {
-            Failure::new(
-                format!("{}: {error}", path.display()),
-                "set TMPDIR to a writable directory",
-            )
-        })
-    }
-}
-
-impl Drop for TemporaryKubeconfig {
-    fn drop(&mut self) {
-        // The command may have removed it.
-        let _ = std::fs::remove_file(&self.0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::normalize_moment;
-
-    #[test]
-    fn moments_are_converted_to_the_syntax_of_the_server() {
-        let time = "2026-12-18T14:02:11+01:00";
-        for (when, want) in [
-            ("48123", "48123"),
-            ("15m", "-15m"),
-            ("-15m", "-15m"),
-            ("1h30m", "-1h30m"),
-            ("now", "-0s"),
-            (time, time),
-        ] {
-            assert_eq!(normalize_moment(when).ok().as_deref(), Some(want), "{when}");
-        }
-        for bad in [
-            "",
-            "a/b",
-            "half past nine",
-            "14:02",
-            "soon",
-            "-1",
-            "99999999999999999999",
-            "2026-13-41T00:00:00Z",
-        ] {
-            let refused = normalize_moment(bad).expect_err("the moment is invalid").to_string();
-            assert!(refused.contains("invalid moment"), "{bad}: {refused}");
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
 //! this machine.
 use crate::client::ApiClient;
+use crate::commands::replay;
 use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig;
+use crate::stopped::{self, TemporaryKubeconfig};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,8 @@ pub(crate) struct ClusterFlags {
     /// machine.
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// The directory of `rutter up`, or of one member.
+    /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
+    /// stopped one, a backup, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -38,6 +41,9 @@ impl ClusterFlags {
         if let Some(path) = self.named()?.or_else(kubeconfig::path_from_environment) {
             return Ok(path);
         }
+        if let Some(own) = kubeconfig::path_in_home().filter(|_| is_kubectl_plugin()) {
+            return Ok(own);
+        }
         let local = local_kubeconfig()?;
         // A user who may not read the service's kubeconfig may have merged it into their own.
         let merged = |own: &PathBuf| {
@@ -46,9 +52,24 @@ impl ClusterFlags {
         Ok(kubeconfig::path_in_home().filter(merged).unwrap_or(local))
     }
 
+    /// Serves the directory of `--dir` if no cluster runs in it, for a command that reads.
+    pub(crate) async fn serve_if_stopped(&self) -> Result<Option<TemporaryKubeconfig>, Failure> {
+        match self.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
+            Some(dir) => stopped::serve(dir).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
     pub(crate) fn target(&self) -> Result<ApiClient, Failure> {
         ApiClient::new(&kubeconfig::log_in(&self.path()?)?)
     }
+}
+
+/// Whether the program runs as `kubectl rutter`. It then uses the cluster that kubectl would use.
+pub(crate) fn is_kubectl_plugin() -> bool {
+    std::env::args_os()
+        .next()
+        .is_some_and(|program| Path::new(&program).ends_with("kubectl-rutter"))
 }
 
 /// The kubeconfig of the cluster on this machine. The file may not exist.

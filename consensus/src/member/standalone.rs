@@ -1,4 +1,4 @@
-//! A member without peers or Raft, for tests. It keeps its log in memory.
+//! A member without peers or Raft. It keeps its log in memory for tests, or only reads a log.
 use crate::history::entries::{LogLine, lines};
 use crate::read_index::Unavailable;
 use crate::state::MemberState;
@@ -9,27 +9,50 @@ use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::apply_entry;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
+use store::history::index::{Indexer, MemoryIndex};
 use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
+use store::log_replay::{HistoryError, LogReplay};
 use store::splicing::as_stored;
 use store::state::State;
 
 pub(crate) struct StandaloneMember {
     state: Mutex<State>,
     log: Log,
+    /// Indexes each entry at once, so that tests read the past as a member does.
+    indexer: Mutex<Option<Indexer>>,
 }
 
 impl Default for StandaloneMember {
     fn default() -> Self {
         let log = Log::open(Arc::new(MemoryDisk::default()), Options::default())
             .expect("an empty log in memory opens");
-        Self { state: Mutex::default(), log }
+        Self { state: Mutex::default(), log, indexer: Mutex::default() }
     }
 }
 
 impl StandaloneMember {
+    /// Applies the committed entries of `log`, from its newest base snapshot.
+    pub(crate) fn stopped(log: Log) -> Result<(Self, MemberState), HistoryError> {
+        let history = History::open(log.reader().clone())?;
+        let committed = log.committed().max(log.purged()).map_or(0, |position| position.index);
+        let base = history.base_before(committed)?.map_or_else(|| history.beginning(), Ok)?;
+        history.note(&base.state, &[]);
+        let mut replay = LogReplay::new(log.reader().clone(), base.state, committed);
+        while let Some(entry) = replay.step()? {
+            history.note(replay.state(), &entry.events);
+        }
+
+        let state = replay.state().clone();
+        let shared = MemberState::stopped(history, state.view());
+        Ok((Self { state: Mutex::new(state), log, indexer: Mutex::default() }, shared))
+    }
+
     pub(crate) fn history(&self) -> Option<History> {
-        History::open(self.log.reader().clone()).ok()
+        let mut history = History::open(self.log.reader().clone()).ok()?;
+        let indexer = history.attach_index(Arc::new(MemoryIndex::default()));
+        *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) = Some(indexer);
+        Some(history)
     }
 
     pub(crate) fn submit(
@@ -37,6 +60,10 @@ impl StandaloneMember {
         shared: &MemberState,
         command: Command,
     ) -> Result<Outcome, SubmitError> {
+        if shared.is_stopped {
+            let error = "no cluster runs in this directory; start it, or try the change in a fork";
+            return Err(SubmitError::Unavailable(error.into()));
+        }
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = rt::wall().max(state.view().time());
@@ -63,10 +90,14 @@ impl StandaloneMember {
             .append(&[frame(index, Kind::Normal, payload.clone())])
             .and_then(|()| self.log.flush())
             .map_err(|error| unknown(&error))?;
-        let (_, mut applied) =
+        let (commands, mut applied) =
             apply_entry(&mut state, index, Some(&payload)).map_err(|error| unknown(&error))?;
         if let Some(history) = shared.history() {
             history.note(&state, &applied.events);
+            history.queue_for_index(&state, Some((&commands, &applied)));
+        }
+        if let Some(indexer) = &mut *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) {
+            indexer.step().map_err(|error| unknown(&error))?;
         }
         let view = state.view();
         let revision = view.revision();

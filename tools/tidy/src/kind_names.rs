@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const PLUGIN: &str =
     "an admission plug-in selects the requests that it applies to, as in Kubernetes";
 const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
+const EXPLAINS: &str = "`rutter why` knows how objects of these kinds fail";
 const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
 
 /// A file, the kinds that it may compare with, and the reason.
@@ -76,6 +77,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         strategies do not have"),
     ("apiserver/src/authorization/attributes.rs", "Namespace",
         "a request for a namespace is authorized within that namespace"),
+    ("apiserver/src/authorization/caller.rs", "Namespace",
+        "a namespace is authorized within that namespace"),
     ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old \
         Secret values"),
     ("apiserver/src/authorization/node.rs",
@@ -131,7 +134,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         never enter `api`"),
     ("control/src/encryption/operations.rs", "Secret", "an operation has this name"),
     ("control/src/operator.rs", "Secret", "an operation has this name"),
-    ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
         "CSIDriver ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod \
         RuntimeClass Secret Service ServiceCIDR VolumeAttachment",
@@ -190,6 +192,50 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
         "the controller for the finalizers of claims and volumes; it watches pods"),
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
+    ("debugger/src/describe.rs", "Event Lease Secret",
+        "hides the values of Secrets, and lists the kinds that change too often to be shown"),
+    ("debugger/src/forecast.rs", "MutatingAdmissionPolicyBinding ValidatingAdmissionPolicyBinding",
+        "names the policies that a forecast skips"),
+    ("debugger/src/forecast/model.rs", "Pod", "the model's nodes watch pods"),
+    ("debugger/src/forecast/observer.rs", "Event Pod", "a forecast reports pods and warnings"),
+    ("debugger/src/moment.rs", "ConfigMap", "recognises the one object that holds the marks"),
+    ("debugger/src/testing.rs", "CustomResourceDefinition", "follows the served kinds"),
+    ("debugger/src/verify.rs", "Event", "names an Event only if no other write differs"),
+    ("debugger/src/why.rs", "Namespace Pod Service", EXPLAINS),
+    ("debugger/src/why/chain.rs", "Pod", EXPLAINS),
+    ("debugger/src/why/inquiry.rs",
+        "CronJob DaemonSet Deployment Job Pod ReplicaSet ReplicationController \
+        StatefulSet", EXPLAINS),
+    ("debugger/src/why/overview.rs",
+        "Ingress Namespace Node PersistentVolumeClaim Pod Service", EXPLAINS),
+    ("debugger/src/why/problem.rs",
+        "CSIDriver IngressClass LimitRange NetworkPolicy Node PersistentVolume \
+        PriorityClass ResourceQuota StorageClass", EXPLAINS),
+    ("debugger/src/why/relation.rs",
+        "ClusterRole ClusterRoleBinding ConfigMap Event Lease Namespace Pod Role \
+        RoleBinding", EXPLAINS),
+    ("debugger/src/why/repair.rs",
+        "ConfigMap DaemonSet Deployment Job Pod Secret StatefulSet", EXPLAINS),
+    ("debugger/src/why/rules.rs",
+        "CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
+        PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \
+        StatefulSet", EXPLAINS),
+    ("debugger/src/why/rules/deletion.rs",
+        "CustomResourceDefinition Namespace PersistentVolume PersistentVolumeClaim \
+        Pod", EXPLAINS),
+    ("debugger/src/why/rules/pod.rs", "ConfigMap PersistentVolumeClaim", EXPLAINS),
+    ("debugger/src/why/rules/routing.rs", "Ingress", EXPLAINS),
+    ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
+    ("debugger/src/why/suspects.rs", "Namespace Node", EXPLAINS),
+    ("debugger/src/undo/kinds.rs",
+        "ClusterRoleBinding ConfigMap CustomResourceDefinition Deployment EndpointSlice Endpoints \
+        IPAddress Job Namespace PersistentVolumeClaim Pod ResourceQuota RoleBinding Secret Service \
+        ServiceAccount",
+        "the order of a transaction, and what a restore leaves out, are one policy"),
+    ("debugger/src/undo/plan.rs", "Secret", "a digest must not depend on a Secret's values"),
+    ("debugger/src/undo/reversal.rs", "PersistentVolumeClaim", "warns that data may be deleted"),
+    ("debugger/src/undo/revival.rs", "PersistentVolumeClaim", "a claim gets its volume again"),
+    ("debugger/src/undo/volumes.rs", "PersistentVolume", "recognises a volume that it has written"),
     ("lib/link/src/message/features.rs", "CSIDriver NetworkPolicy VolumeAttachment",
         "lists the resources of each feature"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),
@@ -221,6 +267,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "selects the changes that can make a pod schedulable"),
     ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet",
         "spreads the pods of these controllers"),
+    ("store/src/history/query.rs", "Event", "the history index counts warnings for each minute"),
 ];
 
 /// Macros and functions that compare their arguments: those of the standard library, then Rutter's

@@ -1,0 +1,19 @@
+//! Answers questions about the log: what changed, why, how to take it back, and what would happen.
+//!
+//! This crate is pure. Each answer is a function of a [`past::Past`]. It writes nothing: the API
+//! server sends the objects that it plans through the usual write path.
+pub mod changes;
+pub mod describe;
+pub mod forecast;
+pub mod limits;
+mod lookup;
+pub mod moment;
+pub mod operation;
+pub mod past;
+pub mod reconciler;
+pub mod reference;
+pub mod scan;
+pub mod testing;
+pub mod undo;
+pub mod verify;
+pub mod why;

@@ -1,0 +1,144 @@
+//! The limits on the work and the size of one answer.
+use std::time::Duration;
+
+/// The changes in the first page of a scan. Each further page is twice as large.
+pub const SCAN_FIRST_PAGE: usize = 32;
+/// The pages of one scan: about 32,000 changes.
+pub const SCAN_PAGES_MAX: u32 = 10;
+/// The pages of one scan that may end at the history's limit of work or memory.
+pub const SCAN_SHORT_PAGES_MAX: u32 = 4;
+/// The bytes of the objects that one scan reads.
+pub const SCAN_BYTES_MAX: usize = 128 << 20;
+
+/// A pause of this length ends an operation.
+pub const OPERATION_PAUSE: Duration = Duration::from_secs(5);
+/// An operation may last for this many times `OPERATION_PAUSE`, before and after a revision.
+pub const OPERATION_STEPS_MAX: usize = 256;
+/// The changes of one operation.
+pub const OPERATION_CHANGES_MAX: usize = 4_096;
+/// The bytes of their objects.
+pub const OPERATION_BYTES_MAX: usize = 64 << 20;
+
+/// The items of one page of a list.
+pub const PAGE_ITEMS_MAX: usize = 500;
+/// A page ends when its items have this many bytes.
+pub const PAGE_BYTES_MAX: usize = 8 << 20;
+/// The deletions of one page for which the request is searched.
+pub const REQUESTERS_MAX: usize = 64;
+/// The lines of an object in `blame`.
+pub const BLAME_LINES_MAX: usize = 20_000;
+/// The changed fields of one object in an answer.
+pub const FIELDS_MAX: usize = 100;
+/// The changed fields of one object in a sentence.
+pub const SENTENCE_FIELDS_MAX: usize = 4;
+/// The characters of a program's name.
+pub const PROGRAM_CHARS_MAX: usize = 40;
+/// The characters of a value in an answer. Of a longer one, the part that differs is kept.
+pub const VALUE_CHARS_MAX: usize = 4_096;
+/// The characters of a value in a sentence.
+pub const SENTENCE_VALUE_CHARS_MAX: usize = 60;
+
+/// The objects, and the namespaces, among which a similar name is searched.
+pub const SIMILAR_NAMES_MAX: usize = 2_000;
+/// The characters of two names that are compared.
+pub const SIMILAR_CHARS_MAX: usize = 64;
+/// The deletions among which a similar name or a deleted kind is searched.
+pub const DELETIONS_SEARCHED_MAX: usize = 128;
+
+/// The work of one explanation, in bytes of the objects that it reads and writes.
+pub const WHY_BYTES_MAX: usize = 384 << 20;
+/// What a look at an object's facet counts as, including the check of the caller's rights.
+pub const WHY_LOOKUP_BYTES: usize = 512;
+/// What a query of the history counts as, without its results.
+pub const WHY_QUERY_BYTES: usize = 512 << 10;
+/// What a repeated decision counts as, without its writes.
+pub const WHY_DECISION_BYTES: usize = 256 << 10;
+/// What each pod and node of the cluster counts as when a scheduler starts.
+pub const WHY_TRIAL_OBJECT_BYTES: usize = 1 << 10;
+/// The length of a line of owners, or of objects that wait for each other.
+pub const WHY_DEPTH_MAX: usize = 8;
+/// The objects that are examined below one object.
+pub const WHY_BRANCHES_MAX: usize = 8;
+/// The references of one object that are followed.
+pub const WHY_REFERENCES_MAX: usize = 32;
+/// The unhealthy objects that an overview lists.
+pub const WHY_OTHERS_MAX: usize = 20;
+/// The versions of one object that are searched.
+pub const WHY_VERSIONS_MAX: usize = 200;
+/// The length of a chain of causes.
+pub const WHY_CAUSES_MAX: usize = 8;
+/// The revisions before a decision, and before its trigger, that are tried as its reason.
+pub const WHY_RECENT_REVISIONS: u64 = 64;
+/// The clients' changes of one object that may become suspects.
+pub const WHY_OWN_CHANGES_MAX: usize = 16;
+/// The clients' changes that are searched in a namespace, and in the whole cluster.
+pub const WHY_CHANGES_MAX: usize = 256;
+/// The changes of unrelated objects that may become suspects.
+pub const WHY_CANDIDATES_MAX: usize = 64;
+/// The fields of one change that are compared.
+pub const WHY_FIELDS_MAX: usize = 64;
+/// The suspects that are tried on a copy of the cluster.
+pub const WHY_TRIALS_MAX: usize = 8;
+/// The decisions and writes of one trial.
+pub const WHY_TRIAL_STEPS_MAX: usize = 4_000;
+/// The suspects in an answer.
+pub const WHY_SUSPECTS_MAX: usize = 5;
+/// The deleted pods of a namespace among which the last good pod is searched.
+pub const WHY_DELETED_PODS_MAX: usize = 128;
+/// The ready pods of a workload, and the deleted ones, whose versions are read.
+pub const WHY_SIBLINGS_MAX: usize = 4;
+/// A container that is ready for this long has started correctly. Its back-off ends then too.
+pub const WHY_STABLE_RUN: Duration = Duration::from_mins(10);
+/// A container has recovered when it has run this much longer than before its failure.
+pub const WHY_SURVIVED_RUN: Duration = Duration::from_secs(5);
+/// The messages, and the configuration, in which names and values are searched.
+pub const WHY_EVIDENCE_BYTES_MAX: usize = 32 << 10;
+/// The length of a finding.
+pub const WHY_SENTENCE_BYTES_MAX: usize = 1_024;
+/// The names or fields that a sentence lists.
+pub const WHY_NAMES_MAX: usize = 5;
+
+/// The log entries by which a verified command may follow the view that it has read.
+pub const VERIFY_VIEWS_MAX: usize = 4_096;
+/// The repeated decisions that are kept for their further commands.
+pub const VERIFY_KNOWN_MAX: usize = 256;
+/// The differences that a verification describes.
+pub const VERIFY_DIFFERENCES_MAX: usize = 100;
+/// The fields that each of them names.
+pub const VERIFY_FIELDS_MAX: usize = 3;
+/// A forecast follows the controllers' timers for this long. Pods tolerate a lost node for five
+/// minutes by default.
+pub const FORECAST_HORIZON: Duration = Duration::from_mins(15);
+/// The time for which one forecast may compute.
+pub const FORECAST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Its decisions, and the bytes of the objects that they write.
+pub const FORECAST_STEPS_MAX: usize = 500_000;
+pub const FORECAST_BYTES_MAX: usize = 128 << 20;
+/// The workloads and the warnings in its answer.
+pub const FORECAST_WORKLOADS_MAX: usize = 500;
+pub const FORECAST_WARNINGS_MAX: usize = 20;
+/// The nodes or servers that one of its sentences names.
+pub const FORECAST_NAMES_MAX: usize = 6;
+
+/// The objects that one transaction applies or takes back.
+pub const TRANSACTION_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX;
+/// The changed fields of one object that its answer lists.
+pub const TRANSACTION_FIELDS_SHOWN_MAX: usize = 100;
+/// The remarks of its answer.
+pub const TRANSACTION_REMARKS_MAX: usize = 500;
+/// The conflicts of its answer.
+pub const CONFLICTS_MAX: usize = 100;
+/// The changes that are searched for a user's last one, or for the author of a conflict.
+pub const LATER_CHANGES_MAX: usize = 1_000;
+/// The bytes that one undo reads to find the authors of its conflicts.
+pub const CONFLICT_BYTES_MAX: usize = 128 << 20;
+/// The fields that one undo merges into objects that were changed since.
+pub const MERGED_FIELDS_MAX: usize = 4_096;
+/// The objects that come back in one command. It also has their addresses, volumes and quotas.
+pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
+/// Their bytes, without the last one. Encryption makes Secrets larger.
+pub const RESTORED_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
+/// The objects that a restore in parts may bring back altogether.
+pub const REVIVAL_OBJECTS_MAX: usize = 200_000;
+/// The length of a chain of owners up to which owners come back before their dependents.
+pub const OWNER_DEPTH_MAX: usize = 8;

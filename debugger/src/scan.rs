@@ -1,0 +1,105 @@
+//! Reads the changes that the caller may see, newest first, with bounded work and memory.
+use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
+use crate::past::Past;
+use api::status::Status;
+use model::revision::Revision;
+use std::collections::VecDeque;
+use store::history::query::{ChangeQuery, RecordedChange};
+
+/// The readable changes that match a query. The query's limit counts only those.
+pub struct Scan<'a> {
+    past: Past<'a>,
+    query: ChangeQuery,
+    wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    page: VecDeque<RecordedChange>,
+    /// Where the next page starts; `None` after the last one.
+    unexamined: Option<Revision>,
+    pages: u32,
+    /// The pages that ended at the history's limit of work or memory.
+    short_pages: u32,
+    bytes: usize,
+}
+
+impl<'a> Scan<'a> {
+    #[must_use]
+    pub fn new(past: Past<'a>, query: ChangeQuery) -> Self {
+        Self::filtered(past, query, &|_| true)
+    }
+
+    /// Reads only the changes that are `wanted`, which is a cheap test.
+    #[must_use]
+    pub fn filtered(
+        past: Past<'a>,
+        query: ChangeQuery,
+        wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    ) -> Self {
+        let (page, unexamined) = (VecDeque::new(), Some(query.through));
+        Self { past, query, wanted, page, unexamined, pages: 0, short_pages: 0, bytes: 0 }
+    }
+
+    /// Returns the `through` of a query for the rest, or `None` if all matches were read. A scan
+    /// ends early when it has read too much.
+    #[must_use]
+    pub fn rest(&self) -> Option<Revision> {
+        self.page.front().map(|change| change.event.revision).or(self.unexamined)
+    }
+
+    /// Returns the newest change of several scans. It ends as soon as one of them ends early.
+    ///
+    /// # Errors
+    /// 503 if the log cannot be read.
+    pub fn next_of(scans: &mut [Self]) -> Result<Option<RecordedChange>, Status> {
+        // An unread scan goes first, so that each `rest` is below the change that is returned.
+        let order = |scan: &&mut Self| (scan.rest(), scan.page.is_empty());
+        while let Some(scan) = scans.iter_mut().max_by_key(order)
+            && scan.query.limit > 0
+        {
+            if let Some(change) = scan.page.pop_front() {
+                scan.query.limit -= 1;
+                return Ok(Some(change));
+            }
+            if !scan.read_page()? {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `false` at the end, or if the scan has read too much.
+    fn read_page(&mut self) -> Result<bool, Status> {
+        let may_continue = self.pages < SCAN_PAGES_MAX
+            && self.short_pages < SCAN_SHORT_PAGES_MAX
+            && self.bytes < SCAN_BYTES_MAX;
+        let Some(through) = self.unexamined.filter(|_| may_continue) else { return Ok(false) };
+
+        let limit = self.query.limit.min(SCAN_FIRST_PAGE << self.pages);
+        let wanted = |change: &RecordedChange| {
+            self.past.access.may_read(&change.event.object) && (self.wanted)(change)
+        };
+        // After an error the scan has ended.
+        self.unexamined = None;
+        let page =
+            self.past.search(&ChangeQuery { through, limit, ..self.query.clone() }, &wanted)?;
+        self.pages += 1;
+        self.short_pages += u32::from(page.items.len() < limit);
+        self.bytes += page.items.iter().map(bytes_of).sum::<usize>();
+        self.unexamined = page.unexamined;
+        self.page = page.items.into();
+        Ok(true)
+    }
+}
+
+impl Iterator for Scan<'_> {
+    type Item = Result<RecordedChange, Status>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Self::next_of(std::slice::from_mut(self)).transpose()
+    }
+}
+
+/// Returns the size of the object before and after a change.
+#[must_use]
+pub fn bytes_of(change: &RecordedChange) -> usize {
+    let event = &change.event;
+    event.object.bytes.len() + event.before.as_ref().map_or(0, |before| before.bytes.len())
+}

@@ -1,0 +1,157 @@
+//! Lists the changes of a history.
+use crate::history::History;
+use crate::history::index::IndexError;
+use crate::history::index::postings::{Posting, Postings, Term};
+use crate::history::index::reader::IndexReader;
+use crate::history::query::{Authors, ChangeQuery, Page, RecordedChange, Scope, is_client};
+use crate::history::walk::Collector;
+use crate::limits::PAGE_BYTES_MAX;
+use crate::log_replay::HistoryError;
+use model::revision::Revision;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+impl History {
+    /// Returns the retained changes that match, newest first, without those in damaged parts of the
+    /// log. Only the query bounds the work and the memory. The call blocks.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, HistoryError> {
+        let mut rest = query.clone();
+        let mut changes = Vec::new();
+        while rest.limit > 0 {
+            let page = self.search(&rest, &|_| true)?;
+            rest.limit -= page.items.len();
+            changes.extend(page.items);
+            let Some(unexamined) = page.unexamined else { break };
+            rest.through = unexamined;
+        }
+        Ok(changes)
+    }
+
+    /// Like `changes`, but `wanted` selects before the limit applies, and the page ends early after
+    /// a bounded amount of work or memory. `wanted` sees the changes in no particular order.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub fn search(
+        &self,
+        query: &ChangeQuery,
+        wanted: &dyn Fn(&RecordedChange) -> bool,
+    ) -> Result<Page<RecordedChange>, HistoryError> {
+        let (found, window, author, excluded) = Default::default();
+        let matches =
+            Matches { query, wanted, found, window, bytes: 0, dropped: None, author, excluded };
+        self.walk(query.after, query.through, matches)
+    }
+}
+
+struct Matches<'a> {
+    query: &'a ChangeQuery,
+    wanted: &'a dyn Fn(&RecordedChange) -> bool,
+    /// Newest first.
+    found: Vec<RecordedChange>,
+    /// The newest matches of the current window, newest first.
+    window: VecDeque<RecordedChange>,
+    /// The bytes of the objects in both lists.
+    bytes: usize,
+    dropped: Option<Revision>,
+    /// Lists of the index that rule a change out, so that its entry need not be read.
+    author: Option<Postings>,
+    excluded: Vec<Postings>,
+}
+
+impl Matches<'_> {
+    /// Tests what the index knows of a change.
+    fn may_match(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        Posting { revision, flags, .. }: Posting,
+    ) -> Result<bool, IndexError> {
+        let has_author = match (&self.query.authors, &mut self.author) {
+            (Authors::All, _) => true,
+            (Authors::Clients, _) => flags.is_of_client,
+            (Authors::User(_), Some(own)) => flags.is_of_client && own.has(reader, revision)?,
+            (Authors::User(user), None) => flags.is_of_client == is_client(user),
+        };
+        if !has_author || (self.query.only_deletions && !flags.is_deletion) {
+            return Ok(false);
+        }
+        for excluded in &mut self.excluded {
+            if excluded.has(reader, revision)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn is_overfull(&self) -> bool {
+        let count = self.found.len() + self.window.len();
+        count > self.query.limit || (count > 1 && self.bytes > PAGE_BYTES_MAX)
+    }
+}
+
+impl Collector for Matches<'_> {
+    type Item = RecordedChange;
+
+    fn postings(&mut self, after: Revision, through: Revision) -> Postings {
+        let ChangeQuery { scope, authors, without_resources, .. } = self.query;
+        let list = |term| Postings::of_term(term, after, through);
+        self.excluded = without_resources.iter().map(|name| list(Term::Resource(name))).collect();
+        self.author = match authors {
+            Authors::User(user) if is_client(user) => Some(list(Term::Client(user))),
+            Authors::All | Authors::Clients | Authors::User(_) => None,
+        };
+        let narrower = self.author.take_if(|_| *scope == Scope::default());
+        narrower.unwrap_or_else(|| Postings::of_scope(scope, after, through))
+    }
+
+    fn visit_posting(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        posting: Posting,
+    ) -> Result<(), IndexError> {
+        if !self.may_match(reader, posting)? {
+            return Ok(());
+        }
+        let revision = posting.revision;
+        let (write, command) = (reader.write_of(revision)?, reader.command_of(revision)?);
+        if self.query.selects(&write.key, &command) {
+            let event = Arc::new(reader.event_of(revision, &write)?);
+            self.visit(RecordedChange { event, command: Arc::new(command) });
+        }
+        Ok(())
+    }
+
+    fn visit(&mut self, change: RecordedChange) {
+        if !self.query.matches(&change.event, &change.command) || !(self.wanted)(&change) {
+            return;
+        }
+        self.bytes += bytes_of(&change);
+        self.window.push_front(change);
+        while self.is_overfull()
+            && let Some(oldest) = self.window.pop_back()
+        {
+            self.bytes -= bytes_of(&oldest);
+            self.dropped = Some(oldest.event.revision);
+        }
+    }
+
+    fn end_window(&mut self) -> Option<Revision> {
+        self.found.extend(self.window.drain(..));
+        self.dropped
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() >= self.query.limit || self.dropped.is_some()
+    }
+
+    fn into_items(self) -> Vec<RecordedChange> {
+        self.found
+    }
+}
+
+fn bytes_of(RecordedChange { event, .. }: &RecordedChange) -> usize {
+    event.object.bytes.len() + event.before.as_ref().map_or(0, |before| before.bytes.len())
+}
