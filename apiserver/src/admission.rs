@@ -220,6 +220,9 @@ impl<'a> AdmissionChain<'a> {
     }
 
     fn loaded(&self) -> Option<&Loaded> {
+        if self.request.draft.as_ref().is_some_and(|draft| draft.is_forecast) {
+            return None;
+        }
         let load = || self.request.state.admission.covering(self.view, self.action());
         self.loaded.get_or_init(load).as_deref()
     }

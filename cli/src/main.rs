@@ -76,7 +76,7 @@ enum Command {
     /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
     /// version would make differently.
     Verify(commands::verify::Verify),
-    /// Says what a drain, a lost node or a scaling would do, and changes nothing.
+    /// Says what a drain, a lost node, a scaling or a manifest would do, and changes nothing.
     Forecast(commands::forecast::ForecastFlags),
     /// Applies the objects of files as one change: all of them, or none.
     Apply(commands::transaction::Apply),

@@ -119,6 +119,11 @@ fn check_forecasts(cluster: &Cluster) {
     expect(cluster, "forecast drain n7", 1, &["n7", "the nearest name is node/n"]);
     let scaled = cluster.rutter(&["forecast", "scale", "deploy/web", "5"]);
     assert_eq!(scaled["workloads"][0]["ready"], json!({"now": 2, "lowest": 2, "afterwards": 5}));
+
+    let mut large = web(2);
+    large["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = 999.into();
+    std::fs::write(cluster.path("large.json"), large.to_string()).expect("writes");
+    expect(cluster, "forecast apply -f large.json", 0, &["would stay pending", "Insufficient cpu"]);
     assert_eq!(revision(), before);
 
     // The admin of a namespace sees its pods, and nothing of nodes and webhooks.

@@ -39,12 +39,16 @@ pub enum ForecastSpec {
     Lose(String),
     /// `object` has the form `deployment/web`.
     Scale { object: String, replicas: i32 },
+    /// The API server turns these objects into writes.
+    Apply(Vec<Value>),
 }
 
 /// One request for a forecast.
 pub struct Request<'a> {
     pub namespace: &'a str,
     pub spec: &'a ForecastSpec,
+    /// For `Apply`: the writes that its objects make on `Past::present`.
+    pub writes: Vec<Write>,
     /// Whether the caller's time is used up.
     pub is_late: &'a dyn Fn() -> bool,
 }
@@ -55,9 +59,9 @@ pub struct Request<'a> {
 /// 404 for an object that does not exist or that the caller may not read; 400 for one that cannot
 /// be scaled; 409 if a condition of the writes fails.
 pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status> {
-    let Request { namespace, spec, is_late } = request;
+    let Request { namespace, spec, writes, is_late } = request;
     let mut model = Model::new(past.present, past.now);
-    let (writes, condition) = first_writes(past, namespace, spec)?;
+    let (writes, condition) = first_writes(past, namespace, spec, writes)?;
     if matches!(model.write(ACTOR, ACTOR, writes), Outcome::Refused { .. }) {
         return Err(Status::new(409, "Conflict", "the objects have changed; ask again"));
     }
@@ -72,7 +76,7 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
 
     let node = match spec {
         ForecastSpec::Drain(node) | ForecastSpec::Lose(node) => Some(node.as_str()),
-        ForecastSpec::Scale { .. } => None,
+        ForecastSpec::Scale { .. } | ForecastSpec::Apply(_) => None,
     };
     let mut forecast = Forecast {
         revision: past.present.revision(),
@@ -89,6 +93,7 @@ fn first_writes(
     past: Past<'_>,
     namespace: &str,
     spec: &ForecastSpec,
+    applied: Vec<Write>,
 ) -> Result<(Vec<Write>, String), Status> {
     let node = |name| existing(past, namespace, &format!("node/{name}"));
     let (object, value, condition) = match spec {
@@ -118,6 +123,10 @@ fn first_writes(
                 Status::bad_request(format!("{name} has no replicas; name a deployment instead"))
             })?;
             (object, value, format!("{name} were scaled to {replicas}"))
+        }
+        ForecastSpec::Apply(objects) => {
+            let subject = if objects.len() == 1 { "this object" } else { "these objects" };
+            return Ok((applied, format!("{subject} were applied")));
         }
     };
     let write = replace(&object, &value).map_err(|error| Status::bad_request(error.to_string()))?;

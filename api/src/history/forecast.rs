@@ -15,12 +15,14 @@ fn schema() -> Value {
             "replicas": {"type": "integer", "minimum": 0, "maximum": i32::MAX},
         },
     });
+    let any = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let spec = json!({
         "type": "object", "description": "The change. Exactly one field is set.",
         "properties": {
             "drain": text("A node to cordon. Its pods are evicted, except those of DaemonSets."),
             "lose": text("A node that stops reporting and does not come back."),
             "scale": scale,
+            "apply": {"type": "array", "items": any, "description": "Objects to apply."},
         },
     });
     let status = json!({

@@ -14,6 +14,8 @@ pub(crate) struct Draft {
     pub base: Arc<View>,
     /// The writes will not be submitted, which webhooks must know.
     pub is_dry_run: bool,
+    /// No webhook and no admission policy sees the writes.
+    pub is_forecast: bool,
     /// Caches identify objects by their revisions, so those of a draft lie in a distant, random
     /// range.
     floor: Revision,
@@ -31,7 +33,11 @@ impl Draft {
     pub(crate) fn new(base: Arc<View>, is_dry_run: bool) -> Self {
         let floor = Revision((1 << 62) + (rt::random() >> 3));
         let staged = Mutex::new(Staged { view: base.clone(), keys: Vec::new() });
-        Self { base, is_dry_run, floor, staged }
+        Self { base, is_dry_run, is_forecast: false, floor, staged }
+    }
+
+    pub(crate) fn for_forecast(base: Arc<View>) -> Self {
+        Self { is_forecast: true, ..Self::new(base, true) }
     }
 
     /// The base with the writes so far.

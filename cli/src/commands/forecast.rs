@@ -2,6 +2,7 @@
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::scope::ScopeFlags;
+use crate::manifests::ManifestFlags;
 use crate::output;
 use debugger::forecast::{Forecast, ForecastSpec};
 use serde::Deserialize;
@@ -29,6 +30,13 @@ enum Change {
         #[command(flatten)]
         scope: ScopeFlags,
     },
+    /// What if the objects of these files were applied?
+    Apply {
+        #[command(flatten)]
+        manifests: ManifestFlags,
+        #[command(flatten)]
+        scope: ScopeFlags,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -51,6 +59,7 @@ pub(crate) async fn run(flags: &ForecastFlags, output: Output) -> Result<(), Fai
         Change::Scale { object, replicas, scope } => {
             (ForecastSpec::Scale { object: object.clone(), replicas: *replicas }, scope)
         }
+        Change::Apply { manifests, scope } => (ForecastSpec::Apply(manifests.read()?), scope),
     };
     let request =
         json!({"apiVersion": api::history::API_VERSION, "kind": "Forecast", "spec": spec});

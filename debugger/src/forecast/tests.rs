@@ -5,7 +5,7 @@ use crate::testing::{TestCluster, objects};
 use serde_json::json;
 
 fn ask(past: Past<'_>, spec: &ForecastSpec) -> Result<Forecast, Status> {
-    forecast(past, Request { namespace: "default", spec, is_late: &|| false })
+    forecast(past, Request { namespace: "default", spec, writes: Vec::new(), is_late: &|| false })
 }
 
 fn text(cluster: &TestCluster, spec: &ForecastSpec) -> String {
@@ -167,7 +167,7 @@ fn a_forecast_ends_when_its_time_is_used_up() {
     let calls = std::cell::Cell::new(0);
     let is_late = || calls.replace(calls.get() + 1) > 10;
     let spec = &scale("deployment/web", i32::MAX);
-    let request = Request { namespace: "default", spec, is_late: &is_late };
+    let request = Request { namespace: "default", spec, writes: Vec::new(), is_late: &is_late };
     let forecast = forecast(cluster.past(), request).expect("it is answered");
     assert!(!forecast.complete && forecast.sentences.concat().contains("reached its limit"));
 }

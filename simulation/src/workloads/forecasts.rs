@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(crate) const WORKLOAD: Workload = Workload {
     name: "forecasts",
-    description: "forecast a drain, a scaling or the loss of n1, and then let it happen",
+    description: "forecast a drain, a scaling, a rollout or the loss of n1, and then let it happen",
     clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
@@ -39,6 +39,7 @@ async fn act(worker: &mut WorkloadClient) {
 
     match worker.random.below(5) {
         0 | 1 => drain(worker).await,
+        2 => roll_out(worker).await,
         _ => {
             let (name, replicas) =
                 (*worker.random.pick(&["web", "large"]), worker.random.between(1, 7));
@@ -67,6 +68,16 @@ async fn drain(worker: &mut WorkloadClient) {
     worker.cordon(number, true).await;
     record(worker, forecast, Some(&node)).await;
     worker.cordon(number, false).await;
+}
+
+async fn roll_out(worker: &mut WorkloadClient) {
+    let mut web = workload("Deployment", "web", "1m");
+    web["spec"]["replicas"] = worker.random.between(2, 6).into();
+    web["spec"]["template"]["metadata"]["annotations"] =
+        json!({"version": worker.random.below(1_000_000).to_string()});
+    let forecast = ask(worker, json!({"apply": [web]})).await;
+    worker.ask("PATCH", &format!("{APPS}/deployments/web"), web).await;
+    record(worker, forecast, None).await;
 }
 
 async fn scale(worker: &mut WorkloadClient, name: &str, replicas: u64) {

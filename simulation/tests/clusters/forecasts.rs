@@ -126,5 +126,5 @@ fn a_forecast_equals_what_the_cluster_then_does() {
     let seeds =
         std::env::var("RUTTER_FORECAST_SEEDS").map_or(3, |text| text.parse().expect("a number"));
     let seen: BTreeSet<String> = (1..=seeds).flat_map(compare).collect();
-    assert_eq!(Vec::from_iter(seen), ["blocked", "drain", "lose", "pending", "scale"]);
+    assert_eq!(Vec::from_iter(seen), ["apply", "blocked", "drain", "lose", "pending", "scale"]);
 }

@@ -1,34 +1,46 @@
 //! Serves Forecasts: what would happen after a change.
 use super::reading::with_past;
-use crate::encoding::{decode, negotiation, object};
+use super::transactions::{draft_for_forecast, read, respond};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
+use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
+use api::typed::AnyObject;
 use debugger::forecast::{ForecastSpec, Request, forecast};
 use debugger::limits::FORECAST_TIME_MAX;
-use hyper::header::CONTENT_TYPE;
-use serde_json::json;
+use debugger::past::Past;
+use serde_json::Value;
 
 /// # Errors
-/// 400 for the spec, or 404 for its object.
+/// 400 for the spec, 404 for its object, or the refusal of an object to apply.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
-    let format = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
-    let parse = move |bytes: &[u8]| decode::value(format, bytes);
-    let object = decode::decode_blocking(format, &request.http.body, parse).await?;
-    let spec: ForecastSpec = serde_json::from_value(object["spec"].clone()).map_err(|error| {
-        Status::bad_request(format!("invalid spec: {error}; see `kubectl explain forecasts.spec`"))
-    })?;
+    let (name, spec): (_, ForecastSpec) = read(request).await?;
+    let (draft, custom) = match &spec {
+        ForecastSpec::Apply(objects) => {
+            // A custom object may need a conversion webhook, and its operator does not run.
+            let (builtin, custom): (Vec<_>, Vec<_>) = objects.iter().cloned().partition(is_builtin);
+            (Some(Box::pin(draft_for_forecast(request, builtin)).await?), custom.len())
+        }
+        _ => (None, 0),
+    };
 
     let namespace = request.target.namespace.clone();
-    let status = with_past(request, move |past| {
+    let answered = with_past(request, move |past| {
         let began = rt::now();
         let is_late = &|| rt::now().since(began) > FORECAST_TIME_MAX;
-        forecast(past, Request { namespace: &namespace, spec: &spec, is_late })
+        let present = draft.as_ref().map_or(past.present, |draft| &*draft.base);
+        let writes = draft.as_ref().map(|draft| draft.writes()).unwrap_or_default();
+        let request = Request { namespace: &namespace, spec: &spec, writes, is_late };
+        forecast(Past { present, ..past }, request)
     });
-    let status = status.await?;
-    let object = json!({
-        "apiVersion": request.kind.api_version(), "kind": &*request.kind.kind,
-        "metadata": {"namespace": request.target.namespace}, "status": status,
-    });
-    object::respond_unconverted(request.format, 201, &object)
+    let mut status = answered.await?;
+    if custom > 0 {
+        status.sentences.push(format!("Objects of custom kinds are left out: {custom}."));
+    }
+    respond(request, &name, &status)
+}
+
+fn is_builtin(object: &Value) -> bool {
+    let group = AnyObject::new(object).api_version().split_once('/');
+    group.is_none_or(|(group, _)| is_builtin_group(group))
 }

@@ -5,6 +5,7 @@ use super::reading::with_past;
 use crate::encoding::{decode, negotiation, object};
 use crate::http::request::Response;
 use crate::limits::TRANSACTION_ATTEMPTS;
+use crate::request::draft::Draft;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
@@ -66,8 +67,27 @@ pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Statu
     respond(request, &name, &run(request, options(request)?, spec.expect.as_deref(), plan).await?)
 }
 
+/// Applies `objects` to a draft of the newest view, with the caller's rights. It takes over the
+/// fields of other managers.
+pub(super) async fn draft_for_forecast(
+    request: &ResourceRequest,
+    objects: Vec<Value>,
+) -> Result<Arc<Draft>, Status> {
+    let view = consistency::newest(&request.state).await?;
+    let plan = Plan::apply(&request.state.kinds(&view), objects)?;
+    let draft = Arc::new(Draft::for_forecast(view));
+    let options = Options { is_dry_run: true, force: true, ..options(request)? };
+
+    let mut staging = Staging::with_draft(request, draft.clone(), options);
+    staging.stage_all(plan.steps, &mut TransactionStatus::default()).await?;
+    staging.audit();
+    Ok(draft)
+}
+
 /// Returns the name and the spec of the request's object.
-async fn read<T: DeserializeOwned>(request: &ResourceRequest) -> Result<(String, T), Status> {
+pub(super) async fn read<T: DeserializeOwned>(
+    request: &ResourceRequest,
+) -> Result<(String, T), Status> {
     let format = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
     let parse = move |bytes: &[u8]| decode::value(format, bytes);
     let mut object = decode::decode_blocking(format, &request.http.body, parse).await?;
@@ -84,10 +104,10 @@ fn options(request: &ResourceRequest) -> Result<Options<'static>, Status> {
     Ok(Options { is_dry_run, manager: DEFAULT_MANAGER, force: false, rights: Rights::Checked })
 }
 
-fn respond(
+pub(super) fn respond(
     request: &ResourceRequest,
     name: &str,
-    status: &TransactionStatus,
+    status: &impl serde::Serialize,
 ) -> Result<Response, Status> {
     // The spec is not returned, because it may have the values of Secrets.
     let object = json!({

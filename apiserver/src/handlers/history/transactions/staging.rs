@@ -73,7 +73,14 @@ struct Part {
 
 impl<'a> Staging<'a> {
     pub(super) fn new(request: &'a ResourceRequest, base: Arc<View>, options: Options<'a>) -> Self {
-        let draft = Arc::new(Draft::new(base, options.is_dry_run));
+        Self::with_draft(request, Arc::new(Draft::new(base, options.is_dry_run)), options)
+    }
+
+    pub(super) fn with_draft(
+        request: &'a ResourceRequest,
+        draft: Arc<Draft>,
+        options: Options<'a>,
+    ) -> Self {
         Self { request, options, draft, keys: BTreeSet::new(), bytes: 0, audited: Vec::new() }
     }
 
