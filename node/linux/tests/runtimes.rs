@@ -51,6 +51,20 @@ pub(crate) async fn run(runtime: &dyn Runtime, sandbox: &str, spec: ContainerSpe
     id
 }
 
+/// A container that runs `trap ARGUMENTS` and then waits. See [`wait_for_trap`].
+fn with_trap(fixture: &RuntimeFixture, name: &str, arguments: &str) -> ContainerSpec {
+    shell(fixture, name, &format!("trap {arguments}; echo set; while :; do sleep 0.05; done"))
+}
+
+/// Waits until the container's shell has set its trap. An earlier signal would end the shell.
+async fn wait_for_trap(runtime: &dyn Runtime, uid: &str, container: &str) {
+    until(runtime, uid, "sets its trap", |view| {
+        let log = view.containers.iter().find(|one| one.id == container).map(|one| &one.log);
+        log.and_then(|log| std::fs::read_to_string(log).ok()).is_some_and(|log| log.contains("set"))
+    })
+    .await;
+}
+
 /// Runs `script` as an exec, and returns its stdout.
 pub(crate) async fn output(runtime: &dyn Runtime, container: &str, script: &str) -> String {
     let stream = runtime.exec(container, exec(&["/bin/sh", "-c", script], false)).await;
@@ -98,11 +112,8 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
     assert!(log.contains("stdout F out-hello") && log.contains("stderr F err"), "{log}");
     // A container that runs until it is stopped.
-    let two = runtime
-        .create(&id, shell(fixture, "two", "trap 'exit 5' TERM; while :; do sleep 0.05; done"))
-        .await
-        .expect("creates");
-    runtime.start(&two).await.expect("starts");
+    let two = run(runtime, &id, with_trap(fixture, "two", "'exit 5' TERM")).await;
+    wait_for_trap(runtime, &uid, &two).await;
     limits_change(runtime, &uid, &two).await;
     runtime.stop(&two, Duration::from_secs(5)).await.expect("stops");
     let done = until(runtime, &uid, "stops", |view| {
@@ -133,12 +144,8 @@ async fn kill_after_grace_period(
     uid: &str,
     id: &str,
 ) -> SandboxView {
-    let three = runtime
-        .create(id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
-        .await
-        .expect("creates");
-    runtime.start(&three).await.expect("starts");
-    rt::sleep(Duration::from_millis(200)).await;
+    let three = run(runtime, id, with_trap(fixture, "three", "'' TERM")).await;
+    wait_for_trap(runtime, uid, &three).await;
     runtime.stop(&three, Duration::from_millis(200)).await.expect("kills");
     let done = until(runtime, uid, "killed", |view| {
         view.containers.iter().any(|c| c.id == three && c.end.is_some())
@@ -240,11 +247,9 @@ async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
 async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("signal-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let script = "trap 'exit 5' 37; while :; do sleep 0.05; done";
-    let spec = ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..shell(fixture, "one", script) };
-    let one = runtime.create(&id, spec).await.expect("creates");
-    runtime.start(&one).await.expect("starts");
-    rt::sleep(Duration::from_millis(300)).await;
+    let spec = with_trap(fixture, "one", "'exit 5' 37");
+    let one = run(runtime, &id, ContainerSpec { stop_signal: "SIGRTMIN+3".into(), ..spec }).await;
+    wait_for_trap(runtime, &uid, &one).await;
     runtime.stop(&one, Duration::from_secs(5)).await.expect("stops");
     let end = view(runtime, &uid).await.containers[0].end.clone();
     assert_eq!(end.map(|end| end.code), Some(5));
