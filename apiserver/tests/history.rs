@@ -280,8 +280,6 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
     });
     let ended = ask(&api, "PUT", "/api/v1/namespaces/a/finalize", &[], last.to_string()).await;
     assert_eq!(ended.code, 200, "{}", ended.body);
-    // Creation times have millisecond resolution.
-    rt::sleep(Duration::from_millis(5)).await;
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
     bind(&api, "a", "edit").await;
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");

@@ -82,20 +82,29 @@ impl<'a> CallerAccess<'a> {
         }
 
         let mut predecessors = self.predecessors.borrow_mut();
-        let end = predecessors.entry(name.clone()).or_insert_with(|| {
-            let query = ChangeQuery::newest(Scope::object(&namespace.key), 1);
-            let query = ChangeQuery { through: namespace.revision, only_deletions: true, ..query };
-            match self.history.search(&query, &|_| true) {
-                // The deletion may be in a part that was not read.
-                Ok(page) if !page.skipped_damage => {
-                    let deletion = page.items.first().map(|change| change.event.revision);
-                    deletion.or(page.unexamined).unwrap_or_default()
-                }
-                // The answer reads the same log, and reports an error.
-                _ => namespace.revision,
-            }
-        });
+        let end = predecessors.entry(name.clone());
+        let end = end.or_insert_with(|| end_of_predecessors(self.history, namespace, Revision(0)));
         object.revision > *end
+    }
+}
+
+/// Returns a revision after which no earlier namespace with the name of `namespace` existed. A
+/// deletion up to `after` is ignored.
+pub(super) fn end_of_predecessors(
+    history: &History,
+    namespace: &Object,
+    after: Revision,
+) -> Revision {
+    let query = ChangeQuery::newest(Scope::object(&namespace.key), 1);
+    let query = ChangeQuery { after, through: namespace.revision, only_deletions: true, ..query };
+    match history.search(&query, &|_| true) {
+        // The deletion may be in a part that was not read.
+        Ok(page) if !page.skipped_damage => {
+            let deletion = page.items.first().map(|change| change.event.revision);
+            deletion.or(page.unexamined).unwrap_or_default()
+        }
+        // The answer reads the same log, and reports an error.
+        _ => namespace.revision,
     }
 }
 

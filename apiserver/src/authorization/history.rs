@@ -4,6 +4,7 @@
 //! only for revisions older than an hour. The values of old Secrets are hidden, and so are objects
 //! of an earlier namespace of the same name.
 use crate::authorization;
+use crate::authorization::caller::end_of_predecessors;
 use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
@@ -244,9 +245,8 @@ pub async fn exact_view(
 pub struct WatchBounds {
     /// The oldest allowed start revision.
     pub oldest: Revision,
-    /// Creation time of the watched namespace. Older objects belong to an earlier namespace of the
-    /// same name.
-    pub namespace: Option<Millis>,
+    /// The events up to this revision may be those of an earlier namespace of the same name.
+    pub hidden_through: Revision,
 }
 
 /// # Errors
@@ -258,7 +258,7 @@ pub async fn watch_bounds(
     let attributes = crate::authorization::attributes::of(&request.target, "watch", &[]);
     let view = request.state.member().view();
     if revision >= view.revision() {
-        return Ok(WatchBounds { oldest: Revision(0), namespace: None });
+        return Ok(WatchBounds { oldest: Revision(0), hidden_through: Revision(0) });
     }
     let mut oldest = oldest(request, &attributes, revision).await?;
     if &*request.kind.resource == SECRETS {
@@ -270,9 +270,21 @@ pub async fn watch_bounds(
         &request.user,
         &AuthorizationAttributes { namespace: "", ..attributes },
     );
-    let namespace =
-        view.get("namespaces", "", attributes.namespace).filter(|_| everywhere.is_err());
-    Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
+    let hidden_through = match view.get("namespaces", "", attributes.namespace).cloned() {
+        // Most watches start after the namespace's last change, and need no search.
+        Some(namespace)
+            if everywhere.is_err() && (oldest..namespace.revision).contains(&revision) =>
+        {
+            let last_change = namespace.revision;
+            let member = request.state.member();
+            let search = member
+                .read_history(move |history| end_of_predecessors(history, &namespace, revision));
+            // Without a history, the client lists again.
+            Box::pin(search).await.unwrap_or(last_change)
+        }
+        _ => Revision(0),
+    };
+    Ok(WatchBounds { oldest, hidden_through })
 }
 
 /// Opens the Secrets of a response, and removes the values of old ones.

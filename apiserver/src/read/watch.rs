@@ -32,7 +32,7 @@ use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use model::object::Object;
-use model::revision::{Millis, Revision};
+use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use rt::fair::Slot;
 use rt::turns::Pace;
@@ -51,7 +51,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
     let guard =
         request.state.enter_watch(request.holder.clone(), request.kind.resource.clone().into())?;
     let (initial, from) = start(&request, options, &selection).await?;
-    let (source, namespace) = source(&request, &selection, from).await?;
+    let (source, hidden_through) = source(&request, &selection, from).await?;
     let seconds = options
         .timeout_seconds
         .unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
@@ -67,7 +67,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         initial_bookmark_due: options.initial_events == Some(true),
         from,
         source,
-        namespace,
+        hidden_through,
         selection,
         encoder,
         bookmarks: options.bookmarks,
@@ -155,24 +155,23 @@ impl EventSource {
     }
 }
 
-/// The events after `from`. Also returns the namespace's creation time if the user may not see an
-/// earlier namespace of that name.
+/// The events after `from`, and `WatchBounds::hidden_through`.
 async fn source(
     request: &ResourceRequest,
     selection: &Selection,
     from: Revision,
-) -> Result<(EventSource, Option<Millis>), Status> {
+) -> Result<(EventSource, Revision), Status> {
     if request.past.is_some() {
-        return Ok((EventSource::Past(from), None));
+        return Ok((EventSource::Past(from), Revision(0)));
     }
     let bounds = history::watch_bounds(request, from).await?;
     if from < bounds.oldest {
-        return Ok((EventSource::Expired(RevisionTooOld { oldest: bounds.oldest }), None));
+        return Ok((EventSource::Expired(RevisionTooOld { oldest: bounds.oldest }), Revision(0)));
     }
     let watch = request.state.member().watch(selection.interest(&request.kind.resource), from);
     Ok((
         watch.map_or_else(EventSource::Expired, |watch| EventSource::Live(Box::new(watch))),
-        bounds.namespace,
+        bounds.hidden_through,
     ))
 }
 
@@ -219,9 +218,8 @@ struct WatchStream {
     initial_bookmark_due: bool,
     from: Revision,
     source: EventSource,
-    /// Creation time of the namespace. Older objects belong to an earlier namespace of that name,
-    /// which the user may not see.
-    namespace: Option<Millis>,
+    /// As `WatchBounds::hidden_through`.
+    hidden_through: Revision,
     selection: Selection,
     encoder: EventEncoder,
     bookmarks: bool,
@@ -356,7 +354,7 @@ impl WatchStream {
 
     fn write_waiting(&mut self, chunk: &mut Chunk) {
         for event in self.waiting.by_ref() {
-            if self.namespace.is_some_and(|created| event.object.created < created) {
+            if event.revision <= self.hidden_through {
                 // Make the client relist, so that it sees only the current namespace.
                 self.finished = true;
                 return self

@@ -143,6 +143,9 @@ fn an_earlier_namespace_stays_hidden_after_the_clock_is_set_back() {
         let seen = answers(&api, "admin", "cm/earlie", earlier).await;
         assert!(seen.contains("configmap/later") && !seen.contains("earlier"), "{seen}");
         assert!(answers(&api, "root", "cm/earlie", earlier).await.contains("configmap/earlier"));
+        let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={earlier}");
+        let events = get(&api, "admin", &watch).await.body;
+        assert!(events.contains("\"ERROR\"") && !events.contains("earlier"), "{events}");
         let minutes = get(&api, "admin", &format!("{IN_A}/timelines")).await.json();
         let minute = &minutes["items"][0];
         assert!(minute["revision"].as_u64() > Some(deleted), "{minutes}");
