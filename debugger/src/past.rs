@@ -16,6 +16,10 @@ use store::view::View;
 pub trait ReadAccess {
     /// Whether the caller may read this version of an object, which may be past or deleted.
     fn may_read(&self, object: &Object) -> bool;
+    /// Whether the caller may read every object of the cluster. `false` only costs time.
+    fn may_read_all(&self) -> bool {
+        false
+    }
     /// Decrypts a Secret, and returns any other object as it is. `None` if its key is forgotten.
     /// The values of a Secret may be compared and written back, but never shown.
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>>;

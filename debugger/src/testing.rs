@@ -37,6 +37,10 @@ const STEPS_MAX: usize = 200_000;
 pub struct FullAccess;
 
 impl ReadAccess for FullAccess {
+    fn may_read_all(&self) -> bool {
+        true
+    }
+
     fn may_read(&self, _: &Object) -> bool {
         true
     }

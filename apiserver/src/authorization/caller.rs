@@ -125,6 +125,12 @@ impl ReadAccess for CallerAccess<'_> {
                 && self.is_of_present(own, object)
     }
 
+    fn may_read_all(&self) -> bool {
+        let view = self.state.member().view();
+        let names = self.state.rbac.readable_names(&view, self.user, "", &["get"], ("*", "*"));
+        self.user.in_group(MASTERS) || matches!(names, ReadableNames::All)
+    }
+
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
         self.state.config.keys.open(object).ok()
     }

@@ -88,6 +88,10 @@ async fn only_objects_that_the_user_may_read_today_appear() {
     }
     assert!(answers(&api, "admin", "cm/privat", hidden).await.contains("is configmap/private"));
 
+    let path = format!("{IN_A}/timelines?fieldSelector=since={}", hidden - 1);
+    assert!(get(&api, "admin", &path).await.json()["items"][0].is_object());
+    assert!(get(&api, "narrow", &path).await.json()["items"][0].is_null());
+
     // A forbidden object cannot be told from one that never existed.
     let mut errors = Vec::new();
     for name in ["private", "foreign", "nothing"] {
@@ -146,8 +150,8 @@ fn an_earlier_namespace_stays_hidden_after_the_clock_is_set_back() {
         let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={earlier}");
         let events = get(&api, "admin", &watch).await.body;
         assert!(events.contains("\"ERROR\"") && !events.contains("earlier"), "{events}");
-        let minutes = get(&api, "admin", &format!("{IN_A}/timelines")).await.json();
-        let minute = &minutes["items"][0];
-        assert!(minute["revision"].as_u64() > Some(deleted), "{minutes}");
+        let path = format!("{IN_A}/timelines?fieldSelector=since={earlier},until={deleted}");
+        assert!(get(&api, "root", &path).await.json()["items"][0].is_object());
+        assert!(get(&api, "admin", &path).await.json()["items"][0].is_null());
     });
 }

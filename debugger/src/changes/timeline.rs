@@ -1,14 +1,13 @@
 //! Counts the changes of each minute, newest first: the kind Timeline.
 use crate::changes::selection::{ListRequest, Page, Selection};
 use crate::past::Past;
+use crate::scan::Scan;
 use api::status::Status;
-use api::typed::core_v1::Namespace;
-use model::object::key::Key;
 use model::revision::Revision;
 use serde::{Deserialize, Serialize};
-use store::history::query::{ChangeQuery, Scope};
+use store::history::query::{ChangeQuery, MinuteCounts, Scope};
 
-/// A minute in which something changed. The counts include objects that the caller may not read.
+/// A minute in which an object changed that the caller may read. A page may end within a minute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Minute {
     /// The first revision that is counted.
@@ -30,22 +29,26 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Minute>, Statu
     if others != Selection::default() || !request.labels.is_empty() {
         return Err(Status::bad_request("a timeline has only since and until; list changes"));
     }
-    let (mut after, through) = request.revisions(past)?;
-    if let Some(namespace) = &request.namespace {
-        // The counts of an earlier namespace of the same name are another tenant's.
-        let scope = Scope::object(&Key::new(Namespace::RESOURCE, "", namespace));
-        let query = ChangeQuery { after, only_deletions: true, ..ChangeQuery::newest(scope, 1) };
-        if let Some(deletion) = past.changes(&query)?.first()
-            && !past.access.may_read(&deletion.event.object)
-        {
-            after = deletion.event.revision;
-        }
-    }
+    let (after, through) = request.revisions(past)?;
+    let namespace = request.namespace.as_deref();
 
-    let counted = past.counts_by_minute(request.namespace.as_deref(), after, through)?;
+    // The counts of the history include all objects.
+    let (minutes, rest) = if past.access.may_read_all() {
+        let counted = past.counts_by_minute(namespace, after, through)?;
+        (counted.items, counted.unexamined)
+    } else {
+        let scope = namespace.map(Scope::namespace).unwrap_or_default();
+        let query = ChangeQuery { after, through, ..ChangeQuery::newest(scope, usize::MAX) };
+        let (mut scan, mut minutes) = (Scan::new(past, query), Vec::new());
+        for change in &mut scan {
+            MinuteCounts::count(&mut minutes, &change?);
+        }
+        (minutes, scan.rest())
+    };
+
     let mut page = Page::new();
-    page.next = counted.unexamined.map(|rest| rest.to_string());
-    for counts in counted.items {
+    page.next = rest.map(|rest| rest.to_string());
+    for counts in minutes {
         page.push(Minute {
             revision: counts.first,
             time: counts.minute.rfc3339(),

@@ -74,6 +74,14 @@ impl Collector for Counter<'_> {
     }
 }
 
+impl MinuteCounts {
+    /// Counts `change` in the last of `minutes`, or in a further one.
+    pub fn count(minutes: &mut Vec<Self>, change: &RecordedChange) {
+        let flags = ChangeFlags::of(&change.event, &change.command.actor);
+        add(minutes, one_change(change.event.revision, change.event.time, flags));
+    }
+}
+
 fn one_change(revision: Revision, time: Millis, flags: ChangeFlags) -> MinuteCounts {
     MinuteCounts {
         minute: Millis(time.0 - time.0 % MINUTE_MS),
