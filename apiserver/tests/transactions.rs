@@ -95,7 +95,7 @@ fn revision_of(object: &Value) -> u64 {
 
 fn object(kind: &str, name: &str, mut fields: Value) -> Value {
     let api_version = match kind {
-        "Deployment" | "ReplicaSet" => "apps/v1",
+        "ControllerRevision" | "DaemonSet" | "Deployment" | "ReplicaSet" => "apps/v1",
         "Job" => "batch/v1",
         "Role" | "RoleBinding" => "rbac.authorization.k8s.io/v1",
         "CustomResourceDefinition" => "apiextensions.k8s.io/v1",

@@ -126,6 +126,20 @@ async fn a_namespace_comes_back_with_its_owners_tokens_and_free_addresses() {
 }
 
 #[tokio::test]
+async fn an_admin_of_the_namespace_restores_a_workload_without_its_controller_revisions() {
+    let cluster = Cluster::new().await;
+    let set = "/apis/apps/v1/namespaces/a/daemonsets/web";
+    cluster.apply("ann", json!([workload("DaemonSet", "web", &["A"])])).await;
+    let fields = json!({"revision": 1, "data": {"spec": {"paused": true}}});
+    cluster.add_owned(set, object("ControllerRevision", "web-1", fields)).await;
+    cluster.remove(&[set, "/apis/apps/v1/namespaces/a/controllerrevisions/web-1"]).await;
+
+    let restored = cluster.restore("ann", "daemonset/web").await;
+    assert_has(&restored["remarks"], &["controllerrevisions (1)"]);
+    assert!(cluster.exists(set).await);
+}
+
+#[tokio::test]
 async fn a_moment_reverts_existing_objects_and_deletes_none() {
     let cluster = Cluster::new().await;
     cluster.apply("ann", json!([map("changed", json!({"k": "1"})), secret("deleted", "x")])).await;

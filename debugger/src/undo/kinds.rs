@@ -69,9 +69,11 @@ pub(super) fn is_never_undone(object: &Object) -> bool {
 /// Whether a controller makes such an object again when it is missing.
 pub(super) fn is_made_anew(object: &Object) -> bool {
     match &*object.key.resource {
-        PODS => has_controller(object),
+        // The role `admin` may not write ControllerRevisions.
+        PODS | "controllerrevisions.apps" | "endpointslices.discovery.k8s.io" => {
+            has_controller(object)
+        }
         "endpoints" => object.facet.label("endpoints.kubernetes.io/managed-by").is_some(),
-        "endpointslices.discovery.k8s.io" => has_controller(object),
         "configmaps" => &*object.key.name == ROOT_CA,
         _ => false,
     }
