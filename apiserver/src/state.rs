@@ -38,9 +38,9 @@ use rt::turns::Turns;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use store::view::View;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// Clients cannot choose watch ids, so the hasher needs no random keys.
 type WatchIdHasher = BuildHasherDefault<DefaultHasher>;
@@ -118,6 +118,8 @@ pub(crate) struct ServerState {
     pub turns: Turns<Holder>,
     /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
+    /// The clients that wait for an answer of the debugger.
+    debugger_queues: Mutex<BTreeMap<Holder, Weak<Semaphore>>>,
 }
 
 impl ServerState {
@@ -168,6 +170,7 @@ impl ServerState {
             metrics: Metrics::default(),
             turns: Turns::new(TURN),
             pages: Mutex::default(),
+            debugger_queues: Mutex::default(),
         }
     }
 
@@ -202,6 +205,18 @@ impl ServerState {
     /// The served kinds and the aggregated API servers of the newest view.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.catalog.current(self.served(&self.member().view()), &self.routes())
+    }
+
+    /// Returns the semaphore that admits one request of `holder` to the debugger at a time.
+    pub(crate) fn debugger_queue(&self, holder: Holder) -> Arc<Semaphore> {
+        let mut queues = self.debugger_queues.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        if let Some(queue) = queues.get(&holder).and_then(Weak::upgrade) {
+            return queue;
+        }
+        let queue = Arc::new(Semaphore::new(1));
+        queues.insert(holder, Arc::downgrade(&queue));
+        queue
     }
 
     /// Caches a view for the next pages of a list. Evicts the least recently used view.

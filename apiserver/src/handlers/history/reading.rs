@@ -1,6 +1,7 @@
 //! Runs a function of the debugger for a request.
 use crate::authorization::caller::CallerAccess;
 use crate::authorization::history;
+use crate::filters::holder::Holder;
 use crate::request::info::RequestInfo;
 use crate::request::resource::ResourceRequest;
 use crate::state::{ServerState, consistency};
@@ -45,13 +46,21 @@ async fn read<T: Send + 'static>(
     user: &UserInfo,
     answer: impl FnOnce(Past<'_>) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
+    // The member has few threads for the past, and serves them in order of arrival.
+    let queue = state.debugger_queue(Holder::of(Some(user), None));
+    let permit = queue.acquire_owned().await.expect("the semaphore is never closed");
+
     let present = consistency::newest(state).await?;
     let member = state.member();
     let (kinds, now) = (state.kinds(&present), member.now());
     let (state, user) = (state.clone(), user.clone());
     let answered = member.read_history(move |history| {
         let access = CallerAccess::new(&state, &user, history, &present);
-        answer(Past { history, present: &present, kinds: &kinds, now, access: &access })
+        let result =
+            answer(Past { history, present: &present, kinds: &kinds, now, access: &access });
+        // The work goes on if the client cancels, so the work holds the permit.
+        drop(permit);
+        result
     });
     answered.await.map_err(|error| Status::unavailable(error.0))?
 }
