@@ -147,6 +147,9 @@ fn an_earlier_namespace_stays_hidden_after_the_clock_is_set_back() {
         let seen = answers(&api, "admin", "cm/earlie", earlier).await;
         assert!(seen.contains("configmap/later") && !seen.contains("earlier"), "{seen}");
         assert!(answers(&api, "root", "cm/earlie", earlier).await.contains("configmap/earlier"));
+        made(&api, MAPS, json!({"metadata": {"name": "earlier", "labels": {"a": "b"}}})).await;
+        let path = format!("{IN_A}/differences?labelSelector=!a&fieldSelector=since={earlier}");
+        assert!(!get(&api, "admin", &path).await.body.contains("earlier"));
         let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={earlier}");
         let events = get(&api, "admin", &watch).await.body;
         assert!(events.contains("\"ERROR\"") && !events.contains("earlier"), "{events}");

@@ -36,6 +36,8 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<ObjectDifferen
     let (mut page, mut bytes) = (Page::new(), 0);
     for (old, new) in old.diff(&new) {
         let key = &Versions { old, new }.last().key;
+        // The labels of a hidden version must not select the other one.
+        let [old, new] = [old, new].map(|one| one.filter(|object| past.access.may_read(object)));
         let is_selected = |object: &Arc<Object>| {
             subjects.contain(object)
                 && !subjects.omit_as_owned(object)
@@ -46,9 +48,8 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<ObjectDifferen
         {
             continue;
         }
-        let [old, new] = [old, new].map(|one| one.filter(|object| past.access.may_read(object)));
         let versions = Versions { old, new };
-        if old.or(new).is_none() || !versions.may_differ(selection.detail()) {
+        if !versions.may_differ(selection.detail()) {
             continue;
         }
 
