@@ -226,8 +226,11 @@ fn report_refusal(
 fn relate_admission(diagnosis: &mut Diagnosis<'_>, message: &str) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
     let mut services = Vec::new();
-    // The caller may read the message, even if not the configurations.
-    for object in ADMISSION.iter().flat_map(|resource| inquiry.past.present.list(resource, None)) {
+    // A tenant can write the message, and must not find hidden configurations by guessing names.
+    if message.contains("webhook \"") || message.contains("' with binding '") {
+        diagnosis.problem = Some(Problem::Admission);
+    }
+    for object in ADMISSION.iter().flat_map(|resource| inquiry.list(resource, None)) {
         let value = inquiry.decode(object);
         // A MutatingWebhookConfiguration has these fields too.
         let mut webhooks = ValidatingWebhookConfiguration::new(&value).webhooks().iter();
@@ -236,12 +239,9 @@ fn relate_admission(diagnosis: &mut Diagnosis<'_>, message: &str) -> Vec<Arc<Obj
             continue;
         }
         diagnosis.problem = Some(Problem::Admission);
-        if inquiry.past.access.may_read(object) {
-            diagnosis.relate(object.key.clone(), Relation::Named);
-            let service = webhook.and_then(|webhook| webhook.client_config().service().present());
-            services
-                .extend(service.map(|to| Key::new(Service::RESOURCE, to.namespace(), to.name())));
-        }
+        diagnosis.relate(object.key.clone(), Relation::Named);
+        let service = webhook.and_then(|webhook| webhook.client_config().service().present());
+        services.extend(service.map(|to| Key::new(Service::RESOURCE, to.namespace(), to.name())));
     }
     services.into_iter().filter_map(|key| diagnosis.require(key, Problem::Admission)).collect()
 }
