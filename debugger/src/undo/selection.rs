@@ -69,7 +69,11 @@ pub(super) fn select(
 
     changes.retain(|change| key.as_ref().is_none_or(|key| *key == change.event.object.key));
     changes.retain(|change| can_be_undone(past, change));
-    let is_hidden = |change: &RecordedChange| !past.access.may_read(&change.event.object);
+    // The version before a change may be that of an earlier namespace.
+    let is_hidden = |change: &RecordedChange| {
+        let mut versions = change.event.before.iter().chain([&change.event.object]);
+        versions.any(|version| !past.access.may_read(version))
+    };
     let hidden: Vec<_> = changes.extract_if(.., |change| is_hidden(change)).collect();
     if changes.is_empty() {
         return Err(Status::bad_request(
