@@ -27,6 +27,8 @@ pub const PAGE_BYTES_MAX: usize = 8 << 20;
 pub const REQUESTERS_MAX: usize = 64;
 /// The lines of an object in `blame`.
 pub const BLAME_LINES_MAX: usize = 20_000;
+/// The bytes of the paths of those lines.
+pub const BLAME_PATH_BYTES_MAX: usize = 8 << 20;
 /// The changed fields of one object in an answer.
 pub const FIELDS_MAX: usize = 100;
 /// The changed fields of one object in a sentence.
@@ -124,6 +126,8 @@ pub const FORECAST_NAMES_MAX: usize = 6;
 pub const TRANSACTION_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX;
 /// The changed fields of one object that its answer lists.
 pub const TRANSACTION_FIELDS_SHOWN_MAX: usize = 100;
+/// Those of all its objects.
+pub const TRANSACTION_ALL_FIELDS_SHOWN_MAX: usize = 2_000;
 /// The remarks of its answer.
 pub const TRANSACTION_REMARKS_MAX: usize = 500;
 /// The conflicts of its answer.
@@ -132,6 +136,8 @@ pub const CONFLICTS_MAX: usize = 100;
 pub const LATER_CHANGES_MAX: usize = 1_000;
 /// The bytes that one undo reads to find the authors of its conflicts.
 pub const CONFLICT_BYTES_MAX: usize = 128 << 20;
+/// What each changed field counts as. It needs far more memory than its text.
+pub const CONFLICT_FIELD_BYTES: usize = 512;
 /// The fields that one undo merges into objects that were changed since.
 pub const MERGED_FIELDS_MAX: usize = 4_096;
 /// The objects that come back in one command. It also has their addresses, volumes and quotas.
@@ -140,5 +146,7 @@ pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
 pub const RESTORED_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
 /// The objects that a restore in parts may bring back altogether.
 pub const REVIVAL_OBJECTS_MAX: usize = 200_000;
+/// The owner references that one undo follows from its deleted objects.
+pub const REVIVAL_REFERENCES_MAX: usize = 1_000_000;
 /// The length of a chain of owners up to which owners come back before their dependents.
 pub const OWNER_DEPTH_MAX: usize = 8;

@@ -2,7 +2,7 @@
 use crate::changes::log::{Origin, versions};
 use crate::changes::selection::{ListRequest, Page};
 use crate::describe::{self, Detail, HIDDEN};
-use crate::limits::BLAME_LINES_MAX;
+use crate::limits::{BLAME_LINES_MAX, BLAME_PATH_BYTES_MAX};
 use crate::past::Past;
 use crate::reference;
 use crate::scan::Scan;
@@ -67,7 +67,7 @@ fn blame(past: Past<'_>, request: &ListRequest, name: &str) -> Result<Blame, Sta
     // A Secret whose key is forgotten still has the names of its fields.
     let opened = past.access.open(&object).unwrap_or_else(|| object.clone());
     let value = describe::without_hidden(opened.value(), detail);
-    let mut printer = Printer { key: &key, lines: Vec::new(), values: Vec::new() };
+    let mut printer = Printer { key: &key, lines: Vec::new(), values: Vec::new(), path_bytes: 0 };
     if !printer.print(describe::schema(past.kinds, &key), &FieldPath::default(), &value, 0)? {
         let next = "a field has too long a name; use `rutter log` instead";
         return Err(Status::new(413, "RequestEntityTooLarge", next));
@@ -170,6 +170,8 @@ struct Printer<'v> {
     lines: Vec<Line>,
     /// The index of each line that starts a value, with that value.
     values: Vec<(usize, &'v Value)>,
+    /// The answer repeats the whole path in each line.
+    path_bytes: usize,
 }
 
 impl<'v> Printer<'v> {
@@ -209,6 +211,12 @@ impl<'v> Printer<'v> {
         value: &'v Value,
         indent: usize,
     ) -> Result<(), Status> {
+        self.path_bytes += path.to_string().len();
+        if self.path_bytes > BLAME_PATH_BYTES_MAX {
+            let message = "the fields have too long names; use `rutter log --field` instead";
+            return Err(Status::new(413, "RequestEntityTooLarge", message));
+        }
+
         let shown =
             if describe::is_secret(self.key, &path) { json!(HIDDEN) } else { value.clone() };
         let first = self.lines.len();

@@ -3,7 +3,7 @@ use super::messages::Conflict;
 use super::plan::{COMPLETION, transaction_of};
 use super::selection::is_deletion;
 use crate::describe::{self, Author, Detail, VisibleField};
-use crate::limits::{CONFLICT_BYTES_MAX, CONFLICTS_MAX, LATER_CHANGES_MAX};
+use crate::limits::{CONFLICT_BYTES_MAX, CONFLICT_FIELD_BYTES, CONFLICTS_MAX, LATER_CHANGES_MAX};
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::server_side_apply::difference::FieldPath;
@@ -149,6 +149,7 @@ impl<'a> Conflicts<'a> {
             let is_completion = transaction_of(&change.command).as_deref() == Some(COMPLETION);
             if !is_completion && !self.selected.contains(&change.event.revision) {
                 let fields = describe::fields(self.past, &change, Detail::Status);
+                self.bytes_read += fields.len() * CONFLICT_FIELD_BYTES;
                 changes.push((change, fields));
             }
         }

@@ -4,7 +4,8 @@ use super::messages::{ObjectAction, ObjectChange, Remark, Topic, TransactionStat
 use super::version::essential;
 use crate::describe::{self, Detail, VisibleField};
 use crate::limits::{
-    TRANSACTION_FIELDS_SHOWN_MAX, TRANSACTION_OBJECTS_MAX, TRANSACTION_REMARKS_MAX,
+    TRANSACTION_ALL_FIELDS_SHOWN_MAX, TRANSACTION_FIELDS_SHOWN_MAX, TRANSACTION_OBJECTS_MAX,
+    TRANSACTION_REMARKS_MAX,
 };
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::difference;
@@ -135,8 +136,11 @@ impl TransactionStatus {
                 (ObjectAction::Update, difference(describe::schema(kinds, key), &old, &new))
             }
         };
-        let more_fields = changes.len().saturating_sub(TRANSACTION_FIELDS_SHOWN_MAX);
-        let shown = changes.into_iter().take(TRANSACTION_FIELDS_SHOWN_MAX);
+        let earlier: usize = self.objects.iter().map(|object| object.fields.len()).sum();
+        let left = TRANSACTION_ALL_FIELDS_SHOWN_MAX.saturating_sub(earlier);
+        let shown_max = TRANSACTION_FIELDS_SHOWN_MAX.min(left);
+        let more_fields = changes.len().saturating_sub(shown_max);
+        let shown = changes.into_iter().take(shown_max);
         self.objects.push(ObjectChange {
             object: describe::short_name(kinds, key),
             namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),

@@ -6,6 +6,7 @@ use super::{kinds, volumes};
 use crate::describe::short_name;
 use crate::limits::{
     OWNER_DEPTH_MAX, RESTORED_BYTES_MAX, RESTORED_OBJECTS_MAX, REVIVAL_OBJECTS_MAX,
+    REVIVAL_REFERENCES_MAX,
 };
 use crate::past::Past;
 use api::status::Status;
@@ -38,6 +39,8 @@ pub(super) struct Revival<'a> {
     /// The numbers of the objects that do not come back, by the reason and the plural.
     left_out: BTreeMap<(LeftOut, String), usize>,
     has_hidden: bool,
+    /// The owner references followed so far. Objects that own each other are visited repeatedly.
+    references: usize,
 }
 
 /// An object is decoded only when it is clear that it fits into the command.
@@ -65,7 +68,7 @@ enum LeftOut {
 impl<'a> Revival<'a> {
     pub(super) fn new(past: Past<'a>, moment: Revision) -> Self {
         let (wanted, left_out) = Default::default();
-        Self { past, moment, view: None, wanted, left_out, has_hidden: false }
+        Self { past, moment, view: None, wanted, left_out, has_hidden: false, references: 0 }
     }
 
     /// Adds an object, and the content or the dependents that it had.
@@ -88,7 +91,12 @@ impl<'a> Revival<'a> {
             self.add_all(objects_in(&view, &scope).cloned().collect(), existing)
         } else if present.is_none() && !object.key.namespace.is_empty() {
             let view = self.view_of(&Scope::namespace(&object.key.namespace))?;
-            self.add_all(dependents(&view, &object), Existing::Keep)
+            let owned = dependents(&view, &object);
+            self.references += owned.iter().map(|one| one.facet.owners.len()).sum::<usize>();
+            if self.references > REVIVAL_REFERENCES_MAX {
+                return Err(too_large("restore one object at a time"));
+            }
+            self.add_all(owned, Existing::Keep)
         } else {
             Ok(())
         }
