@@ -1,6 +1,7 @@
 //! Ranks a command by how much the cluster needs it when space is short.
 use crate::limits::{DELETION_GROWTH_BYTES_MAX, LEASE_BYTES_MAX};
 use model::command::{Change, Command, Write};
+use model::note::Note;
 use model::object::{Body, Object, raw};
 use store::view::View;
 
@@ -35,12 +36,19 @@ impl Priority {
             return Self::Essential;
         }
 
-        // Events share a command with the writes that they describe.
-        let writes = command
+        let mut writes = command
             .writes
             .iter()
             .filter(|write| write.change != Change::Check)
             .map(|write| (write, view.get_key(&write.key)));
+        // A client chooses all writes of a transaction, so one deletion must not admit the others.
+        if matches!(Note::parse(&command.note), Note::Request(note) if note.transaction.is_some()) {
+            let only_deletes =
+                writes.all(|(write, before)| is_deletion_step(write, before.map(AsRef::as_ref)));
+            return if only_deletes { Self::Essential } else { Self::Ordinary };
+        }
+
+        // Events share a command with the writes that they describe.
         let writes: Vec<_> = writes
             .filter(|(write, _)| &*write.key.resource != EVENTS || write.change == Change::Delete)
             .map(|(write, before)| (write, before.map(AsRef::as_ref)))

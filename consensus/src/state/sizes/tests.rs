@@ -107,6 +107,22 @@ fn events_about_refusals_exceed_a_limit_a_little_and_leave_space_for_upkeep() {
 }
 
 #[test]
+fn a_deletion_does_not_admit_the_other_writes_of_a_transaction() {
+    let mut cluster = Cluster::new(WriteLimits { namespace_bytes: Some(10_000), ..UNLIMITED });
+    let objects = vec![create("pods/a/one", 10), create("jobs/a/one", 10)];
+    assert_eq!(cluster.submit("alice", objects), Ok(()));
+    let is_admitted = |disk, writes| {
+        let note = r#"{"rule":"r","transaction":"apply"}"#.into();
+        let command = Command { note, actor: "alice".into(), ..store::testing::command(1, writes) };
+        cluster.sizes.admit(&cluster.state.view(), disk, &command).is_ok()
+    };
+    for large in [update("jobs/a/one", 90_000), create("events/a/one", 90_000)] {
+        assert!(!is_admitted(DiskLevel::Available, vec![delete("pods/a/one"), large]));
+    }
+    assert!(is_admitted(DiskLevel::ReserveLow, vec![delete("pods/a/one")]));
+}
+
+#[test]
 fn commands_in_flight_count_against_the_limit() {
     let sizes = StateSizes::new(WriteLimits { namespace_bytes: Some(10_000), ..UNLIMITED });
     let admit = |name| {
