@@ -277,17 +277,17 @@ impl<'o> ManagedFields<'o> {
         self.merge_oldest_updaters();
     }
 
-    /// Gives the changed fields to the managers that own them in `earlier`.
+    /// Gives the changed fields to the managers that own them in `earlier`. That includes removed
+    /// fields, because an applier also owns an empty map or a zero that is not stored.
     pub(crate) fn revert(&mut self, earlier: &ManagedFields<'_>, difference: &Difference) {
-        let changed = difference.set();
-        let touched = changed.union(&difference.removed);
+        let touched = difference.set().union(&difference.removed);
         for owner in self.owners.iter_mut().filter(|owner| owner.set.intersects(&touched)) {
             owner.set = owner.set.difference(&touched);
             owner.entry = None;
         }
-        for owner in earlier.owners.iter().filter(|owner| owner.set.intersects(&changed)) {
+        for owner in earlier.owners.iter().filter(|owner| owner.set.intersects(&touched)) {
             let kept = self.get(&owner.manager).cloned().unwrap_or_default();
-            self.put(&owner.manager, kept.union(&owner.set.intersection(&changed)));
+            self.put(&owner.manager, kept.union(&owner.set.intersection(&touched)));
         }
     }
 

@@ -27,9 +27,7 @@ fn write() -> impl Strategy<Value = Write> {
     let objects = (data(), value(), subsequence(vec![80, 81, 82], 1..=3), variables);
     let objects = objects.prop_flat_map(move |(data, password, ports, variables)| {
         let web = workload("Deployment", "web", &variables);
-        // The applier of an empty map owns a field that is not stored, and that no undo restores.
-        let mut settings = map("web", json!(data));
-        settings["data"]["constant"] = "1".into();
+        let settings = map("web", json!(data));
         subsequence(vec![settings, secret("web", password), service(ports), web], 1..=4)
     });
     let manager = prop::sample::select(vec!["helm", "kubectl"]);
@@ -65,7 +63,8 @@ async fn state(cluster: &Cluster) -> Vec<Value> {
     objects
 }
 
-async fn undo_twice(writes: Vec<Write>, choice: Index, force: bool) {
+/// `choose` gets the number of the writes that changed something, and returns the index of one.
+async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: bool) {
     let cluster = Cluster::new().await;
     let mut steps = Vec::new();
     for write in writes {
@@ -86,7 +85,7 @@ async fn undo_twice(writes: Vec<Write>, choice: Index, force: bool) {
         return;
     }
 
-    let chosen = choice.index(steps.len());
+    let chosen = choose(steps.len());
     let (revision, before_undo) = (cluster.revision().await, state(&cluster).await);
     let spec = json!({"spec": {"undo": {"revision": steps[chosen].0}, "force": force}});
     let reply = cluster.ask("ann", "POST", &format!("{HISTORY}/transactions"), spec).await;
@@ -115,6 +114,12 @@ async fn undo_twice(writes: Vec<Write>, choice: Index, force: bool) {
     assert_eq!(state(&cluster).await, before_undo);
 }
 
+#[tokio::test]
+async fn the_applier_of_an_empty_map_owns_it_after_an_undo_of_an_undo() {
+    let apply = |data| Write::Apply { manager: "helm", objects: vec![map("web", data)] };
+    undo_twice(vec![apply(json!({"a": "1"})), apply(json!({}))], |count| count - 1, false).await;
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
@@ -123,6 +128,7 @@ proptest! {
         writes in prop::collection::vec(write(), 2..7), choice: Index, force: bool,
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("a runtime").block_on(undo_twice(writes, choice, force));
+        let choose = |count| choice.index(count);
+        runtime.expect("a runtime").block_on(undo_twice(writes, choose, force));
     }
 }
