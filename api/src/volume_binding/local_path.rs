@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 pub const STORAGE_DIRECTORY: &str = "rutter.dev/storage-directory";
 /// Keeps a volume until its node has deleted the directory.
 pub const FINALIZER: &str = "rutter.dev/local-path";
+/// With the value `false`, the node removes a deleted volume's directory at once. A new volume gets
+/// this annotation from its class, whose parameters could not be changed.
+pub const KEEP_DELETED_DATA: &str = "rutter.dev/keep-deleted-data";
 /// The directory of a node that names none.
 const DEFAULT_DIRECTORY: &str = "/var/lib/rutter/storage";
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -24,6 +27,12 @@ pub fn node_of(volume: &Value) -> Option<&str> {
     let named =
         text(volume, "/spec/local/path").rsplit('/').next() == volume["metadata"]["name"].as_str();
     (ours && named).then(|| annotation(volume, SELECTED_NODE))
+}
+
+/// Whether the node keeps the directory of this volume, or of this class's volumes, for a restore.
+#[must_use]
+pub fn keeps_deleted_data(object: &Value) -> bool {
+    annotation(object, KEEP_DELETED_DATA) != "false"
 }
 
 /// Checks that an empty directory on one node satisfies the claim.
@@ -70,13 +79,18 @@ pub fn new_volume(claim: &Claim, class: &Class, node: &Object) -> Value {
     if let Some(hostname) = node.facet.label(HOSTNAME) {
         term["matchExpressions"] = equal(HOSTNAME, hostname);
     }
+    let mut annotations =
+        json!({PROVISIONED_BY: LOCAL_PATH_PROVISIONER, SELECTED_NODE: &*node.key.name});
+    if !keeps_deleted_data(&class.value) {
+        annotations[KEEP_DELETED_DATA] = "false".into();
+    }
     let spec = &claim.value["spec"];
     json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
             "name": name,
             "finalizers": [VOLUME, FINALIZER],
-            "annotations": {PROVISIONED_BY: LOCAL_PATH_PROVISIONER, SELECTED_NODE: &*node.key.name},
+            "annotations": annotations,
         },
         "spec": {
             "accessModes": spec["accessModes"],

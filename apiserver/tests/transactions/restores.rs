@@ -185,12 +185,17 @@ async fn an_admin_of_the_namespace_gets_back_only_the_volume_of_the_claim() {
     let reclaimed = json!({"status": {"phase": "Released", "reason": "Reclaimed"}});
     let taken = json!({"spec": {"claimRef": {"namespace": "other", "uid": "1"}}});
     let earlier = json!({"spec": {"claimRef": {"uid": "of-an-earlier-tenant"}}});
+    let not_kept = json!({"metadata": {"annotations": {
+        "rutter.dev/keep-deleted-data": "false", "rutter.dev/reclaim-node": "n1",
+    }}});
     let node = "/api/v1/nodes/n1";
     for (subresource, patch, removed, loss) in [
         ("", json!({}), &[][..], None),
         ("/status", reclaimed.clone(), &[VOLUME], None),
         ("/status", reclaimed, &[VOLUME, node], Some("its node was deleted")),
         ("", json!({}), &[VOLUME], Some("its volume was deleted")),
+        ("", not_kept.clone(), &[], Some("keep no deleted data")),
+        ("", not_kept, &[VOLUME], Some("keep no deleted data")),
         ("", taken, &[], Some("its volume was given to another claim")),
         ("", earlier, &[], Some("its volume was given to another claim")),
     ] {

@@ -115,6 +115,13 @@ fn fate(past: Past<'_>, claim: &Object, key: &Key) -> Result<Fate, Status> {
         return Ok(Fate::Lost("its volume was given to another claim"));
     }
 
+    // The node may have removed a part of the data before it reports anything.
+    let is_reclaiming = volume.metadata().annotations().get(RECLAIM_NODE).is_some()
+        || volume.status().reason() == RECLAIMED;
+    if is_reclaiming && !local_path::keeps_deleted_data(&value) {
+        return Ok(Fate::Lost("its volume was set to keep no deleted data"));
+    }
+
     let node = local_path::node_of(&value).filter(|_| volume.status().reason() == RECLAIMED);
     Ok(match (deleted_at, node) {
         (None, _) if object.facet.deleting.is_some() => Fate::Lost("its volume is being deleted"),

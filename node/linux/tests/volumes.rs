@@ -2,6 +2,7 @@
 //! refuses to delete.
 use crate::volume_contract::{self, Storage, directory_volumes, pod};
 use api::kinds::core::persistent_volume::{DELETED_DATA_KEPT, RESTORED};
+use api::volume_binding::local_path::KEEP_DELETED_DATA;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::volume::Volumes as _;
@@ -123,6 +124,19 @@ async fn a_deleted_volume_comes_back_until_it_is_purged() {
         assert!(error.to_string().contains("no longer has its data"), "{error}");
         driver.publish(&volume, &pod("p"), false).await.expect("a new volume starts empty");
     }
+}
+
+#[tokio::test]
+async fn a_volume_that_keeps_no_deleted_data_is_removed_at_once() {
+    let disk = Disk::new();
+    let (driver, [[mut volume, _], ..]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    volume["metadata"]["annotations"][KEEP_DELETED_DATA] = "false".into();
+    let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
+    disk.write(&path, "data");
+
+    driver.unpublish("p").await.expect("it is unpublished");
+    driver.reclaim(&volume).await.expect("it is deleted");
+    assert!(!path.exists() && !path.with_file_name(".deleted").exists());
 }
 
 #[test]

@@ -184,7 +184,9 @@ impl LocalDriver {
         }
         if delete {
             ignore_missing(fs::remove_file(mark))?;
-            if let Err(error) = self.deleted.keep(name, &real, rt::wall()) {
+            if !local_path::keeps_deleted_data(volume.json()) {
+                tree::remove(&real)?;
+            } else if let Err(error) = self.deleted.keep(name, &real, rt::wall()) {
                 tracing::warn!(volume = name, %error, "keeping the data failed; removing it");
                 tree::remove(&real)?;
             }
