@@ -178,3 +178,35 @@ async fn a_write_that_always_conflicts_stops_asking() {
         assert_eq!(cluster.calls().len(), 2 * 32, "{method} {path}");
     }
 }
+
+#[tokio::test]
+async fn webhooks_change_and_refuse_each_object_of_a_transaction() {
+    let cluster = Cluster::new().await;
+    let of_maps = || json!({"rules": rules("configmaps")});
+    let refuse_bad =
+        |request: &Value| if request["name"] == "bad" { deny(request) } else { allow(request) };
+    cluster.register(MUTATING, "add", of_maps(), |_| add("/data/theirs", json!("1"))).await;
+    cluster.register(VALIDATING, "check", of_maps(), refuse_bad).await;
+    let path = "/apis/history.rutter.dev/v1/namespaces/default/transactions";
+    let apply = |names: [&str; 2]| {
+        let mut objects = names.map(map);
+        for object in &mut objects {
+            extend(object, json!({"apiVersion": "v1", "kind": "ConfigMap"}));
+        }
+        json!({"spec": {"apply": objects}})
+    };
+    let first = format!("{MAPS}/a");
+
+    cluster.must("POST", &format!("{path}?dryRun=All"), apply(["a", "b"])).await;
+    let is_dry_run = |(_, request): &(String, Value)| request["dryRun"] == true;
+    assert_eq!(cluster.calls().into_iter().filter(is_dry_run).count(), 4);
+
+    let refused = cluster.send("POST", path, apply(["a", "bad"])).await;
+    assert!(message(&refused).contains("configmap/bad is refused"), "{}", refused.body);
+    assert_eq!(cluster.called(), ["add", "check", "add", "check"]);
+    assert_eq!(cluster.send("GET", &first, Value::Null).await.code, 404);
+
+    cluster.must("POST", path, apply(["a", "b"])).await;
+    assert!(!cluster.calls().iter().any(is_dry_run));
+    assert_eq!(cluster.must("GET", &first, Value::Null).await["data"]["theirs"], "1");
+}
