@@ -312,3 +312,23 @@ pub(crate) fn follow_parent(asked: bool) {
         let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Cli;
+    use clap::Parser as _;
+
+    #[test]
+    fn the_commands_that_why_prints_are_accepted() {
+        for line in [
+            "rutter undo 7",
+            "rutter undo -n shop 7 --force",
+            "rutter restore namespace/shop",
+            "rutter restore -n shop configmap/web --at 7",
+            "rutter why -n shop deployment/web",
+            "rutter token --role node",
+        ] {
+            Cli::try_parse_from(line.split(' ')).expect(line);
+        }
+    }
+}

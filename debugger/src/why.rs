@@ -257,15 +257,14 @@ fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
 }
 
 fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {
-    let (text, program) = match inquiry.get(key) {
-        Some(present) if present.facet.deleting.is_some() => (
-            "It can be restored when this deletion has finished. To see what delays that",
-            "rutter why",
-        ),
-        Some(_) => ("It exists again. To examine it", "rutter why"),
-        None => ("To bring it back", "rutter restore"),
+    let text = match inquiry.get(key) {
+        Some(present) if present.facet.deleting.is_some() => {
+            "It can be restored when this deletion has finished. To see what delays that"
+        }
+        Some(_) => "It exists again. To examine it",
+        None => return repair::of_deletion(inquiry, key),
     };
-    let commands = vec![command(program, &key.namespace, &inquiry.name(key), &[])];
+    let commands = vec![command("rutter why", &key.namespace, &inquiry.name(key), &[])];
     Repair { text: text.into(), commands }
 }
 

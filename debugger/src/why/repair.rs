@@ -8,20 +8,32 @@ use crate::why::suspects::{Candidate, FITTING, RELATED, Search, Suspects};
 use crate::why::text::command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::Job;
-use api::typed::core_v1::{ConfigMap, Pod, Secret};
+use api::typed::core_v1::{ConfigMap, Node, Pod, Secret};
 use model::object::Object;
+use model::object::key::Key;
 use std::sync::Arc;
+
+const JOIN_TEXT: &str = "The machine is shut out. To let it join again, give its agent a new token";
+const JOIN_COMMAND: &str = "rutter token --role node";
+
+/// The repair for a deleted object. A restored Node would not admit its agent again.
+pub(super) fn of_deletion(inquiry: Inquiry<'_>, key: &Key) -> Repair {
+    if &*key.resource == Node::RESOURCE {
+        return Repair { text: JOIN_TEXT.into(), commands: vec![JOIN_COMMAND.into()] };
+    }
+    let commands = vec![command("rutter restore", &key.namespace, &inquiry.name(key), &[])];
+    Repair { text: "To bring it back".into(), commands }
+}
 
 /// The command that takes back one change.
 pub(super) fn take_back(inquiry: Inquiry<'_>, candidate: &Candidate) -> String {
     let (key, revision) = (candidate.key(), candidate.revision());
-    let restore = |arguments: &[&str]| {
-        command("rutter restore", &key.namespace, &inquiry.name(key), arguments)
-    };
     match &candidate.old {
-        _ if candidate.effect == Effect::Deletion => restore(&[]),
+        _ if candidate.effect == Effect::Deletion => of_deletion(inquiry, key).commands.concat(),
         Some(old) if old.uid != candidate.change.event.object.uid => {
-            restore(&["--at", &old.revision.to_string()])
+            // The replaced object may have been written before the retained history begins.
+            let moment = old.revision.max(inquiry.past.history.oldest()).to_string();
+            command("rutter restore", &key.namespace, &inquiry.name(key), &["--at", &moment])
         }
         _ => {
             let force = if candidate.is_overwritten { &["--force"][..] } else { &[] };
@@ -64,6 +76,7 @@ fn of_suspect(search: &Search<'_>, best: &Candidate, all: &[Candidate]) -> Repai
     let is_certain = best.is_confirmed || (diagnosis.missing.is_some() && best.score > FITTING + 3);
     let text = match diagnosis.problem {
         None => "Nothing reports a problem. If there is one, try to take back the first change",
+        Some(_) if commands.iter().any(|line| line == JOIN_COMMAND) => JOIN_TEXT,
         Some(_) if is_certain && best.effect == Effect::Deletion => "To bring it back",
         Some(_) if is_certain => "To repair it",
         Some(_) => "If the first suspect is the cause, this repairs it",

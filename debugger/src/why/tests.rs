@@ -512,6 +512,14 @@ fn a_namespace_that_stays_leads_to_the_program_of_the_finalizer() {
 }
 
 #[test]
+fn a_deleted_node_needs_a_token_and_no_restore() {
+    let mut shop = Shop::new();
+    shop.delete("node/n2");
+    let repair = shop.why("node/n2").repair.expect("a repair");
+    assert_eq!(repair.commands, ["rutter token --role node"]);
+}
+
+#[test]
 fn a_lost_node_is_named_and_no_change_is_blamed() {
     let mut shop = Shop::new();
     let pod = shop.pods("web").remove(0);

@@ -215,7 +215,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "ClusterRole ClusterRoleBinding ConfigMap Event Lease Namespace Pod Role \
         RoleBinding", EXPLAINS),
     ("debugger/src/why/repair.rs",
-        "ConfigMap DaemonSet Deployment Job Pod Secret StatefulSet", EXPLAINS),
+        "ConfigMap DaemonSet Deployment Job Node Pod Secret StatefulSet", EXPLAINS),
     ("debugger/src/why/rules.rs",
         "CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
         PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \
