@@ -2,6 +2,7 @@
 //! can be deleted and created again, and another machine can join under its name.
 use crate::http::request::{Content, Response};
 use crate::limits::CERTIFICATE_CLOCK_SKEW;
+pub use api::kinds::core::node::JOIN_ANNOTATION;
 use api::status::Status;
 use api::typed::core_v1::Node;
 use api::user::{AGENT, UserInfo};
@@ -16,9 +17,6 @@ use store::watch::WatchFilter;
 use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::Oid;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
-
-/// Names the join by which the Node's machine came: `TOKEN-ID@SECONDS`.
-pub const JOIN_ANNOTATION: &str = "rutter.dev/join";
 
 /// The prefixes of a certificate's alternative names, and of the values of `AGENT`.
 const UID: &str = "rutter:node-uid:";

@@ -220,3 +220,21 @@ async fn an_admin_of_the_namespace_gets_back_only_the_volume_of_the_claim() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_node_gets_back_neither_its_pod_range_nor_an_earlier_machine() {
+    let cluster = Cluster::new().await;
+    let path = "/api/v1/nodes/n1";
+    let joined = |join: &str| json!({"metadata": {"annotations": {"rutter.dev/join": join}}});
+    let mut node = object("Node", "n1", joined("first@0"));
+    node["spec"] = json!({"podCIDR": "10.244.1.0/24"});
+    cluster.apply("root", json!([node])).await;
+    let moment = cluster.revision().await.to_string();
+    cluster.remove(&[path]).await;
+
+    assert_has(&cluster.restore("root", "node/n1").await["remarks"], &["new token"]);
+    assert_eq!(cluster.get(path).await["spec"]["podCIDR"], Value::Null);
+    cluster.patch("root", path, joined("second@0")).await;
+    cluster.write("root", "restores", json!({"object": "node/n1", "at": moment})).await;
+    assert_has(&cluster.get(path).await["metadata"]["annotations"], &["second@0"]);
+}

@@ -2,6 +2,7 @@
 use crate::describe::NOISE;
 use crate::moment::holds_marks;
 use api::kinds::conditions;
+use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::service::allocation::{self, ALLOCATOR_LABEL};
 use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET};
 use api::unstructured::{self, annotation, set, unset};
@@ -15,6 +16,7 @@ use store::view::View;
 pub(super) const NAMESPACES: &str = "namespaces";
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 const JOBS: &str = "jobs.batch";
+const NODES: &str = "nodes";
 const PODS: &str = "pods";
 const SECRETS: &str = "secrets";
 const SERVICES: &str = "services";
@@ -122,6 +124,11 @@ pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
     match &*key.resource {
         SERVICES => &[&["spec", "clusterIP"], &["spec", "clusterIPs"]],
         PODS => &[&["spec", "nodeName"]],
+        NODES => &[
+            &["spec", "podCIDR"],
+            &["spec", "podCIDRs"],
+            &["metadata", "annotations", JOIN_ANNOTATION],
+        ],
         CLAIMS => &[&["spec", "volumeName"]],
         "deployments.apps" => &[&["metadata", "annotations", "deployment.kubernetes.io/revision"]],
         _ => &[],
@@ -150,6 +157,12 @@ pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Valu
         PODS => {
             unset(value, &["spec", "nodeName"]);
             unset(value, &["spec", "ephemeralContainers"]);
+        }
+        NODES => {
+            // Another node may have the range by now.
+            unset(value, &["spec", "podCIDR"]);
+            unset(value, &["spec", "podCIDRs"]);
+            differences.push("its machine must join again with a new token".into());
         }
         JOBS if !unstructured::flag(value, "/spec/manualSelector") => {
             unset(value, &["spec", "selector"]);

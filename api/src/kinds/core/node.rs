@@ -20,6 +20,9 @@ use std::collections::BTreeSet;
 /// addresses.
 pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 
+/// Names the join by which the Node's machine came: `TOKEN-ID@SECONDS`.
+pub const JOIN_ANNOTATION: &str = "rutter.dev/join";
+
 /// The condition that is true while a node cannot enforce the NetworkPolicies of its pods.
 pub const POLICY_UNAVAILABLE: &str = "NetworkPolicyUnavailable";
 
