@@ -238,3 +238,24 @@ async fn a_node_gets_back_neither_its_pod_range_nor_an_earlier_machine() {
     cluster.write("root", "restores", json!({"object": "node/n1", "at": moment})).await;
     assert_has(&cluster.get(path).await["metadata"]["annotations"], &["second@0"]);
 }
+
+#[tokio::test]
+async fn a_claim_that_was_made_anew_is_reported_and_does_not_look_bound() {
+    let cluster = Cluster::new().await;
+    cluster.add_claim().await;
+    let bound = json!({"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}});
+    let moment = cluster.patch("root", CLAIM, bound).await.to_string();
+    let mut spec = cluster.get(CLAIM).await["spec"].take();
+    spec.as_object_mut().expect("a spec").remove("volumeName");
+    cluster.remove(&[CLAIM]).await;
+    let again = object("PersistentVolumeClaim", "data", json!({"spec": spec}));
+    cluster.apply("ann", json!([again])).await;
+
+    let error = cluster.refused("ann", "restores", json!({"object": "pvc/data"})).await;
+    assert_has(error, &["without its earlier volume"]);
+    let spec = json!({"object": "pvc/data", "at": moment});
+    let restored = cluster.write("ann", "restores", spec).await;
+    assert_has(&restored["remarks"], &["lost", "without its earlier volume"]);
+    let claim = cluster.get(CLAIM).await;
+    assert!(claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"].is_null());
+}

@@ -6,7 +6,7 @@ use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::service::allocation::{self, ALLOCATOR_LABEL};
 use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET};
 use api::unstructured::{self, annotation, set, unset};
-use api::volume_binding::objects::CLAIMS;
+use api::volume_binding::objects::{BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIMS, SELECTED_NODE};
 use model::object::Object;
 use model::object::key::Key;
 use serde_json::Value;
@@ -110,6 +110,16 @@ pub(super) fn can_be_reverted(object: &Object) -> bool {
         && !holds_marks(&object.key)
 }
 
+/// Whether `earlier` is a bound claim whose namesake in `present` lacks its volume.
+pub(super) fn is_replaced_claim(present: &View, earlier: &Object) -> bool {
+    let volume = earlier.facet.field("spec.volumeName");
+    &*earlier.key.resource == CLAIMS
+        && earlier.facet.field("status.phase") == Some("Bound")
+        && present
+            .get_key(&earlier.key)
+            .is_some_and(|now| now.facet.field("spec.volumeName") != volume)
+}
+
 /// The objects that are deleted with a namespace or a definition.
 pub(super) fn content(key: &Key) -> Option<Scope> {
     match &*key.resource {
@@ -129,7 +139,12 @@ pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
             &["spec", "podCIDRs"],
             &["metadata", "annotations", JOIN_ANNOTATION],
         ],
-        CLAIMS => &[&["spec", "volumeName"]],
+        CLAIMS => &[
+            &["spec", "volumeName"],
+            &["metadata", "annotations", BIND_COMPLETED],
+            &["metadata", "annotations", BOUND_BY_CONTROLLER],
+            &["metadata", "annotations", SELECTED_NODE],
+        ],
         "deployments.apps" => &[&["metadata", "annotations", "deployment.kubernetes.io/revision"]],
         _ => &[],
     }

@@ -4,6 +4,7 @@ use super::plan::{Plan, too_large};
 use super::revival::{Existing, Revival};
 use super::selection::is_deletion;
 use super::version::Version;
+use super::{kinds, volumes};
 use crate::describe::{Author, short_name};
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
@@ -59,6 +60,9 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
         return Err(too_large("add --in-parts to bring back the missing ones in several changes"));
     }
     if plan.steps.is_empty() && spec.at.is_none() && !spec.in_parts {
+        if kinds::is_replaced_claim(past.present, &object) {
+            return Err(Status::bad_request(volumes::describe_replaced(past, &object.key, moment)));
+        }
         return Err(Status::bad_request(format!(
             "{name} exists again; add --at {moment} to give it the fields that it had {when}"
         )));

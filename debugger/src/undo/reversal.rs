@@ -141,6 +141,7 @@ impl Reversal<'_> {
         version: &mut Option<Version>,
     ) -> Result<(), Status> {
         if let Some(again) = version {
+            self.revival.check_claim(&before.source);
             if self.differing_paths(&before, again).is_empty() {
                 return Ok(());
             }

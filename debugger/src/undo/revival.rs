@@ -38,6 +38,8 @@ pub(super) struct Revival<'a> {
     wanted: BTreeMap<Key, Wanted>,
     /// The numbers of the objects that do not come back, by the reason and the plural.
     left_out: BTreeMap<(LeftOut, String), usize>,
+    /// The claims that exist again without their volumes.
+    replaced_claims: BTreeSet<Key>,
     has_hidden: bool,
     /// The owner references followed so far. Objects that own each other are visited repeatedly.
     references: usize,
@@ -67,8 +69,8 @@ enum LeftOut {
 
 impl<'a> Revival<'a> {
     pub(super) fn new(past: Past<'a>, moment: Revision) -> Self {
-        let (wanted, left_out) = Default::default();
-        Self { past, moment, view: None, wanted, left_out, has_hidden: false, references: 0 }
+        let (wanted, left_out, replaced_claims, has_hidden, references) = Default::default();
+        Self { past, moment, view: None, wanted, left_out, replaced_claims, has_hidden, references }
     }
 
     /// Adds an object, and the content or the dependents that it had.
@@ -78,6 +80,7 @@ impl<'a> Revival<'a> {
         if present.is_some_and(|present| present.facet.deleting.is_some()) {
             return Err(still_deleting(self.past, &object.key));
         }
+        self.check_claim(&object);
         if present.is_none() || existing == Existing::Revert {
             let wanted = Wanted { object: object.clone(), version: Some(version) };
             self.wanted.insert(object.key.clone(), wanted);
@@ -99,6 +102,13 @@ impl<'a> Revival<'a> {
             self.add_all(owned, Existing::Keep)
         } else {
             Ok(())
+        }
+    }
+
+    /// Remembers a claim whose data does not come back, because another claim has its name.
+    pub(super) fn check_claim(&mut self, earlier: &Object) {
+        if kinds::is_replaced_claim(self.past.present, earlier) {
+            self.replaced_claims.insert(earlier.key.clone());
         }
     }
 
@@ -184,6 +194,7 @@ impl<'a> Revival<'a> {
         let present = past.present.get_key(key);
         let is_staying = present.is_some_and(|present| present.facet.deleting.is_none());
         if is_staying {
+            self.check_claim(object);
             let is_changed = present.is_some_and(|present| present.revision != object.revision);
             if existing == Existing::Keep || !is_changed || !kinds::can_be_reverted(object) {
                 return Ok(true);
@@ -307,6 +318,11 @@ impl<'a> Revival<'a> {
     }
 
     fn remark_left_out(&self, plan: &mut Plan) {
+        for claim in &self.replaced_claims {
+            let message = volumes::describe_replaced(self.past, claim, self.moment);
+            plan.status.remark(Topic::Lost, message);
+        }
+
         let reasons = [
             (LeftOut::MadeAnew, Topic::MadeAnew, ""),
             (LeftOut::Finished, Topic::Note, "these had finished, and are left out: "),

@@ -22,6 +22,7 @@ use api::volume_binding::objects::{
 };
 use model::object::Object;
 use model::object::key::Key;
+use model::revision::Revision;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::history::query::{ChangeQuery, Scope};
@@ -60,6 +61,13 @@ pub(super) fn reconnect(
                 plan.status.remark(Topic::Note, message);
             }
             let version = Version::open(past, &volume).expect("only Secrets are sealed");
+            let spec = PersistentVolume::new(&version.value).spec();
+            if spec.persistent_volume_reclaim_policy() == ReclaimPolicy::Delete
+                && local_path::node_of(&version.value).is_none()
+            {
+                let message = format!("a provisioner may have begun to delete the data of {name}");
+                plan.status.remark(Topic::Note, message);
+            }
             plan.steps.push(Step::PutVolume(key, reserve(version.into_creation())));
         }
         Fate::Lost(reason) => {
@@ -71,6 +79,15 @@ pub(super) fn reconnect(
         }
     }
     Ok(())
+}
+
+/// The message for a claim that was created anew since `moment`, as a StatefulSet does at once.
+pub(super) fn describe_replaced(past: Past<'_>, claim: &Key, moment: Revision) -> String {
+    let (name, namespace) = (short_name(past.kinds, claim), &claim.namespace);
+    format!(
+        "{name} exists again without its earlier volume; to get that, scale down its workload, \
+         delete the claim, and run `rutter restore -n {namespace} {name} --at {moment}`"
+    )
 }
 
 /// Whether the object is a volume as `reconnect` writes it. It follows its claim, so an undo leaves
