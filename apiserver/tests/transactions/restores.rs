@@ -259,3 +259,16 @@ async fn a_claim_that_was_made_anew_is_reported_and_does_not_look_bound() {
     let claim = cluster.get(CLAIM).await;
     assert!(claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"].is_null());
 }
+
+#[tokio::test]
+async fn a_headless_service_is_not_taken_for_one_with_an_address() {
+    let cluster = Cluster::new().await;
+    let service = |spec: Value| json!([object("Service", "web", json!({"spec": spec}))]);
+    cluster.apply("ann", service(json!({"clusterIP": "None", "ports": [{"port": 80}]}))).await;
+    let moment = cluster.revision().await.to_string();
+    cluster.remove(&[SERVICE]).await;
+    cluster.apply("ann", service(json!({"ports": [{"port": 80}]}))).await;
+
+    let spec = json!({"object": "svc/web", "at": moment});
+    assert_has(cluster.refused("ann", "restores", spec).await, &["service/web is refused"]);
+}

@@ -153,7 +153,11 @@ pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
 /// Copies the assigned fields and the owners from `present`.
 pub(super) fn keep_assigned(key: &Key, present: &Value, object: &mut Value) {
     let owners: &[&str] = &["metadata", "ownerReferences"];
-    for path in assigned(key).iter().chain([&owners]) {
+    // The address `None` is the client's choice.
+    let is_headless = |service: &Value| service["spec"]["clusterIP"] == "None";
+    let is_chosen = &*key.resource == SERVICES && (is_headless(present) || is_headless(object));
+    let fields: &[&[&str]] = if is_chosen { &[] } else { assigned(key) };
+    for path in fields.iter().chain([&owners]) {
         match path.iter().fold(present, |value, name| &value[*name]) {
             Value::Null => unset(object, path),
             value => set(object, path, value.clone()),
