@@ -272,3 +272,18 @@ async fn a_headless_service_is_not_taken_for_one_with_an_address() {
     let spec = json!({"object": "svc/web", "at": moment});
     assert_has(cluster.refused("ann", "restores", spec).await, &["service/web is refused"]);
 }
+
+#[tokio::test]
+async fn the_undo_of_a_creation_reports_the_owned_objects_that_it_would_delete() {
+    let cluster = Cluster::new().await;
+    cluster.apply("root", json!([definition(), workload("Deployment", "web", &[])])).await;
+    cluster.add_owned(WEB, object("Boat", "b", json!({}))).await;
+    let resources = json!({"requests": {"storage": "1Gi"}});
+    let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": resources}});
+    cluster.add_owned(WEB, object("PersistentVolumeClaim", "data", claim)).await;
+
+    let undo = json!({"undo": {"object": "crd/boats.sea.dev"}});
+    assert_has(cluster.refused("root", "transactions", undo).await, &["boat/b  created by root"]);
+    let undone = cluster.undo("root", json!({"object": "deploy/web"})).await;
+    assert_has(&undone["remarks"], &["the data of persistentvolumeclaim/data may be deleted"]);
+}

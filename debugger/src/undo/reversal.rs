@@ -13,6 +13,7 @@ use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::server_side_apply::revert::revert_field;
 use api::status::Status;
 use api::volume_binding::objects::CLAIMS;
+use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
 use serde_json::Value;
@@ -191,24 +192,36 @@ impl Reversal<'_> {
         fields.into_iter().map(|field| field.path).collect()
     }
 
-    /// The deletion of a namespace or a definition also deletes what others have put there.
+    /// A deletion also deletes dependents, and what others have put into a namespace or a
+    /// definition.
     fn check_deletions(&mut self) -> Result<(), Status> {
         let past = self.past;
-        let deleted = self.plan.steps.iter().filter_map(|step| match step {
-            Step::Delete(key) => Some(key.clone()),
-            _ => None,
-        });
-        let deleted: BTreeSet<Key> = deleted.collect();
-        for key in &deleted {
-            if &*key.resource == CLAIMS {
+        let mut deleted = Vec::new();
+        for step in &self.plan.steps {
+            if let Step::Delete(key) = step
+                && let Some(object) = past.present.get_key(key)
+            {
+                deleted.push(object.clone());
+                deleted.extend(revival::dependents(past.present, object));
+            }
+        }
+        let deleted_uids: BTreeSet<Uid> = deleted.iter().map(|object| object.uid).collect();
+
+        for root in &deleted {
+            let key = &root.key;
+            if &*key.resource == CLAIMS && past.access.may_read(root) {
                 let name = describe::short_name(past.kinds, key);
                 let message = format!("the data of {name} may be deleted with it");
                 self.plan.status.remark(Topic::Note, message);
             }
             let Some(scope) = kinds::content(key) else { continue };
+            let content: BTreeSet<Uid> =
+                revival::objects_in(past.present, &scope).map(|object| object.uid).collect();
             let foreign = revival::objects_in(past.present, &scope).filter(|object| {
-                !deleted.contains(&object.key)
-                    && object.facet.owners.is_empty()
+                let mut owners = object.facet.owners.iter().map(|owner| Uid(owner.uid));
+                !deleted_uids.contains(&object.uid)
+                    && !owners.any(|uid| deleted_uids.contains(&uid) || content.contains(&uid))
+                    && object.facet.deleting.is_none()
                     && !kinds::is_record(object)
                     && !kinds::is_initial(&object.key)
                     && !kinds::is_made_anew(object)

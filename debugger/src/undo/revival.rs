@@ -375,7 +375,7 @@ fn still_deleting(past: Past<'_>, key: &Key) -> Status {
 }
 
 /// The objects in the namespace of `root` that it owns, directly or through others.
-fn dependents(view: &View, root: &Object) -> Vec<Arc<Object>> {
+pub(super) fn dependents(view: &View, root: &Object) -> Vec<Arc<Object>> {
     let (mut found, mut seen, mut owners) =
         (Vec::new(), BTreeSet::from([root.uid]), vec![root.uid]);
     while let Some(owner) = owners.pop() {
