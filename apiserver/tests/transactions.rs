@@ -268,6 +268,16 @@ async fn the_undo_of_a_creation_deletes_no_later_work() {
 }
 
 #[tokio::test]
+async fn apply_reports_an_object_that_is_being_deleted() {
+    let cluster = Cluster::new().await;
+    let blocked = object("ConfigMap", "m", json!({"metadata": {"finalizers": ["sea.dev/wait"]}}));
+    cluster.apply("ann", json!([blocked])).await;
+    cluster.ok("bob", "DELETE", &format!("{MAPS}/m"), Value::Null).await;
+    let applied = cluster.apply("ann", json!([blocked])).await;
+    assert_has(&applied["remarks"], &["configmap/m is being deleted"]);
+}
+
+#[tokio::test]
 async fn a_removed_list_item_returns_to_its_place() {
     let cluster = Cluster::new().await;
     cluster.apply("ann", json!([workload("Deployment", "web", &["A", "B", "C", "D"])])).await;

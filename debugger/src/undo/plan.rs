@@ -124,6 +124,11 @@ impl TransactionStatus {
         self.digest = format!("{:032x}", hash(key, format!("{}{state}", self.digest).as_bytes()));
 
         let is_deleting = |at: usize| versions[at].is_some_and(|one| one.facet.deleting.is_some());
+        if is_deleting(0) && is_deleting(1) {
+            let name = describe::short_name(kinds, key);
+            let message = format!("{name} is being deleted; apply it again when it is gone");
+            self.remark(Topic::Note, message);
+        }
         let (action, changes) = match (old, new) {
             (None, None) => return,
             (None, Some(_)) => (ObjectAction::Create, Vec::new()),
