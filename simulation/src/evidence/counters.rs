@@ -29,10 +29,7 @@ pub(crate) fn count(
     evidence: &Evidence,
     time: Nanos,
 ) -> BTreeMap<&'static str, u64> {
-    let mut counts = BTreeMap::new();
-    for step in &scenario.plan {
-        *counts.entry(step.fault.name).or_insert(0) += 1;
-    }
+    let mut counts = count_faults(scenario);
     counts.extend(count_recovery(evidence));
     let events = &evidence.members.reference.events;
     let of = |resource: &str, act: EventType| {
@@ -109,6 +106,14 @@ pub(crate) fn count(
     counts.extend(count_ended_pods(evidence));
     counts.extend(count_transactions(evidence));
     counts.extend(count_log(&evidence.members));
+    counts
+}
+
+fn count_faults(scenario: &Scenario) -> BTreeMap<&'static str, u64> {
+    let mut counts = BTreeMap::new();
+    for step in &scenario.plan {
+        *counts.entry(step.fault.name).or_insert(0) += 1;
+    }
     counts
 }
 

@@ -47,7 +47,12 @@ pub(super) fn forecast(pods: u32) -> Result<Value, Failure> {
     let (mut measured, mut workloads) = (Measurement::default(), 0);
     for node in 1..=ROUNDS {
         let spec = &ForecastSpec::Drain(format!("n{node}"));
-        let request = forecast::Request { namespace: "default", spec, is_late: &|| false };
+        let request = forecast::Request {
+            namespace: "default",
+            spec,
+            writes: Vec::new(),
+            is_late: &|| false,
+        };
         let drain =
             || forecast::forecast(cluster.past(), request).map_err(|status| status.message.clone());
         workloads = timed(&mut measured, drain)?.workloads.len();
