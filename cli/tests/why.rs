@@ -239,19 +239,19 @@ fn a_crash_is_repaired_with_the_command_of_its_explanation(cluster: &Cluster) {
     cluster.kubectl(&["rollout", "status", "deployment/web"]);
 
     let group = "--as-group=system:masters";
-    cluster.kubectl(&["patch", "cm/web", "--as=bob", group, "-p", r#"{"data":{"PORT":"443"}}"#]);
+    cluster.kubectl(&["patch", "cm/web", "--as=bob", group, "-p", r#"{"data":{"PORT":"web"}}"#]);
     cluster.kubectl(&["rollout", "restart", "deployment/web", "--as=alice", group]);
     eventually("the new pod has crashed", || {
         let answer = cluster.rutter(&["why"]);
-        answer["output"].as_str().filter(|text| text.contains("cannot listen")).map(|_| ())
+        answer["output"].as_str().filter(|text| text.contains("not a port")).map(|_| ())
     });
     let phrases = [
         "container c exits with 1",
-        "| cannot listen on port 443",
+        r#"| PORT is "web""#,
         "alice changed deployment/web",
         "The last good pod",
         "bob changed configmap/web",
-        "data.PORT: 18080 -> 443",
+        "data.PORT: 18080 -> web",
     ];
     let explanation = assert_why(cluster, "deployment/web", 0, &phrases);
     assert!(!explanation.contains("probably"));

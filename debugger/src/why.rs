@@ -142,9 +142,14 @@ fn of_diagnosis(
 
     let pod = diagnosis.path.iter().rfind(|object| &*object.key.resource == Pod::RESOURCE).cloned();
     let is_asked = |pod: &Object| diagnosis.path.first().is_some_and(|first| first.uid == pod.uid);
+    let is_silent = diagnosis.evidence.trim().is_empty();
     let scheduling = match (&pod, diagnosis.problem) {
         (Some(pod), Some(Problem::Scheduling)) => scheduling::of_waiting(inquiry, pod),
         (Some(pod), None) if is_asked(pod) => scheduling::of_bound(&mut diagnosis, pod),
+        // Its node has reported no error, so the choice of the node is all that is known.
+        (Some(pod), Some(Problem::Start)) if is_asked(pod) && is_silent => {
+            scheduling::of_bound(&mut diagnosis, pod)
+        }
         _ => None,
     };
 

@@ -60,7 +60,7 @@ fn clauses(workload: &Workload, node: Option<&str>) -> Vec<String> {
     if let Some(last) = clauses.last_mut().filter(|_| workload.seconds > 0) {
         *last = match workload.seconds {
             seconds @ ..120 => format!("{last} after {seconds} s"),
-            seconds => format!("{last} after {} min", seconds / 60),
+            seconds => format!("{last} after {} min", (seconds + 30) / 60),
         };
     }
 

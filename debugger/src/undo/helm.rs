@@ -1,6 +1,6 @@
 //! Finds the changes of one run of Helm. Pauses do not delimit it: `--wait` pauses for minutes, and
 //! a script starts the next run at once. But the release's Secret is marked while Helm runs.
-use super::selection::collect;
+use super::plan::collect;
 use crate::describe::program;
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;

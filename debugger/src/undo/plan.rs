@@ -4,9 +4,11 @@ use super::messages::{ObjectAction, ObjectChange, Remark, Topic, TransactionStat
 use super::version::essential;
 use crate::describe::{self, Detail, VisibleField};
 use crate::limits::{
-    TRANSACTION_ALL_FIELDS_SHOWN_MAX, TRANSACTION_FIELDS_SHOWN_MAX, TRANSACTION_OBJECTS_MAX,
-    TRANSACTION_REMARKS_MAX,
+    OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, TRANSACTION_ALL_FIELDS_SHOWN_MAX,
+    TRANSACTION_FIELDS_SHOWN_MAX, TRANSACTION_OBJECTS_MAX, TRANSACTION_REMARKS_MAX,
 };
+use crate::past::Past;
+use crate::scan::{Scan, bytes_of};
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::difference;
 use api::status::Status;
@@ -16,7 +18,7 @@ use model::note::Note;
 use model::object::key::Key;
 use model::object::{Object, hash};
 use serde_json::Value;
-use store::history::query::CommandHeader;
+use store::history::query::{ChangeQuery, CommandHeader, RecordedChange};
 use store::view::View;
 
 /// The note of the second command, which fills in what depends on the uids of new objects.
@@ -174,4 +176,26 @@ pub fn too_large(next: &str) -> Status {
 
 fn is_unchanged([old, new]: [Option<&Object>; 2]) -> bool {
     old.zip(new).is_some_and(|(old, new)| old.has_text(&new.body().text))
+}
+
+/// Returns the wanted changes of a query, oldest first.
+pub(super) fn collect(
+    past: Past<'_>,
+    query: ChangeQuery,
+    is_wanted: impl Fn(&RecordedChange) -> bool,
+) -> Result<Vec<RecordedChange>, Status> {
+    let too_large = || too_large("give a shorter range of revisions, or use `rutter restore`");
+    let (mut scan, mut changes, mut bytes) = (Scan::new(past, query), Vec::new(), 0);
+    for change in &mut scan {
+        let change = change?;
+        if is_wanted(&change) {
+            bytes += bytes_of(&change);
+            changes.push(change);
+        }
+        if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
+            return Err(too_large());
+        }
+    }
+    changes.reverse();
+    scan.rest().map_or(Ok(changes), |_| Err(too_large()))
 }

@@ -1,12 +1,12 @@
 //! Finds the changes that an undo takes back.
 use super::messages::{Topic, TransactionStatus, UndoSpec};
-use super::plan::{COMPLETION, too_large, transaction_of};
+use super::plan::{COMPLETION, collect, transaction_of};
 use super::version::essential;
 use super::{helm, kinds, volumes};
 use crate::describe::{self, Author, Detail};
-use crate::limits::{LATER_CHANGES_MAX, OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX};
+use crate::limits::LATER_CHANGES_MAX;
 use crate::past::{Past, ReadAccess};
-use crate::scan::{Scan, bytes_of};
+use crate::scan::Scan;
 use crate::{operation, reference};
 use api::status::Status;
 use model::object::Object;
@@ -92,28 +92,6 @@ pub(super) fn select(
 /// Whether the change removes the object, or marks it for deletion.
 pub(super) fn is_deletion(event: &WatchEvent) -> bool {
     event.event_type == EventType::Deleted || event.object.facet.deleting.is_some()
-}
-
-/// Returns the wanted changes of a query, oldest first.
-pub(super) fn collect(
-    past: Past<'_>,
-    query: ChangeQuery,
-    is_wanted: impl Fn(&RecordedChange) -> bool,
-) -> Result<Vec<RecordedChange>, Status> {
-    let too_large = || too_large("give a shorter range of revisions, or use `rutter restore`");
-    let (mut scan, mut changes, mut bytes) = (Scan::new(past, query), Vec::new(), 0);
-    for change in &mut scan {
-        let change = change?;
-        if is_wanted(&change) {
-            bytes += bytes_of(&change);
-            changes.push(change);
-        }
-        if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
-            return Err(too_large());
-        }
-    }
-    changes.reverse();
-    scan.rest().map_or(Ok(changes), |_| Err(too_large()))
 }
 
 /// Returns the change that the caller names or means.
