@@ -300,6 +300,7 @@ async fn undo_takes_back_the_last_operation_or_a_range() {
     let single =
         cluster.write("ann", "transactions?dryRun=All", json!({"undo": {"revision": first}})).await;
     assert_has(&single["remarks"], &["the same operation changed configmap/y"]);
+    assert_has(&single["remarks"], &["objects in 1 namespace)"]);
     // Each undo is an operation of its own, so the second one takes back the first.
     for wanted in ["0", "1"] {
         cluster.undo("ann", json!({})).await;

@@ -183,7 +183,8 @@ fn operation_around(
     Ok(changes)
 }
 
-/// Remarks that the author changed other objects along with `origin`.
+/// Remarks that the author changed other objects of the same namespace along with `origin`. Changes
+/// that are only in other namespaces are usually separate commands.
 fn suggest_operation(
     past: Past<'_>,
     origin: &RecordedChange,
@@ -198,19 +199,31 @@ fn suggest_operation(
             && can_be_undone(past, change)
     });
     let others: BTreeSet<_> = others.map(|change| &change.event.object.key).collect();
-    if let (Some(other), None) = (others.first(), &spec.field) {
-        let more = if others.len() > 1 {
-            format!(" and {} more", others.len() - 1)
-        } else {
-            String::new()
-        };
-        let message = format!(
-            "the same operation changed {}{more}; `rutter undo {} --operation` takes back all",
-            describe::short_name(past.kinds, other),
-            origin.event.revision,
-        );
-        status.remark(Topic::Note, message);
+    let own = &origin.event.object.key;
+    let (near, far): (Vec<&Key>, Vec<&Key>) =
+        others.iter().copied().partition(|other| other.namespace == own.namespace);
+    let (Some(neighbour), None) = (near.first(), &spec.field) else { return };
+
+    let mut names = describe::short_name(past.kinds, neighbour);
+    if let Some(other) = far.last() {
+        let place = if other.namespace.is_empty() { "the cluster" } else { &*other.namespace };
+        names = format!("{names}, and {} in {place}", describe::short_name(past.kinds, other));
     }
+    let mut namespaces: BTreeSet<&str> = far.iter().map(|other| &*other.namespace).collect();
+    namespaces.insert(&*own.namespace);
+    namespaces.remove("");
+    let extent = match namespaces.len() {
+        0 => "without a namespace".to_owned(),
+        1 => "in 1 namespace".to_owned(),
+        count => format!("in {count} namespaces"),
+    };
+    let message = format!(
+        "the same operation changed {names} (in all {} objects {extent}); `rutter undo {} \
+         --operation --dry-run` lists them",
+        others.len() + 1,
+        origin.event.revision,
+    );
+    status.remark(Topic::Note, message);
 }
 
 /// Whether a client has created the object, deleted it, or changed more than its status.
