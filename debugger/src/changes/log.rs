@@ -6,6 +6,7 @@ use crate::limits::REQUESTERS_MAX;
 use crate::operation::change_at;
 use crate::past::Past;
 use crate::scan::Scan;
+use crate::undo::is_initial;
 use api::status::Status;
 use model::object::Object;
 use model::revision::Revision;
@@ -176,6 +177,13 @@ fn is_wanted(selection: &Selection, subjects: &Subjects<'_>, change: &RecordedCh
     let versions = versions(change);
     if selection.by.as_deref() == Some(PEOPLE) && change.command.actor.starts_with(SERVICE_ACCOUNTS)
     {
+        return false;
+    }
+    // The command that creates a namespace also writes these objects, which nobody has asked for.
+    let came_with_namespace = versions.old.is_none()
+        && change.event.revision > change.command.first
+        && is_initial(&change.event.object.key);
+    if came_with_namespace && subjects.is_overview() && selection.by.is_none() {
         return false;
     }
     if selection.deleted {

@@ -187,7 +187,7 @@ impl<'r> Subjects<'r> {
     }
 
     /// Whether the request leaves it to the debugger which objects are of interest.
-    fn is_overview(&self) -> bool {
+    pub(super) fn is_overview(&self) -> bool {
         self.request.selection.object.is_none() && !self.request.selection.all
     }
 

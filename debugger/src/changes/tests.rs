@@ -72,6 +72,7 @@ fn the_log_selects_by_object_moment_author_field_and_deletion() {
     ] {
         assert_eq!(log_lines(&cluster, selector), want, "{selector}");
     }
+    assert!(!log_lines(&cluster, "").contains(&account.to_owned()));
     let has_status = |selector| log_lines(&cluster, selector).concat().contains("status.");
     assert!(!has_status("object=deploy/web") && has_status("object=deploy/web,all=true"));
 }

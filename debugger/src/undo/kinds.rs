@@ -82,7 +82,7 @@ pub(super) fn is_made_anew(object: &Object) -> bool {
 }
 
 /// Whether each namespace has this object from its beginning.
-pub(super) fn is_initial(key: &Key) -> bool {
+pub(crate) fn is_initial(key: &Key) -> bool {
     matches!(
         (&*key.resource, &*key.name),
         ("serviceaccounts", service_account::DEFAULT) | ("configmaps", ROOT_CA)
