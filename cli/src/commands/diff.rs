@@ -106,7 +106,7 @@ fn format_field(field: &VisibleField) -> Vec<String> {
         old.pop();
         new.pop();
     }
-    let removed = old[same..].iter().map(|line| format!("      - {line}"));
-    let added = new[same..].iter().map(|line| format!("      + {line}"));
+    let removed = old[same..].iter().map(|line| format!("      old | {line}"));
+    let added = new[same..].iter().map(|line| format!("      new | {line}"));
     [format!("    {}:", field.path)].into_iter().chain(removed).chain(added).collect()
 }

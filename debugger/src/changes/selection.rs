@@ -2,6 +2,7 @@
 use crate::describe::{Detail, NOISE};
 use crate::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use crate::past::Past;
+use crate::undo::is_derived;
 use crate::{moment, reference};
 use api::selector::{FieldSelector, LabelSelector};
 use api::server_side_apply::difference::FieldPath;
@@ -201,9 +202,10 @@ impl<'r> Subjects<'r> {
             && self.request.labels.matches(&object.facet)
     }
 
-    /// Whether the object is left out of an overview, because its owner makes it again.
+    /// Whether the object is left out of an overview, because its owner or Rutter makes it again.
     pub(super) fn omit_as_owned(&self, object: &Object) -> bool {
-        self.is_overview() && object.facet.owners.iter().any(|owner| owner.controller)
+        let is_owned = object.facet.owners.iter().any(|owner| owner.controller);
+        self.is_overview() && (is_owned || is_derived(object))
     }
 }
 

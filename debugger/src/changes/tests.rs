@@ -137,6 +137,18 @@ fn a_difference_has_only_the_net_changes() {
 }
 
 #[test]
+fn a_difference_has_endpoints_only_on_request() {
+    let (mut cluster, before) = incident();
+    cluster.apply("bob", "helm", objects::service("shop", "web"));
+    cluster.settle();
+    let has_endpoints = |all: bool| {
+        let page = difference::list(cluster.past(), &request(&format!("since={before},all={all}")));
+        page.expect("a list").items.iter().any(|one| one.resource == "endpoints")
+    };
+    assert!(!has_endpoints(false) && has_endpoints(true));
+}
+
+#[test]
 fn blame_prints_the_object_and_names_the_author_of_each_field() {
     let (cluster, _) = incident();
     let page = blame::list(cluster.past(), &request("object=deploy/web,all=true"));

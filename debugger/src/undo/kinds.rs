@@ -81,6 +81,11 @@ pub(super) fn is_made_anew(object: &Object) -> bool {
     }
 }
 
+/// Whether Rutter derives the object from others.
+pub(crate) fn is_derived(object: &Object) -> bool {
+    is_record(object) || is_made_anew(object)
+}
+
 /// Whether each namespace has this object from its beginning.
 pub(crate) fn is_initial(key: &Key) -> bool {
     matches!(
