@@ -9,8 +9,7 @@ pub(crate) mod maintenance;
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::MemberState;
-use model::command::Command;
-use model::revision::{Millis, Revision};
+use model::revision::Revision;
 use model::watch_event::WatchEvent;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -92,17 +91,6 @@ pub(crate) async fn scoped_view(
     let found =
         rebuild(shared, history, move |history| history.scoped_view(point, &scopes)).await?;
     Ok(found.flatten().map(Arc::new))
-}
-
-pub(crate) async fn find_change(
-    shared: &MemberState,
-    since: Millis,
-    wanted: impl Fn(&WatchEvent) -> bool + Send + 'static,
-) -> Result<Option<(Arc<WatchEvent>, Command)>, Unavailable> {
-    let Some(history) = shared.history() else { return Ok(None) };
-    Ok(rebuild(shared, history, move |history| history.find_change(since, &wanted))
-        .await?
-        .flatten())
 }
 
 /// Returns the first revision whose view and later events can be read.

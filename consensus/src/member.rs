@@ -6,7 +6,7 @@ pub(crate) mod start;
 
 use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
-use crate::history::{Watch, find_change, lines, oldest, read_history, scoped_view};
+use crate::history::{Watch, lines, oldest, read_history, scoped_view};
 use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
 use crate::member::start::{Options, StartError};
@@ -24,7 +24,6 @@ use futures::future::BoxFuture;
 use model::cluster::Format;
 use model::command::{Command, Outcome};
 use model::revision::{Millis, Revision};
-use model::watch_event::WatchEvent;
 use openraft_rt::WatchReceiver as _;
 use std::sync::Arc;
 use store::history::query::{Point, Scope};
@@ -297,19 +296,6 @@ impl Member {
         read: impl FnOnce(&store::history::History) -> T + Send + 'static,
     ) -> Result<T, Unavailable> {
         read_history(&self.shared, read).await
-    }
-
-    /// Returns the first change at or after the time `since` that is `wanted`, with the command
-    /// that made it. Returns `None` if there is none, or if that time is no longer retained.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
-    pub async fn find_change(
-        &self,
-        since: Millis,
-        wanted: impl Fn(&WatchEvent) -> bool + Send + 'static,
-    ) -> Result<Option<(Arc<WatchEvent>, Command)>, Unavailable> {
-        find_change(&self.shared, since, wanted).await
     }
 
     /// Returns the cluster's time, which the leader gives to its entries: the median of the

@@ -21,7 +21,6 @@ use crate::state::State;
 use crate::time_jumps;
 use crate::timeline::Timeline;
 use crate::view::View;
-use model::command::{Command, Outcome};
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
@@ -55,8 +54,8 @@ struct StateCache {
     /// Base snapshots that were found to be damaged, and are not deleted yet.
     damaged_bases: Vec<BasePosition>,
     timeline: Timeline,
-    /// The log's time, and the object that lists its jumps, after the last applied entry.
-    time: (Millis, Option<Arc<Object>>),
+    /// The object that lists the jumps of the log's time, after the last applied entry.
+    jumps: Option<Arc<Object>>,
 }
 
 impl History {
@@ -85,7 +84,7 @@ impl History {
         cache.revision = state.view.revision;
         cache.timeline.note(state);
         let jumps = state.view.get(model::cluster::RESOURCE, "", time_jumps::NAME);
-        cache.time = (state.view.time, jumps.cloned());
+        cache.jumps = jumps.cloned();
         cache.replaced += events
             .iter()
             .filter_map(|event| event.before.as_ref())
@@ -223,45 +222,6 @@ impl History {
     /// `NotRetained` if the revision is too old.
     pub fn replay_before(&self, revision: Revision) -> Result<LogReplay, HistoryError> {
         self.replay_from(&|view| view.revision < revision.max(Revision(1)))
-    }
-
-    /// Returns the first change at or after the time `since` that is `wanted`, with the command
-    /// that made it.
-    ///
-    /// # Errors
-    /// `NotRetained` if the time is too old.
-    pub fn find_change(
-        &self,
-        since: Millis,
-        wanted: &dyn Fn(&WatchEvent) -> bool,
-    ) -> Result<Option<(Arc<WatchEvent>, Command)>, HistoryError> {
-        // This caches the state, so that reading the view that the command had read does not replay
-        // the log again.
-        let until = self.cache().time.0;
-        let time = Millis(since.0.saturating_sub(1));
-        let before = self.fold_to_time(self.range_at(time, until), time)?;
-        let mut replay = self.replay_from(&|view| view.index <= before.index)?;
-        while let Some(entry) = replay.step()? {
-            let is_later = |event: &WatchEvent| event.revision > before.revision;
-            let Some(event) =
-                entry.events.into_iter().find(|event| is_later(event) && wanted(event))
-            else {
-                continue;
-            };
-            let made = |outcome: &Outcome| {
-                matches!(
-                    outcome,
-                    Outcome::Done { first, last, .. } if (*first..=*last).contains(&event.revision)
-                )
-            };
-            let found =
-                entry.commands.into_iter().zip(&entry.outcomes).find(|(_, outcome)| made(outcome));
-            return Ok(found.map(|(mut command, outcome)| {
-                command.expand_splices(outcome);
-                (event, command)
-            }));
-        }
-        Ok(None)
     }
 
     /// The log whose past this is.

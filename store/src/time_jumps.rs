@@ -63,11 +63,11 @@ impl TimeJumps {
     }
 
     /// Returns the newest range that contains `time`, or else the one that ended last before it.
-    /// The present range lasts until `until`.
     #[must_use]
-    pub fn range_at(&self, time: Millis, until: Millis) -> u64 {
+    pub fn range_at(&self, time: Millis) -> u64 {
         let starts = self.jumps.iter().rev().map(|jump| jump.to).chain([Millis::EPOCH]);
-        let ends = [until].into_iter().chain(self.jumps.iter().rev().map(|jump| jump.from));
+        let ends =
+            [Millis(u64::MAX)].into_iter().chain(self.jumps.iter().rev().map(|jump| jump.from));
         let ranges = (0..=self.count).rev().zip(starts.zip(ends));
         let begun = ranges.filter(|(_, (start, _))| *start <= time);
         begun.max_by_key(|(range, (_, end))| (time.min(*end), *range)).map_or(0, |(range, _)| range)

@@ -48,13 +48,6 @@ fn a_time_that_was_ahead_hides_no_later_entries() {
     let times = [(10, false), (20, false), (900, true), (910, false), (40, true), (50, false)];
     let history = history(&times);
     assert_eq!(indexes(&history, [50, 5, 45, 15, 30, 40]), [6, 0, 5, 1, 2, 5]);
-
-    let first_from = |since, name: &'static str| {
-        let found = history.find_change(Millis(since), &|event| &*event.object.key.name == name);
-        found.expect("is retained").map(|(_, command)| command.id.0)
-    };
-    assert_eq!([first_from(910, "4"), first_from(910, "6")], [Some(4), Some(6)]);
-    assert_eq!(first_from(50, "4"), None);
 }
 
 #[test]

@@ -197,7 +197,7 @@ impl Recovery {
         let fits = |view: &View| match extent.until {
             Some(Moment::Revision(revision)) => view.revision() <= revision,
             Some(Moment::Time(time)) => {
-                (range_of(view), view.time()) <= (jumps.range_at(time, Millis(u64::MAX)), time)
+                (range_of(view), view.time()) <= (jumps.range_at(time), time)
             }
             None => true,
         };

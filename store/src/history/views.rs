@@ -72,9 +72,7 @@ impl History {
         match point {
             Point::Revision(revision) => self.fold_to_revision(revision),
             Point::Index(index) => self.fold_to_index(index),
-            Point::Time(time) => {
-                self.fold_to_time(self.range_at(time, Millis(u64::MAX)), time).map(Some)
-            }
+            Point::Time(time) => self.fold_to_time(self.range_at(time), time).map(Some),
         }
     }
 
@@ -87,9 +85,7 @@ impl History {
         let position = match point {
             Point::Revision(revision) => reader.position_of_revision(revision)?,
             Point::Index(index) => Some(reader.position_of_index(index)?),
-            Point::Time(time) => {
-                Some(reader.position_of_time(self.range_at(time, Millis(u64::MAX)), time)?)
-            }
+            Point::Time(time) => Some(reader.position_of_time(self.range_at(time), time)?),
         };
         let Some(position) = position else { return Ok(None) };
 
@@ -184,13 +180,12 @@ impl History {
         Ok(Some(replay.state().view()))
     }
 
-    /// Returns the range of the log's time in which a search for `time` looks, if the log's time
-    /// has not passed `until` since its last jump.
-    pub(super) fn range_at(&self, time: Millis, until: Millis) -> u64 {
-        TimeJumps::of(self.cache().time.1.as_deref()).range_at(time, until)
+    /// Returns the range of the log's time in which a search for `time` looks.
+    fn range_at(&self, time: Millis) -> u64 {
+        TimeJumps::of(self.cache().jumps.as_deref()).range_at(time)
     }
 
-    pub(super) fn fold_to_time(&self, range: u64, time: Millis) -> Result<View, HistoryError> {
+    fn fold_to_time(&self, range: u64, time: Millis) -> Result<View, HistoryError> {
         let mut replay = self.replay_from(&|view| (range_of(view), view.time) <= (range, time))?;
         while range_of(&replay.state().view) < range && replay.step()?.is_some() {}
         let is_earlier = |frame: &Frame| frame.time <= time && !record::sets_time(&frame.payload);
