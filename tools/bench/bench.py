@@ -267,6 +267,42 @@ def state_rows():
     ]
 
 
+def history_rows():
+    found = run("bench", "history")
+    gets, changes, lists = found["get"], found["changes"], found["list"]
+    forecast = found["forecast"]
+    reads = [
+        ("get, oldest third of the log", gets["oldest"], 2),
+        ("get, middle third", gets["middle"], 2),
+        ("get, newest third", gets["newest"], 2),
+        ("get by time", gets["by_time"], 2),
+        ("50 versions of an object", changes["50_versions"], 20),
+        ("500 changes by clients", changes["500_of_clients"], None),
+        ("a namespace's counts for each minute", changes["counts_of_namespace"], None),
+        ("`why`", found["why"], 500),
+        (f"list {lists['pod_count']:,} pods", lists["pods"], 1000),
+        ("all objects", lists["all_objects"], None),
+        (f"forecast a drain, {forecast['nodes']:,} nodes", forecast["drain"], 2000),
+    ]
+    rows = []
+    for label, one, most in reads:
+        p50, p99 = one["p50_ms"], one["p99_ms"]
+        verdict = aim(f"{most:,} ms", p50, p50 <= most) if most else ""
+        rows.append([label, f"{p50:,} ms (p99 {p99:,})", verdict])
+    growth = gets["oldest"]["p50_ms"] / max(gets["newest"]["p50_ms"], 0.01)
+    each = found["index_bytes_per_revision"]
+    return rows + [
+        ["oldest get to newest get", f"{growth:.1f}", aim("flat (under 2)", growth, growth < 2)],
+        ["log per revision", f"{found['log_bytes_per_revision']:,} bytes", ""],
+        ["index per revision", f"{each:,} bytes", aim("50 bytes", each, each <= 50)],
+        [
+            "index CPU per revision",
+            f"{found['index_cpu_us_per_revision']:,} us",
+            aim("a write costs at most 7 % more", None, False),
+        ],
+    ]
+
+
 def network_rows():
     """Pods on two hosts compared with a plain veth pair. Needs root."""
     if os.geteuid() != 0:
@@ -398,6 +434,15 @@ def state():
     return text + table(["figure", "value", "aim"], state_rows())
 
 
+def history():
+    text = (
+        "## The past: 10 million revisions, one member\n\n"
+        "`rutter bench history` reads through [the history index](debugger/index.md), without "
+        "HTTP. Aims apply to the median.\n\n"
+    )
+    return text + table(["figure", "value", "aim"], history_rows())
+
+
 def dns():
     text = (
         "## Names of Services\n\n"
@@ -443,7 +488,8 @@ def from_script(path):
 
 
 SECTIONS = {
-    section.__name__: section for section in (log, api, failover, state, dns, network, simulation)
+    section.__name__: section
+    for section in (log, api, failover, state, history, dns, network, simulation)
 }
 for path in sorted(
     glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-*.py"))
