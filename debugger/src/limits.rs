@@ -97,6 +97,8 @@ pub const WHY_SURVIVED_RUN: Duration = Duration::from_secs(5);
 pub const WHY_EVIDENCE_BYTES_MAX: usize = 32 << 10;
 /// The length of a finding.
 pub const WHY_SENTENCE_BYTES_MAX: usize = 1_024;
+/// A line that only sums up a field or another problem.
+pub const WHY_SUMMARY_BYTES_MAX: usize = 160;
 /// The names or fields that a sentence lists.
 pub const WHY_NAMES_MAX: usize = 5;
 

@@ -8,6 +8,7 @@ mod chain;
 mod diagnosis;
 mod effect;
 mod finalizers;
+mod harmless;
 mod inquiry;
 mod last_good;
 mod overview;
@@ -20,7 +21,7 @@ mod suspects;
 mod text;
 mod trial;
 
-use crate::limits::{WHY_SUSPECTS_MAX, WHY_VERSIONS_MAX};
+use crate::limits::{WHY_SUMMARY_BYTES_MAX, WHY_SUSPECTS_MAX, WHY_VERSIONS_MAX};
 use crate::past::Past;
 use crate::{operation, reference};
 use answer::{Cause, Certainty, Explanation, Finding, LastGood, Question, Repair, Suspect};
@@ -36,7 +37,7 @@ use problem::Problem;
 use std::sync::Arc;
 use store::history::query::RecordedChange;
 use suspects::Search;
-use text::command;
+use text::{command, shorten};
 
 type Chain = Vec<(RecordedChange, Certainty)>;
 
@@ -100,7 +101,7 @@ fn of_all(inquiry: Inquiry<'_>, namespace: Option<&str>, output: &str) -> Explan
     };
     let summary = |other: Diagnosis<'_>| {
         let (first, last) = (other.findings.first()?, other.findings.last()?);
-        Some(Finding { text: last.text.clone(), ..first.clone() })
+        Some(Finding { text: shorten(&last.text, WHY_SUMMARY_BYTES_MAX), ..first.clone() })
     };
     Explanation {
         others: unhealthy.filter_map(summary).collect(),
@@ -143,7 +144,7 @@ fn of_diagnosis(
     let pod = diagnosis.path.iter().rfind(|object| &*object.key.resource == Pod::RESOURCE).cloned();
     let is_asked = |pod: &Object| diagnosis.path.first().is_some_and(|first| first.uid == pod.uid);
     let is_silent = diagnosis.evidence.trim().is_empty();
-    let scheduling = match (&pod, diagnosis.problem) {
+    let mut scheduling = match (&pod, diagnosis.problem) {
         (Some(pod), Some(Problem::Scheduling)) => scheduling::of_waiting(inquiry, pod),
         (Some(pod), None) if is_asked(pod) => scheduling::of_bound(&mut diagnosis, pod),
         // Its node has reported no error, so the choice of the node is all that is known.
@@ -155,6 +156,12 @@ fn of_diagnosis(
 
     let search = search(&diagnosis, namespace, root(&chain).cloned());
     let suspects = search.run();
+    // The scheduler proposes to label any node, but the confirmed suspect names the right one.
+    if let Some(scheduling) = &mut scheduling
+        && suspects.ranked.first().is_some_and(|best| best.is_confirmed)
+    {
+        scheduling.placement.remedies.retain(|remedy| !remedy.starts_with("label "));
+    }
     let last_good = search.cutoff().and(search.last_good.as_ref()).map(|event| LastGood {
         pod: event.object.key.name.to_string(),
         revision: event.revision,
@@ -190,7 +197,7 @@ fn search<'a>(
     };
     let subject = path.iter().rfind(is_application).or(path.first());
     let subject = subject.map(|object| inquiry.top_owner(object));
-    let failing = repair::failing_pod(diagnosis);
+    let failing = relation::failing_pod(diagnosis);
     let has_pods = |subject: &&Arc<Object>| {
         diagnosis.problem.is_some()
             && (failing.is_some() || WORKLOADS.contains(&&*subject.key.resource))
@@ -201,7 +208,9 @@ fn search<'a>(
     let homes = path.iter().map(|object| &*object.key.namespace).filter(|name| !name.is_empty());
     let namespaces =
         if path.is_empty() { namespace.map(|name| vec![name]) } else { Some(homes.collect()) };
-    Search { diagnosis, namespaces, subject, last_good, root }
+    let creation = failing.and_then(|pod| chain::creation(inquiry, pod));
+    let pod_creation = creation.map(|change| change.event.revision);
+    Search { diagnosis, namespaces, subject, last_good, pod_creation, root }
 }
 
 /// The change that has brought the last examined object into its state, if one change has.

@@ -59,7 +59,13 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
 
     let mut value = json!(answer);
     value["output"] = json!(question.output);
-    output::print(format, &value, |_| text(&answer, question.output.as_deref()));
+    let title = match answer.findings.first().and_then(|first| first.namespace.as_ref()) {
+        Some(namespace) if why.all_namespaces => line("", &format!("In namespace {namespace}:")),
+        _ => String::new(),
+    };
+    output::print(format, &value, |_| {
+        format!("{title}{}", text(&answer, question.output.as_deref()))
+    });
     Ok(())
 }
 
@@ -94,8 +100,18 @@ fn text(answer: &Explanation, container_output: Option<&str>) -> String {
 
     let mut sections = vec![state];
     sections.extend(answer.scheduling.iter().flat_map(scheduling::sections));
-    sections.push(answer.causes.iter().enumerate().map(cause).collect());
+    let is_suspect = |only: &Cause| {
+        shown_suspects(answer).any(|suspect| suspect.change.revision == only.change.revision)
+    };
+    if !matches!(&answer.causes[..], [only] if is_suspect(only)) {
+        sections.push(answer.causes.iter().enumerate().map(cause).collect());
+    }
     sections.push(suspects(answer));
+    sections.push(answer.omissions.iter().map(|omission| line("", omission)).collect());
+    if let Some(repair) = &answer.repair {
+        let commands: String = repair.commands.iter().map(|it| line("  ", it)).collect();
+        sections.push(format!("{}:\n{commands}", escape(&repair.text)));
+    }
     if !answer.others.is_empty() {
         let rows = answer.others.iter().map(|other| {
             let namespace = other.namespace.as_ref().map(|name| format!("-n {name} "));
@@ -103,11 +119,6 @@ fn text(answer: &Explanation, container_output: Option<&str>) -> String {
             vec![command, other.text.clone()]
         });
         sections.push(format!("Also unhealthy:\n{}", output::columns(&rows.collect::<Vec<_>>())));
-    }
-    sections.push(answer.omissions.iter().map(|omission| line("", omission)).collect());
-    if let Some(repair) = &answer.repair {
-        let commands: String = repair.commands.iter().map(|it| line("  ", it)).collect();
-        sections.push(format!("{}:\n{commands}", escape(&repair.text)));
     }
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
@@ -120,6 +131,12 @@ fn cause((position, cause): (usize, &Cause)) -> String {
         Certainty::Probable => "  probably because ",
     };
     change(link, &cause.change)
+}
+
+/// A confirmed suspect hides the unconfirmed ones. The JSON has them.
+fn shown_suspects(answer: &Explanation) -> impl Iterator<Item = &Suspect> {
+    let is_confirmed = answer.suspects.iter().any(|suspect| suspect.confirmed);
+    answer.suspects.iter().filter(move |suspect| suspect.confirmed == is_confirmed)
 }
 
 fn suspects(answer: &Explanation) -> String {
@@ -140,12 +157,14 @@ fn suspects(answer: &Explanation) -> String {
             text += "      confirmed: without this change, a copy of the cluster has no problem\n";
         }
         let commands = answer.repair.iter().flat_map(|repair| &repair.commands);
-        if position > 0 || !{ commands }.any(|command| *command == suspect.command) {
+        let is_repair = position == 0 && { commands }.any(|command| *command == suspect.command);
+        // Without a repair, the changes of a healthy object are harmless.
+        if !is_repair && answer.repair.is_some() {
             text += &line("      to take it back: ", &suspect.command);
         }
         text
     };
-    format!("{title}\n{}", answer.suspects.iter().enumerate().map(suspect).collect::<String>())
+    format!("{title}\n{}", shown_suspects(answer).enumerate().map(suspect).collect::<String>())
 }
 
 fn change(prefix: &str, change: &ChangeSummary) -> String {

@@ -1,9 +1,9 @@
 //! What the rules find out about an object from one view.
-use crate::limits::WHY_EVIDENCE_BYTES_MAX;
+use crate::limits::{WHY_EVIDENCE_BYTES_MAX, WHY_SENTENCE_BYTES_MAX};
 use crate::why::answer::{Container, Finding, Repair};
 use crate::why::inquiry::Inquiry;
 use crate::why::problem::Problem;
-use crate::why::text::{command, prefix, shorten};
+use crate::why::text::{command, condense, prefix, shorten};
 use model::object::Object;
 use model::object::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,8 @@ impl<'a> Diagnosis<'a> {
     /// Adds a sentence, which `predicate` completes after the object's name.
     pub(super) fn state(&mut self, key: &Key, predicate: impl AsRef<str>) {
         let object = self.inquiry.name(key);
-        let predicate = shorten(predicate.as_ref().trim_end_matches(['.', ' ', '\n']));
+        let predicate =
+            shorten(predicate.as_ref().trim_end_matches(['.', ' ', '\n']), WHY_SENTENCE_BYTES_MAX);
         let namespace = Some(key.namespace.to_string()).filter(|name| !name.is_empty());
         self.findings.push(Finding { text: format!("{object} {predicate}."), object, namespace });
     }
@@ -83,7 +84,7 @@ impl<'a> Diagnosis<'a> {
     /// sentence.
     pub(super) fn quote(&mut self, message: &str) -> String {
         append(&mut self.evidence, message);
-        if message.is_empty() { String::new() } else { format!(": {message}") }
+        if message.is_empty() { String::new() } else { format!(": {}", condense(message)) }
     }
 
     pub(super) fn add_configuration(&mut self, text: &str) {

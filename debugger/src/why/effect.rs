@@ -1,8 +1,10 @@
 //! What a change did to its object, and the write that takes it back.
-use crate::describe::{self, Author, Detail, VisibleField};
-use crate::limits::{WHY_FIELDS_MAX, WHY_NAMES_MAX};
+use crate::describe::{self, Author, Detail};
+use crate::limits::{WHY_FIELDS_MAX, WHY_NAMES_MAX, WHY_SUMMARY_BYTES_MAX};
 use crate::why::answer::ChangeSummary;
 use crate::why::inquiry::Inquiry;
+use crate::why::problem::is_restriction;
+use crate::why::text::shorten;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::typed::AnyObject;
 use controllers::framework::writes::{remove, replace};
@@ -50,7 +52,10 @@ pub(super) fn summarize(inquiry: Inquiry<'_>, change: &RecordedChange) -> Change
         Effect::Deletion => ("deleted", None),
         Effect::Removal => ("finished the deletion of", None),
     };
-    let fields = detail.map(|detail| describe::fields(inquiry.past, change, detail));
+    let fields = match detail {
+        Some(detail) => first_fields(&describe::fields(inquiry.past, change, detail)),
+        None => first_fields(&rules_of(inquiry, &event.object)),
+    };
 
     let (key, object) = (&event.object.key, inquiry.name(&event.object.key));
     ChangeSummary {
@@ -61,7 +66,7 @@ pub(super) fn summarize(inquiry: Inquiry<'_>, change: &RecordedChange) -> Change
         program: change.command.is_of_client().then_some(author.program),
         object,
         namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),
-        fields: first_fields(&fields.unwrap_or_default()),
+        fields,
     }
 }
 
@@ -83,7 +88,35 @@ pub(super) fn summarize_suspect(
     }
 }
 
-fn first_fields(fields: &[VisibleField]) -> Vec<String> {
+/// The content of a quota, a LimitRange or a policy, with one line for each field.
+fn rules_of(inquiry: Inquiry<'_>, object: &Object) -> Vec<String> {
+    if !is_restriction(&object.key.resource) {
+        return Vec::new();
+    }
+    let value = inquiry.decode(object);
+    let spec = value["spec"].as_object().into_iter().flatten();
+    let spec = spec.map(|(name, field)| format!("spec.{name}: {}", inline(field)));
+    let webhooks = value["webhooks"].as_array().into_iter().flatten();
+    let webhooks = webhooks.map(|webhook| format!("webhook {}", inline(&webhook["name"])));
+    spec.chain(webhooks).map(|line| shorten(&line, WHY_SUMMARY_BYTES_MAX)).collect()
+}
+
+/// Such as `{hard: {pods: 3}}`.
+fn inline(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", "))
+        }
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(name, field)| format!("{name}: {}", inline(field)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+        _ => value.to_string(),
+    }
+}
+
+fn first_fields<T: ToString>(fields: &[T]) -> Vec<String> {
     let mut shown: Vec<_> = fields.iter().take(WHY_NAMES_MAX).map(ToString::to_string).collect();
     if fields.len() > shown.len() {
         shown.push(format!("and {} more", fields.len() - shown.len()));

@@ -94,16 +94,26 @@ impl Problem {
         matches!(self, Stopped | Creation | Scheduling | Routing | Storage | Cordon)
     }
 
+    /// Whether the content of an existing pod can cause it.
+    pub(super) fn is_of_pod(self) -> bool {
+        self.is_of_container() || matches!(self, Self::Scheduling | Self::Eviction)
+    }
+
     /// Whether it arises on a node, when a container starts or runs.
     pub(super) fn is_of_container(self) -> bool {
         matches!(self, Self::Image | Self::Start | Self::Memory | Self::Probe | Self::Crash)
     }
 }
 
-const LIMIT_RANGES: &str = "limitranges";
+pub(super) const LIMIT_RANGES: &str = "limitranges";
 
 /// Whether an object of this resource forbids something, so that its creation can do harm.
 pub(super) fn is_restriction(resource: &str) -> bool {
     [ResourceQuota::RESOURCE, LIMIT_RANGES, NetworkPolicy::RESOURCE].contains(&resource)
         || ADMISSION.contains(&resource)
+}
+
+/// Whether an object of this resource protects the cluster or its pods.
+pub(super) fn is_security_control(resource: &str) -> bool {
+    resource == NetworkPolicy::RESOURCE || ADMISSION.contains(&resource)
 }

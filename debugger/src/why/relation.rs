@@ -1,16 +1,24 @@
 //! Decides how a changed object is connected with a problem.
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::{WORKLOADS, pod_template};
-use crate::why::problem::{Problem, is_restriction};
+use crate::why::problem::{LIMIT_RANGES, Problem, is_restriction};
 use crate::why::text::mentions;
+use api::typed::admissionregistration_v1::{
+    MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
+};
 use api::typed::coordination_v1::Lease;
 use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod, PodTemplateSpec, ServiceAccount};
+use api::typed::node_v1::RuntimeClass;
 use api::typed::rbac_v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
+use api::typed::scheduling_v1::PriorityClass;
 use model::object::Object;
 use model::object::key::Key;
+use std::sync::Arc;
 
 /// The ConfigMaps of `kube-system` that switch and configure parts of Rutter.
 const SETTINGS: [&str; 2] = ["parts", "kube-scheduler"];
+/// A pod has this annotation if a LimitRange gave it a default.
+const LIMIT_RANGER: [&str; 3] = ["metadata", "annotations", "kubernetes.io/limit-ranger"];
 
 /// `None` if a change of `object` cannot have caused the problem. `namespaces` has those of the
 /// examined objects; `None` stands for all.
@@ -39,7 +47,7 @@ pub(super) fn of(
         && (is_near || home.is_empty());
     let is_setting = (resource, &**home) == (ConfigMap::RESOURCE, "kube-system")
         && SETTINGS.contains(&&*key.name);
-    let is_used = known.is_some() || is_policy || is_setting;
+    let is_used = known.is_some() || is_policy || is_setting || shapes_pod(diagnosis, key);
     let names = |text| mentions(text, &key.name) && (is_near || mentions(text, home));
     // Pods of any namespace compete for nodes.
     let competes = matches!(problem, Some(Problem::Scheduling | Problem::Eviction))
@@ -59,6 +67,32 @@ pub(super) fn of(
         return None;
     };
     known.max(Some(relation))
+}
+
+pub(super) fn failing_pod<'a>(diagnosis: &'a Diagnosis<'_>) -> Option<&'a Arc<Object>> {
+    let mut pods = diagnosis.path.iter().filter(|object| &*object.key.resource == Pod::RESOURCE);
+    diagnosis.problem.and(pods.next_back())
+}
+
+/// Whether admission may have put something from this object into the failing pod.
+pub(super) fn shapes_pod(diagnosis: &Diagnosis<'_>, key: &Key) -> bool {
+    let Some(pod) = failing_pod(diagnosis) else { return false };
+    if !diagnosis.problem.is_some_and(Problem::is_of_pod) {
+        return false;
+    }
+    match &*key.resource {
+        LIMIT_RANGES => {
+            key.namespace == pod.key.namespace
+                && diagnosis.inquiry.decode_at(pod, &LIMIT_RANGER).is_string()
+        }
+        MutatingAdmissionPolicy::RESOURCE
+        | MutatingAdmissionPolicyBinding::RESOURCE
+        | MutatingWebhookConfiguration::RESOURCE => true,
+        PriorityClass::RESOURCE | RuntimeClass::RESOURCE => {
+            diagnosis.related.contains_key(key) && diagnosis.missing.as_ref() != Some(key)
+        }
+        _ => false,
+    }
 }
 
 /// Whether the object gives rights to one of the accounts, or runs a finalizer's program as one.

@@ -1,20 +1,23 @@
 //! Chooses the commands with which an explanation ends.
+use crate::limits::WHY_REFERENCES_MAX;
 use crate::why::answer::Repair;
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::effect::Effect;
 use crate::why::inquiry::Inquiry;
-use crate::why::problem::Problem;
+use crate::why::problem::{Problem, is_security_control};
+use crate::why::relation::{failing_pod, shapes_pod};
 use crate::why::suspects::{Candidate, FITTING, RELATED, Search, Suspects};
 use crate::why::text::command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::Job;
-use api::typed::core_v1::{ConfigMap, Node, Pod, Secret};
+use api::typed::core_v1::{ConfigMap, Node, Secret};
 use model::object::Object;
 use model::object::key::Key;
-use std::sync::Arc;
+use model::watch_event::WatchEvent;
 
 const JOIN_TEXT: &str = "The machine is shut out. To let it join again, give its agent a new token";
 const JOIN_COMMAND: &str = "rutter token --role node";
+const SECURITY_WARNING: &str = "Warning: the repair removes or changes a security control";
 
 /// The repair for a deleted object. A restored Node would not admit its agent again.
 pub(super) fn of_deletion(inquiry: Inquiry<'_>, key: &Key) -> Repair {
@@ -51,13 +54,14 @@ pub(super) fn choose(search: &Search<'_>, suspects: &Suspects) -> Option<Repair>
         Some(Problem::Other | Problem::Admission) => RELATED,
         Some(_) => FITTING,
     };
-    let best = suspects.ranked.first().filter(|best| best.is_confirmed || best.score >= score_min);
-    let is_repaired = suspects.has_reverted && best.is_none_or(|best| best.score < RELATED);
+    let best = suspects.ranked.first().filter(|best| !best.is_harmless);
+    let best = best.filter(|best| best.is_confirmed || best.score >= score_min);
+    let is_repaired = suspects.reverted.is_some() && best.is_none_or(|best| best.score < RELATED);
     match best {
         Some(best) if best.is_confirmed || !is_repaired => {
             Some(of_suspect(search, best, &suspects.ranked))
         }
-        _ => without_suspect(search, is_repaired),
+        _ => without_suspect(search, suspects.reverted.as_deref()),
     }
 }
 
@@ -81,7 +85,36 @@ fn of_suspect(search: &Search<'_>, best: &Candidate, all: &[Candidate]) -> Repai
         Some(_) if is_certain => "To repair it",
         Some(_) => "If the first suspect is the cause, this repairs it",
     };
-    Repair { text: text.into(), commands }
+
+    let mut text = text.to_owned();
+    let sets_level = best.fields.iter().any(|it| it.path.to_string().contains("pod-security"));
+    if sets_level || (is_security_control(&best.key().resource) && best.effect != Effect::Deletion)
+    {
+        text = format!("{SECURITY_WARNING}. {text}");
+    }
+    if shapes_pod(diagnosis, best.key()) {
+        text += match replace_pods(search) {
+            Some(_) => " (a pod keeps what admission gave it, so it is replaced)",
+            None => " (a pod keeps what admission gave it, so then create it anew)",
+        };
+    }
+    Repair { text, commands }
+}
+
+/// The command that deletes the subject's failing pods, if a controller then creates new ones.
+fn replace_pods(search: &Search<'_>) -> Option<String> {
+    let (inquiry, pod) = (search.diagnosis.inquiry, failing_pod(search.diagnosis)?);
+    pod.facet.controller()?;
+    let mut others = inquiry.pods_of(search.subject.as_ref()?);
+    others.retain(|other| {
+        other.uid != pod.uid
+            && other.facet.field("status.phase") != Some("Succeeded")
+            && !inquiry.is_ready(other)
+    });
+    others.truncate(WHY_REFERENCES_MAX);
+    let names: Vec<String> = others.iter().map(|other| inquiry.name(&other.key)).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    Some(command("kubectl delete", &pod.key.namespace, &inquiry.name(&pod.key), &names))
 }
 
 /// The command that makes the pods use the repair, unless that happens by itself.
@@ -91,6 +124,9 @@ fn restart(search: &Search<'_>, repaired: &Candidate) -> Option<String> {
     let run = |program, object: &Object| {
         command(program, &object.key.namespace, &inquiry.name(&object.key), &[])
     };
+    if shapes_pod(diagnosis, repaired.key()) {
+        return replace_pods(search);
+    }
     // A StatefulSet waits for its pod to be ready before it replaces it.
     if resource == StatefulSet::RESOURCE && *repaired.key() == subject.key {
         return failing_pod(diagnosis).map(|pod| run("kubectl delete", pod));
@@ -113,7 +149,7 @@ fn restart(search: &Search<'_>, repaired: &Candidate) -> Option<String> {
     .then(|| run("kubectl rollout restart", subject))
 }
 
-fn without_suspect(search: &Search<'_>, is_repaired: bool) -> Option<Repair> {
+fn without_suspect(search: &Search<'_>, reverted: Option<&WatchEvent>) -> Option<Repair> {
     let (diagnosis, problem) = (search.diagnosis, search.diagnosis.problem?);
     let advise = |text: &str, program, object: &Object| {
         let name = diagnosis.inquiry.name(&object.key);
@@ -126,9 +162,26 @@ fn without_suspect(search: &Search<'_>, is_repaired: bool) -> Option<Repair> {
             && subject.is_some_and(|it| &*it.key.resource != Job::RESOURCE)
     });
 
-    Some(match (replaced, &diagnosis.advice) {
-        (Some(pod), _) if is_repaired && problem.is_of_container() => {
-            advise("A change was taken back. To start the pod anew at once", "kubectl delete", pod)
+    if let Some(event) = reverted.filter(|event| shapes_pod(diagnosis, &event.object.key)) {
+        let name = diagnosis.inquiry.name(&event.object.key);
+        let text = format!("{name} has changed, but a pod keeps what admission gave it");
+        return Some(match replace_pods(search) {
+            Some(line) => Repair { text: format!("{text}. To replace it"), commands: vec![line] },
+            None => {
+                let text = format!("{text}. Delete the pod, and create it anew");
+                advise(&text, "kubectl delete", failing_pod(diagnosis)?)
+            }
+        });
+    }
+
+    Some(match (replaced.zip(reverted), &diagnosis.advice) {
+        (Some((pod, event)), _) if problem.is_of_container() => {
+            let (name, revision) = (diagnosis.inquiry.name(&event.object.key), event.revision);
+            let text = format!(
+                "The change of {name} (revision {revision}) was taken back. To start the pod anew \
+                 at once"
+            );
+            advise(&text, "kubectl delete", pod)
         }
         _ if diagnosis.missing.is_some() && diagnosis.advice.is_none() => {
             advise("Create the missing object, or correct its name here", "kubectl edit", subject?)
@@ -145,9 +198,4 @@ fn without_suspect(search: &Search<'_>, is_repaired: bool) -> Option<Repair> {
             diagnosis.path.last()?,
         ),
     })
-}
-
-pub(super) fn failing_pod<'a>(diagnosis: &'a Diagnosis<'_>) -> Option<&'a Arc<Object>> {
-    let mut pods = diagnosis.path.iter().filter(|object| &*object.key.resource == Pod::RESOURCE);
-    diagnosis.problem.and(pods.next_back())
 }

@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::effect::{Effect, changed_fields, content, reversal};
+use crate::why::harmless::{Readers, is_repair};
 use crate::why::problem::{Problem, is_restriction};
 use crate::why::text::mentions;
 use crate::why::{relation, trial};
@@ -42,6 +43,8 @@ pub(super) struct Candidate {
     pub(super) relation: Relation,
     pub(super) score: i32,
     pub(super) is_confirmed: bool,
+    /// It is listed only if there is no better suspect, and its reversal is never the repair.
+    pub(super) is_harmless: bool,
 }
 
 /// The inputs of the search.
@@ -53,6 +56,8 @@ pub(super) struct Search<'a> {
     pub(super) subject: Option<Arc<Object>>,
     /// The change in which the last good pod became ready.
     pub(super) last_good: Option<Arc<WatchEvent>>,
+    /// The revision that created the failing pod.
+    pub(super) pod_creation: Option<Revision>,
     /// The client's change at the end of the chain of causes.
     pub(super) root: Option<RecordedChange>,
 }
@@ -61,8 +66,17 @@ pub(super) struct Search<'a> {
 pub(super) struct Suspects {
     /// The most likely first.
     pub(super) ranked: Vec<Candidate>,
-    /// A related change since the last good pod is no longer in effect.
-    pub(super) has_reverted: bool,
+    /// The newest related change that is no longer in effect, or that came too late for the
+    /// admission of the failing pod.
+    pub(super) reverted: Option<Arc<WatchEvent>>,
+}
+
+impl Suspects {
+    fn add_reverted(&mut self, event: &Arc<WatchEvent>) {
+        if self.reverted.as_ref().is_none_or(|known| known.revision < event.revision) {
+            self.reverted = Some(event.clone());
+        }
+    }
 }
 
 impl Candidate {
@@ -90,6 +104,9 @@ impl Search<'_> {
             self.add_changes_in_effect(relation, &changes, &mut suspects);
         }
 
+        self.remove_changes_after_admission(&mut suspects);
+
+        let is_repaired = suspects.reverted.is_some() && self.diagnosis.problem.is_some();
         let ranked = &mut suspects.ranked;
         let newest = ranked.iter().filter(|one| one.relation > Relation::Neighbour);
         let newest = newest.map(|one| one.change.event.time).max().unwrap_or_default();
@@ -105,11 +122,44 @@ impl Search<'_> {
 
         self.confirm(ranked);
         ranked.retain(|one| one.is_confirmed || self.is_plausible(one));
-        ranked.sort_by_key(|one| Reverse((one.is_confirmed, one.score, one.revision())));
-        if ranked.first().is_some_and(|best| best.is_confirmed || best.score >= RELATED) {
+        let readers = Readers::new(self.diagnosis);
+        for one in &mut *ranked {
+            one.is_harmless = !one.is_confirmed && self.is_harmless_change(one, &readers);
+        }
+        ranked.sort_by_key(|one| {
+            Reverse((one.is_confirmed, !one.is_harmless, one.score, one.revision()))
+        });
+
+        if ranked.first().is_some_and(|best| best.is_confirmed) {
             ranked.retain(|one| one.is_confirmed || one.relation > Relation::Neighbour);
+        } else if is_repaired || ranked.first().is_some_and(|best| !best.is_harmless) {
+            ranked.retain(|one| !one.is_harmless);
         }
         suspects
+    }
+
+    /// A pod keeps what admission gave it. So a later change is no cause, and may be the repair.
+    fn remove_changes_after_admission(&self, suspects: &mut Suspects) {
+        let Some(created) = self.pod_creation else { return };
+        for one in std::mem::take(&mut suspects.ranked) {
+            if one.revision() < created || !relation::shapes_pod(self.diagnosis, one.key()) {
+                suspects.ranked.push(one);
+            } else if one.effect != Effect::Creation {
+                suspects.add_reverted(&one.change.event);
+            }
+        }
+    }
+
+    fn is_harmless_change(&self, candidate: &Candidate, readers: &Readers<'_>) -> bool {
+        if self.diagnosis.missing.is_some() && self.is_root(&candidate.change) {
+            return false;
+        }
+        let fields = &candidate.fields;
+        is_repair(&candidate.change)
+            || (candidate.effect == Effect::Creation && self.diagnosis.problem.is_none())
+            || (!fields.is_empty() && fields.iter().all(|field| readers.ignore_field(field)))
+            || (candidate.relation == Relation::Neighbour
+                && readers.ignore_neighbour(candidate.key()))
     }
 
     /// Earlier changes cannot have broken a container that started after them.
@@ -230,21 +280,23 @@ impl Search<'_> {
                 if is_reverted && is_first_mistake {
                     reverted.push(field.clone());
                 }
-                suspects.has_reverted |= is_reverted && relation >= Relation::Used;
+                if is_reverted && relation >= Relation::Used {
+                    suspects.add_reverted(event);
+                }
                 !is_reverted && !self.is_harmless(field, relation)
             });
             if effect != Effect::Update || !fields.is_empty() {
                 let is_overwritten = fields.iter().any(|it| it.path.get(&value) != it.new.as_ref());
-                let (change, score, is_confirmed) = (change.clone(), 0, false);
                 suspects.ranked.push(Candidate {
-                    change,
+                    change: change.clone(),
                     effect,
                     old,
                     fields,
                     is_overwritten,
                     relation,
-                    score,
-                    is_confirmed,
+                    score: 0,
+                    is_confirmed: false,
+                    is_harmless: false,
                 });
             }
         }
@@ -281,8 +333,19 @@ impl Search<'_> {
         };
         let is_related = candidate.relation > Relation::Neighbour;
         let is_lost = candidate.effect == Effect::Deletion && is_related && !typical.is_empty();
-        let fits = (is_typical && candidate.relation != Relation::Mentioned) || is_lost;
+        let fits = (is_typical && candidate.relation != Relation::Mentioned)
+            || is_lost
+            || self.limits_resources(candidate);
         closeness + 2 * i32::from(fits) + 3 * i32::from(is_quoted && is_related)
+    }
+
+    /// Whether the pod lacks a resource, and admission took its amount from the changed object.
+    fn limits_resources(&self, candidate: &Candidate) -> bool {
+        let (diagnosis, key) = (self.diagnosis, candidate.key());
+        let is_lacking = diagnosis.problem == Some(Problem::Memory)
+            || ["memory", "cpu"].iter().any(|name| mentions(&diagnosis.evidence, name));
+        // Of the objects that shape a pod, only a LimitRange has a namespace.
+        is_lacking && !key.namespace.is_empty() && relation::shapes_pod(diagnosis, key)
     }
 
     /// Whether a message has the field's new value or the key of its entry. The caller supplies a
@@ -343,6 +406,18 @@ impl Search<'_> {
         let diagnosis = self.diagnosis;
         if diagnosis.missing.is_some() && self.is_root(&candidate.change) {
             return candidate.effect != Effect::Creation;
+        }
+        let is_doubtful = candidate.effect == Effect::Update && diagnosis.problem.is_some();
+        if is_repair(&candidate.change) && !is_doubtful {
+            return false;
+        }
+        if relation::shapes_pod(diagnosis, candidate.key()) {
+            let event = &candidate.change.event;
+            // A pod that names a class cannot do without it.
+            let is_imposed = is_restriction(&candidate.key().resource)
+                || diagnosis.inquiry.decode_at(&event.object, &["globalDefault"]) == true;
+            return (is_imposed || candidate.effect != Effect::Creation)
+                && self.last_good.as_ref().is_none_or(|good| good.object.created < event.time);
         }
         if candidate.effect == Effect::Creation {
             return is_restriction(&candidate.key().resource)

@@ -3,6 +3,9 @@ use super::answer::{Certainty, Explanation, Question};
 use super::explain;
 use crate::past::ReadAccess;
 use crate::testing::{TestCluster, objects};
+use controllers::framework::writes::remove;
+use model::command::Command;
+use model::note::{Note, RequestNote};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
@@ -207,6 +210,8 @@ fn a_crash_leads_to_the_restart_and_suspects_the_config_map() {
     shop.set("cm/settings", "/data/MODE", "good");
     let answer = shop.assert_repair(&["deploy/web"], &[&format!("kubectl delete -n shop {pod}")]);
     assert!(answer.suspects.iter().all(|suspect| suspect.change.object != "configmap/settings"));
+    let text = answer.repair.expect("a repair").text;
+    assert!(text.contains(&format!("configmap/settings (revision {edit}) was taken back")));
 }
 
 #[test]
@@ -385,6 +390,7 @@ fn a_refused_pod_leads_to_the_quota_or_the_missing_account() {
     shop.set("deploy/web", &format!("{CONTAINER}/image"), "web:2");
     let answer = shop.assert_undo(&["deploy/web"], created);
     assert_finds(&answer, "exceeded quota: small");
+    assert_eq!(answer.suspects[0].change.fields, ["spec.hard: {pods: 3}"]);
     assert!(answer.suspects[0].confirmed);
 
     let mut shop = Shop::new();
@@ -543,6 +549,68 @@ fn a_healthy_object_lists_its_recent_changes() {
     assert!(shop.assert_undo(&["deploy/web"], edit).healthy);
     shop.set("cm/settings", "/data/MODE", "good");
     assert!(shop.why("deploy/web").repair.is_none());
+}
+
+#[test]
+fn a_default_from_admission_is_undone_and_the_pod_is_replaced() {
+    let mut shop = Shop::new();
+    let limits =
+        json!({"spec": {"limits": [{"type": "Container", "default": {"memory": "512Ki"}}]}});
+    let created = shop.create("bob", object("v1", "LimitRange", "defaults", limits));
+    shop.restart();
+    shop.set("cm/unused", "/data/a", "2");
+    shop.set("deploy/web", "/metadata/labels", json!({"team": "red"}));
+    shop.crash();
+
+    let undo = format!("rutter undo -n shop {created}");
+    let delete = format!("kubectl delete -n shop pod/{}", shop.newest_pod().name);
+    let answer = shop.assert_repair(&["svc/web"], &[&undo, &delete]);
+    let [suspect] = &answer.suspects[..] else { panic!("only the LimitRange is a suspect") };
+    assert!(suspect.change.fields[0].contains("memory: 512Ki"));
+    let change = shop.ask(&Question { revision: Some(created), ..Question::default() });
+    assert_eq!(change.causes[0].change.fields, suspect.change.fields);
+
+    shop.delete("limitrange/defaults");
+    assert!(shop.assert_repair(&["svc/web"], &[&delete]).suspects.is_empty());
+}
+
+#[test]
+fn neither_a_harmless_change_nor_an_undo_is_reversed() {
+    let mut shop = Shop::new();
+    let quota = json!({"spec": {"hard": {"pods": "30"}}});
+    shop.create("bob", object("v1", "ResourceQuota", "large", quota));
+    let view = shop.cluster.view();
+    let writes = vec![remove(view.get_key(&shop.key("resourcequota/large")).expect("it exists"))];
+    let note = RequestNote { transaction: Some("undo 1".into()), ..RequestNote::default() };
+    let (note, read) = (Note::Request(note).encode().into(), view.revision());
+    let undo = Command { actor: "erin".into(), note, read, writes, ..Command::default() };
+    shop.cluster.submit(undo);
+    shop.set("cm/unused", "/data/a", "2");
+    shop.set("deploy/web", "/metadata/labels", json!({"team": "red"}));
+    for answer in [shop.why("svc/web"), shop.ask(&Question::default())] {
+        assert!(answer.healthy && answer.repair.is_none());
+    }
+
+    shop.crash();
+    assert!(shop.why("svc/web").repair.expect("advice").commands[0].starts_with("kubectl logs"));
+}
+
+#[test]
+fn a_target_port_that_no_policy_admits_is_a_problem() {
+    let mut shop = Shop::new();
+    let spec = json!({
+        "podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"],
+        "ingress": [{"ports": [{"port": 80, "protocol": "TCP"}]}],
+    });
+    let policy = object("networking.k8s.io/v1", "NetworkPolicy", "allow", json!({"spec": spec}));
+    shop.create("alice", policy);
+    assert!(shop.why("svc/web").healthy);
+
+    let edit = shop.set("networkpolicy/allow", "/spec/ingress/0/ports/0/port", 81);
+    let answer = shop.assert_undo(&["svc/web"], edit);
+    assert_finds(&answer, "no ingress rule admits the target port 80");
+    assert!(answer.suspects[0].confirmed);
+    assert!(answer.repair.expect("a repair").text.contains("security control"));
 }
 
 /// Reads `shop`, but not its Secrets.

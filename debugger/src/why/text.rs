@@ -1,5 +1,5 @@
 //! Builds the sentences and the commands of an explanation.
-use crate::limits::{WHY_NAMES_MAX, WHY_SENTENCE_BYTES_MAX};
+use crate::limits::WHY_NAMES_MAX;
 
 /// Returns `PROGRAM -n NAMESPACE OBJECT ARGUMENTS` for a POSIX shell. A tenant chooses names, and
 /// that of a Role may have any character.
@@ -32,9 +32,25 @@ pub(super) fn prefix(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-pub(super) fn shorten(text: &str) -> String {
-    let kept = prefix(text, WHY_SENTENCE_BYTES_MAX);
+pub(super) fn shorten(text: &str, bytes: usize) -> String {
+    let kept = prefix(text, bytes);
     if kept.len() < text.len() { format!("{kept}…") } else { text.into() }
+}
+
+/// Removes the parts of Kubernetes' messages that tell a person nothing new.
+pub(super) fn condense(message: &str) -> String {
+    if let Some((start, checks)) = message.split_once("violates PodSecurity") {
+        // Each check is followed by its details in parentheses.
+        let mut parts = checks.split(" (");
+        let first = parts.next().unwrap_or_default();
+        let names: String = parts.filter_map(|part| Some(part.split_once(')')?.1)).collect();
+        return format!("{start}violates PodSecurity{first}{names}");
+    }
+    let message = message.replace(" no new claims to deallocate,", "");
+    match message.split_once(" preemption: ") {
+        Some((filters, rest)) if rest.contains("not helpful") => filters.into(),
+        _ => message,
+    }
 }
 
 /// Such as `1 pod` or `2 pods`.
@@ -63,6 +79,15 @@ mod tests {
         let line = command("rutter restore", "shop", "role/a'; rm -r $HOME", &["--at", "7"]);
         assert_eq!(line, r"rutter restore -n shop 'role/a'\''; rm -r $HOME' --at 7");
         assert_eq!(command("kubectl uncordon", "", "node/n1", &[]), "kubectl uncordon node/n1");
+    }
+
+    #[test]
+    fn long_messages_keep_their_reasons() {
+        let refusal =
+            r#"violates PodSecurity "baseline": privileged (container "c"), hostPort (80)"#;
+        assert_eq!(condense(refusal), r#"violates PodSecurity "baseline": privileged, hostPort"#);
+        let waiting = "1 Too many pods. no new claims to deallocate, preemption: 1 is not helpful.";
+        assert_eq!(condense(waiting), "1 Too many pods.");
     }
 
     #[test]

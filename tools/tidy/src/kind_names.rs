@@ -203,6 +203,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("debugger/src/verify.rs", "Event", "names an Event only if no other write differs"),
     ("debugger/src/why.rs", "Namespace Pod Service", EXPLAINS),
     ("debugger/src/why/chain.rs", "Pod", EXPLAINS),
+    ("debugger/src/why/harmless.rs", "ConfigMap Secret", EXPLAINS),
     ("debugger/src/why/inquiry.rs",
         "CronJob DaemonSet Deployment Job Pod ReplicaSet ReplicationController \
         StatefulSet", EXPLAINS),
@@ -212,10 +213,11 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "CSIDriver IngressClass LimitRange NetworkPolicy Node PersistentVolume \
         PriorityClass ResourceQuota StorageClass", EXPLAINS),
     ("debugger/src/why/relation.rs",
-        "ClusterRole ClusterRoleBinding ConfigMap Event Lease Namespace Pod Role \
-        RoleBinding", EXPLAINS),
+        "ClusterRole ClusterRoleBinding ConfigMap Event Lease LimitRange \
+        MutatingAdmissionPolicy MutatingAdmissionPolicyBinding MutatingWebhookConfiguration \
+        Namespace Pod PriorityClass Role RoleBinding RuntimeClass", EXPLAINS),
     ("debugger/src/why/repair.rs",
-        "ConfigMap DaemonSet Deployment Job Node Pod Secret StatefulSet", EXPLAINS),
+        "ConfigMap DaemonSet Deployment Job Node Secret StatefulSet", EXPLAINS),
     ("debugger/src/why/rules.rs",
         "CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
         PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \

@@ -36,6 +36,11 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         return Vec::new();
     }
     if node.is_empty() {
+        let labels = pod.spec().node_selector().iter();
+        let labels = enumerate(labels.map(|(name, text)| format!("{name}={text}")));
+        if !labels.is_empty() {
+            diagnosis.state(key, format!("needs a node with the labels {labels}"));
+        }
         let condition = status.conditions().iter().find(|one| one.r#type() == POD_SCHEDULED);
         let details = diagnosis.quote(condition.map_or("", |condition| condition.message()));
         diagnosis.report(key, Problem::Scheduling, format!("has waited {age} for a node{details}"));

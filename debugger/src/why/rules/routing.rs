@@ -4,6 +4,7 @@ use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::{WORKLOADS, pod_template};
 use crate::why::problem::Problem;
 use crate::why::text::{count, enumerate};
+use api::network_policy::{self, Direction, PolicyRule, Port, PortNumber};
 use api::selector::LabelSelector;
 use api::typed::ServiceType;
 use api::typed::core_v1::{Endpoints, Pod, PodTemplateSpec, Secret, Service, ServicePort};
@@ -37,9 +38,9 @@ pub(super) fn examine_service(
     let labels = enumerate(spec.selector().iter().map(|(name, text)| format!("{name}={text}")));
 
     if let Some(pod) = ready.first() {
-        diagnosis.state(key, format!("leads to {}", count(ready.len(), "ready pod")));
+        diagnosis.state(key, format!("selects {}", count(ready.len(), "ready pod")));
         check_ports(diagnosis, key, service, pod);
-        state_policies(diagnosis, pod);
+        check_policies(diagnosis, service, pod);
         if spec.r#type() == ServiceType::LoadBalancer
             && service.status().load_balancer().ingress().is_empty()
         {
@@ -172,34 +173,67 @@ fn check_ports(diagnosis: &mut Diagnosis<'_>, key: &Key, service: Service<'_>, p
     }
 }
 
-/// Names the NetworkPolicies that limit the connections to `pod`.
-fn state_policies(diagnosis: &mut Diagnosis<'_>, pod: &Object) {
-    let inquiry = diagnosis.inquiry;
-    let mut limiting = Vec::new();
-    for object in inquiry.list(NetworkPolicy::RESOURCE, Some(&pod.key.namespace)) {
-        let value = inquiry.decode(object);
-        let spec = NetworkPolicy::new(&value).spec();
-        let selector = LabelSelector::of(spec.pod_selector().json());
-        if selector.is_ok_and(|selector| selector.matches(&pod.facet))
-            && spec.policy_types().contains("Ingress")
-        {
-            limiting.push((object, spec.ingress().is_empty()));
-        }
+/// Names the NetworkPolicies that limit the connections to `pod`, and reports a closed target port.
+fn check_policies(diagnosis: &mut Diagnosis<'_>, service: Service<'_>, pod: &Object) {
+    let (inquiry, namespace) = (diagnosis.inquiry, &*pod.key.namespace);
+    let policies = inquiry.list(NetworkPolicy::RESOURCE, Some(namespace));
+    let policies = network_policy::read(policies.map(|policy| inquiry.decode(policy)));
+    let mut limiting: Vec<(Key, Vec<PolicyRule>)> = Vec::new();
+    for policy in policies.filter(|policy| policy.pods.matches(&pod.facet)) {
+        let key = Key::new(NetworkPolicy::RESOURCE, namespace, &policy.name);
+        let ingress = policy.rules.into_iter().find(|(way, _)| *way == Direction::Ingress);
+        limiting.extend(ingress.map(|(_, rules)| (key, rules)));
+    }
+    let with_rules = limiting.iter().find(|(_, rules)| !rules.is_empty());
+    let Some((shown, _)) = with_rules.or(limiting.first()) else { return };
+
+    let value = inquiry.decode(pod);
+    let rules: Vec<&PolicyRule> = limiting.iter().flat_map(|(_, rules)| rules).collect();
+    let mut ports = service.spec().ports().iter().take(WHY_REFERENCES_MAX);
+    let closed = ports.find_map(|port| closed_port(port, Pod::new(&value), &rules));
+    let relation =
+        if rules.is_empty() || closed.is_some() { Relation::Named } else { Relation::Used };
+    for (key, _) in limiting.iter().take(WHY_REFERENCES_MAX) {
+        diagnosis.relate(key.clone(), relation);
     }
 
-    let admits_none = limiting.iter().all(|(_, has_no_rule)| *has_no_rule);
-    for (policy, _) in limiting.iter().take(WHY_REFERENCES_MAX) {
-        diagnosis
-            .relate(policy.key.clone(), if admits_none { Relation::Named } else { Relation::Used });
-    }
-    let Some((first, _)) = limiting.first() else { return };
     let pod = inquiry.name(&pod.key);
-    if admits_none {
-        diagnosis.report(&first.key, Problem::Routing, format!("admits no connection to {pod}"));
-        diagnosis.advise("To admit all connections", "kubectl delete", &first.key, &[]);
+    if rules.is_empty() {
+        diagnosis.report(shown, Problem::Routing, format!("admits no connection to {pod}"));
+        diagnosis.advise("To admit all connections", "kubectl delete", shown, &[]);
+    } else if let Some(port) = closed {
+        let text = format!("isolates {pod}, and no ingress rule admits the target port {port}");
+        diagnosis.report(shown, Problem::Routing, text);
+        diagnosis.advise("To admit the port", "kubectl edit", shown, &[]);
     } else {
-        diagnosis.state(&first.key, format!("admits only some connections to {pod}"));
+        diagnosis.state(shown, format!("admits only some connections to {pod}"));
     }
+}
+
+/// Returns the number of the target port if no rule admits it, from any peer.
+fn closed_port(port: ServicePort<'_>, pod: Pod<'_>, rules: &[&PolicyRule]) -> Option<i64> {
+    let number_of = |name: &str| {
+        let mut declared = network_policy::named_ports(pod);
+        declared.find(|one| one.name() == name).and_then(|one| one.container_port())
+    };
+    let target = port.target_port();
+    let number = match target.as_str() {
+        Some(name) => number_of(name)?,
+        None => target.as_i64().or(port.port())?,
+    };
+    let protocol = port.json()["protocol"].as_str().unwrap_or("TCP");
+
+    let admits = |allowed: &Port| {
+        allowed.protocol == protocol
+            && match &allowed.number {
+                PortNumber::Range(first, last) => {
+                    (i64::from(*first)..=i64::from(*last)).contains(&number)
+                }
+                PortNumber::Named(name) => number_of(name) == Some(number),
+            }
+    };
+    let is_open = rules.iter().any(|rule| rule.ports.is_empty() || rule.ports.iter().any(admits));
+    (!is_open).then_some(number)
 }
 
 /// Returns the workloads whose pods `selector` would match.
