@@ -71,6 +71,22 @@ pub const INDEX_FORWARD_REVISIONS_MAX: u64 = 16 * 1024;
 pub const INDEX_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of each of its write buffers.
 pub const INDEX_BUFFER_BYTES: usize = 8 * 1024 * 1024;
+/// Bytes of one of its files.
+pub const INDEX_FILE_BYTES: u64 = 8 * 1024 * 1024;
+/// Each of its levels is this many times as large as the previous one.
+pub const INDEX_LEVEL_RATIO: f64 = 6.0;
+/// Reads that one answer of the index has in progress at once.
+pub const INDEX_READERS_MAX: usize = 16;
+/// The items that make another of those readers worthwhile.
+pub const INDEX_READER_ITEMS: usize = 4;
+/// A list of changes is searched in parts of at least this many revisions.
+pub const INDEX_PART_REVISIONS_MIN: u64 = 64 * 1024;
+/// The most parts of one list.
+pub const INDEX_PARTS_MAX: u64 = 256;
+/// The changes of a search whose entries are read ahead at once.
+pub const INDEX_AHEAD_CHANGES_MAX: usize = 64;
+/// The bytes that are read ahead of each entry.
+pub const INDEX_AHEAD_BYTES: usize = 4 * 1024;
 /// Of this many keys in its files, one is stored whole.
 pub const INDEX_RESTART_INTERVAL: i32 = 64;
 /// Minutes for which the timeline knows the newest revision.

@@ -294,6 +294,18 @@ fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
     }
 }
 
+/// Calls `work` on this thread and on up to `threads - 1` others, and waits for all calls.
+pub(crate) fn on_threads(threads: usize, work: &(dyn Fn() + Sync)) {
+    std::thread::scope(|scope| {
+        for _ in 1..threads {
+            if std::thread::Builder::new().name("read".into()).spawn_scoped(scope, work).is_err() {
+                break;
+            }
+        }
+        work();
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

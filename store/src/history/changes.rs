@@ -5,7 +5,7 @@ use crate::history::index::postings::{Posting, Postings, Term};
 use crate::history::index::reader::IndexReader;
 use crate::history::query::{Authors, ChangeQuery, Page, RecordedChange, Scope, is_client};
 use crate::history::walk::Collector;
-use crate::limits::PAGE_BYTES_MAX;
+use crate::limits::{INDEX_AHEAD_CHANGES_MAX, PAGE_BYTES_MAX};
 use crate::log_replay::HistoryError;
 use model::revision::Revision;
 use std::collections::VecDeque;
@@ -40,9 +40,9 @@ impl History {
         query: &ChangeQuery,
         wanted: &dyn Fn(&RecordedChange) -> bool,
     ) -> Result<Page<RecordedChange>, HistoryError> {
-        let (found, window, author, excluded) = Default::default();
+        let (found, window, author, excluded, dropped, prepared) = Default::default();
         let matches =
-            Matches { query, wanted, found, window, bytes: 0, dropped: None, author, excluded };
+            Matches { query, wanted, found, window, bytes: 0, dropped, author, excluded, prepared };
         self.walk(query.after, query.through, matches)
     }
 }
@@ -60,6 +60,8 @@ struct Matches<'a> {
     /// Lists of the index that rule a change out, so that its entry need not be read.
     author: Option<Postings>,
     excluded: Vec<Postings>,
+    /// The oldest change that `read_ahead` has considered.
+    prepared: Option<Revision>,
 }
 
 impl Matches<'_> {
@@ -105,6 +107,27 @@ impl Collector for Matches<'_> {
         };
         let narrower = self.author.take_if(|_| *scope == Scope::default());
         narrower.unwrap_or_else(|| Postings::of_scope(scope, after, through))
+    }
+
+    /// The versions of one object are far apart in the log, and most of them are wanted.
+    fn read_ahead(
+        &mut self,
+        reader: &mut IndexReader<'_>,
+        postings: &Postings,
+    ) -> Result<(), IndexError> {
+        let ChangeQuery { scope, authors, only_deletions, limit, .. } = self.query;
+        let Some(next) = postings.upcoming().next() else { return Ok(()) };
+        let is_prepared = self.prepared.is_some_and(|oldest| oldest <= next.revision);
+        if is_prepared || *only_deletions || scope.key().is_none() {
+            return Ok(());
+        }
+
+        let count = INDEX_AHEAD_CHANGES_MAX.min(limit - self.found.len());
+        let upcoming: Vec<_> = postings.upcoming().take(count).collect();
+        self.prepared = upcoming.last().map(|posting| posting.revision);
+        let is_wanted = |one: &&Posting| one.flags.is_of_client || matches!(authors, Authors::All);
+        let wanted = upcoming.iter().filter(is_wanted).map(|posting| posting.revision);
+        reader.read_ahead(&wanted.collect::<Vec<_>>())
     }
 
     fn visit_posting(

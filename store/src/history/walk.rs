@@ -33,6 +33,11 @@ pub(super) trait Collector {
     /// Returns a list of the index that has at least the wanted changes of these revisions.
     fn postings(&mut self, after: Revision, through: Revision) -> Postings;
 
+    /// May prepare the visits of the next changes of that list.
+    fn read_ahead(&mut self, _: &mut IndexReader<'_>, _: &Postings) -> Result<(), IndexError> {
+        Ok(())
+    }
+
     /// Receives a change of that list, which is a window of its own.
     fn visit_posting(
         &mut self,
@@ -131,6 +136,7 @@ fn walk_index(
             cursor.through = after;
             break;
         };
+        collector.read_ahead(reader, &postings)?;
         collector.visit_posting(reader, posting)?;
         cursor.through = collector.end_window().unwrap_or(Revision(posting.revision.0 - 1));
         cursor.work_bytes += std::mem::take(&mut reader.work_bytes);

@@ -53,6 +53,11 @@ impl Postings {
         Ok(self.ahead.pop_front())
     }
 
+    /// The next changes, as far as they are read already.
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = Posting> {
+        self.ahead.iter().copied()
+    }
+
     /// Whether the list has `revision`. Each call must name an older one.
     pub(crate) fn has(
         &mut self,

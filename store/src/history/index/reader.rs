@@ -5,7 +5,10 @@ use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Vers
 use crate::history::index::shared::{Coverage, Index};
 use crate::history::index::storage::IndexError;
 use crate::history::query::CommandHeader;
-use crate::limits::{INDEX_CHAIN_LENGTH_MAX, INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES};
+use crate::limits::{
+    INDEX_AHEAD_BYTES, INDEX_CHAIN_LENGTH_MAX, INDEX_READER_ITEMS, INDEX_READERS_MAX,
+    INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES,
+};
 use crate::log::error::LogError;
 use crate::log::reader::Reader;
 use crate::log_replay::HistoryError;
@@ -16,7 +19,8 @@ use model::object::{Body, Object, Uid};
 use model::record::{self, LazyEntry};
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 const MISMATCH: IndexError = IndexError::Damaged("a row does not match the log");
 
@@ -35,6 +39,53 @@ pub(crate) struct IndexReader<'a> {
 impl<'a> IndexReader<'a> {
     pub(super) fn new(log: &'a Reader, index: &'a Index, coverage: Coverage, epoch: u64) -> Self {
         Self { log, index, coverage, epoch, work_bytes: 0, entries: Vec::new(), record: None }
+    }
+
+    /// Maps `items` with `read`, by several readers at once. The result does not depend on their
+    /// number or speed: it is in the order of the items, or the error of the first that fails.
+    pub(super) fn read_each<T: Sync, R: Send + Sync>(
+        &mut self,
+        items: &[T],
+        read: impl Fn(&mut Self, &T) -> Result<R, IndexError> + Sync,
+    ) -> Result<Vec<R>, IndexError> {
+        let readers = INDEX_READERS_MAX.min(items.len() / INDEX_READER_ITEMS);
+        if readers < 2 {
+            return items.iter().map(|item| read(self, item)).collect();
+        }
+
+        let results: Vec<_> = items.iter().map(|_| OnceLock::new()).collect();
+        let (next, work_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
+        let (log, index, coverage, epoch) = (self.log, self.index, &self.coverage, self.epoch);
+        index.store.read_in_parallel(readers, &|| {
+            let mut reader = Self::new(log, index, coverage.clone(), epoch);
+            loop {
+                let number = next.fetch_add(1, Ordering::Relaxed);
+                let Some(item) = items.get(number) else { break };
+                if results[number].get_or_init(|| read(&mut reader, item)).is_err() {
+                    next.fetch_max(items.len(), Ordering::Relaxed);
+                }
+            }
+            work_bytes.fetch_add(reader.work_bytes, Ordering::Relaxed);
+        });
+        self.work_bytes += work_bytes.into_inner();
+        // Only items after an error have no result.
+        results.into_iter().map_while(OnceLock::into_inner).collect()
+    }
+
+    /// Brings the beginnings of these revisions' entries into the operating system's cache.
+    pub(crate) fn read_ahead(&mut self, revisions: &[Revision]) -> Result<(), IndexError> {
+        if revisions.len() < 2 * INDEX_READER_ITEMS {
+            return Ok(());
+        }
+        // The reads that follow count as the work.
+        let work_bytes = self.work_bytes;
+        self.read_each(revisions, |reader, revision| {
+            let &EntryItem { index, offset, .. } = reader.entry_of(*revision)?.ok_or(MISMATCH)?;
+            reader.log.bytes_at(index, offset, INDEX_AHEAD_BYTES);
+            Ok(())
+        })?;
+        self.work_bytes = work_bytes;
+        Ok(())
     }
 
     /// Returns the log's time at a revision that a list has named.

@@ -1,10 +1,11 @@
 //! The `IndexStore` in RocksDB, without its write-ahead log and without compression.
 use crate::checkpoint::{database_options, unlogged};
-use crate::disk::real::{check_free_space, restrict};
+use crate::disk::real::{check_free_space, on_threads, restrict};
 use crate::history::index::rows;
 use crate::history::index::storage::{IndexError, IndexStore, Row};
 use crate::limits::{
-    CHECKPOINT_OPEN_BYTES, INDEX_BUFFER_BYTES, INDEX_CACHE_BYTES, INDEX_RESTART_INTERVAL,
+    CHECKPOINT_OPEN_BYTES, INDEX_BUFFER_BYTES, INDEX_CACHE_BYTES, INDEX_FILE_BYTES,
+    INDEX_LEVEL_RATIO, INDEX_RESTART_INTERVAL,
 };
 use model::revision::Revision;
 use rocksdb::{
@@ -39,6 +40,11 @@ impl RocksDbIndex {
         table.set_block_restart_interval(INDEX_RESTART_INTERVAL);
         let mut options = database_options(&table);
         options.set_write_buffer_size(INDEX_BUFFER_BYTES);
+        // By default each compaction of the newest files would rewrite 256 MiB.
+        options.set_target_file_size_base(INDEX_FILE_BYTES);
+        options.set_max_bytes_for_level_base(4 * INDEX_FILE_BYTES);
+        options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_RATIO);
+        options.set_level_compaction_dynamic_level_bytes(true);
         options.set_compression_type(DBCompressionType::None);
         // The default would take 4 MiB from the log of a small disk.
         options.set_manifest_preallocation_size(0);
@@ -112,6 +118,10 @@ impl IndexStore for RocksDbIndex {
             }
             rows.status()
         })
+    }
+
+    fn read_in_parallel(&self, calls: usize, work: &(dyn Fn() + Sync)) {
+        on_threads(calls, work);
     }
 
     fn expire(&self, floor: Revision) -> Result<(), IndexError> {

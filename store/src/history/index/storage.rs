@@ -43,6 +43,12 @@ pub trait IndexStore: Send + Sync {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), IndexError>;
 
+    /// Calls `work` at least once, and at most `calls` times at once. A disk answers many small
+    /// reads faster if they wait at the same time.
+    fn read_in_parallel(&self, _calls: usize, work: &(dyn Fn() + Sync)) {
+        work();
+    }
+
     /// Deletes the rows that no read after the revision `floor` needs. It reads all rows.
     ///
     /// # Errors

@@ -6,7 +6,10 @@ use crate::history::index::rows::EntryItem;
 use crate::history::index::shared::BuiltView;
 use crate::history::index::storage::IndexError;
 use crate::history::query::Scope;
-use crate::limits::{INDEX_BUILT_OBJECTS_MIN, INDEX_FORWARD_REVISIONS_MAX, REBUILT_STATES_MAX};
+use crate::limits::{
+    INDEX_BUILT_OBJECTS_MIN, INDEX_FORWARD_REVISIONS_MAX, INDEX_PART_REVISIONS_MIN,
+    INDEX_PARTS_MAX, REBUILT_STATES_MAX,
+};
 use crate::state::State;
 use crate::view::View;
 use model::object::Object;
@@ -83,9 +86,11 @@ impl IndexReader<'_> {
         }
 
         let mut state = State { view: known, ..State::default() };
-        for key in &keys {
+        let keys = Vec::from_iter(keys);
+        let objects = self.read_each(&keys, |reader, key| reader.object_at(key, revision))?;
+        for (key, object) in keys.iter().zip(objects) {
             let current = state.view.get_key(key).cloned();
-            match (self.object_at(key, revision)?, current) {
+            match (object, current) {
                 (Some(object), current) => {
                     let object = Object { key: state.shared(key), ..object };
                     state.insert(Arc::new(object), current.as_ref());
@@ -146,14 +151,23 @@ impl IndexReader<'_> {
             }
         }
 
-        let mut postings =
-            Postings::of_scope(scope, known.revision.min(revision), known.revision.max(revision));
-        while let Some(posting) = postings.next(self)? {
-            if is_forward || (posting.flags.is_deletion && posting.created <= revision) {
-                let key = self.write_of(posting.revision)?.key;
-                keys.extend(Some(key).filter(|key| scope.contains(key)));
+        let (after, through) = (known.revision.min(revision).0, known.revision.max(revision).0);
+        let length = INDEX_PART_REVISIONS_MIN.max((through - after) / INDEX_PARTS_MAX);
+        let starts = (0..(through - after).div_ceil(length)).map(|part| after + part * length);
+        let parts = self.read_each(&starts.collect::<Vec<_>>(), |reader, start| {
+            let end = Revision(through.min(start + length));
+            let mut postings = Postings::of_scope(scope, Revision(*start), end);
+            let mut changes = Vec::new();
+            while let Some(posting) = postings.next(reader)? {
+                if is_forward || (posting.flags.is_deletion && posting.created <= revision) {
+                    changes.push(posting.revision);
+                }
             }
-        }
+            Ok(changes)
+        })?;
+        let changed =
+            self.read_each(&parts.concat(), |reader, at| Ok(reader.write_of(*at)?.key))?;
+        keys.extend(changed.into_iter().filter(|key| scope.contains(key)));
         Ok(())
     }
 }
