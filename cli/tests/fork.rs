@@ -132,7 +132,8 @@ fn check_forecasts(cluster: &Cluster) {
         let body = json!({"apiVersion": "history.rutter.dev/v1", "kind": "Forecast", "spec": spec});
         let path = cluster.path("forecast.json");
         std::fs::write(&path, body.to_string()).expect("writes");
-        let line = ["create", "--as=ann", "-o=json", "-f", &path.to_string_lossy()];
+        let line =
+            ["create", "--as=ann", "--validate=false", "-o=json", "-f", &path.to_string_lossy()];
         let output = cluster.try_kubectl(&any_kubectl(), &line);
         text(&output.stdout) + &text(&output.stderr)
     };

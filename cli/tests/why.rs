@@ -133,7 +133,8 @@ fn tenants_learn_only_what_they_may_read(cluster: &Cluster) {
         "spec": {"object": "pod/train"},
     });
     std::fs::write(&path, question.to_string()).expect("writes");
-    let request = ["create", "--as=ann", "-o=json", "-f", &path.to_string_lossy()];
+    let request =
+        ["create", "--as=ann", "--validate=false", "-o=json", "-f", &path.to_string_lossy()];
 
     cluster.kubectl(&["create", "rolebinding", "view", "--clusterrole=view", "--user=ann"]);
     let refusal = text(&cluster.try_kubectl(&any_kubectl(), &request).stderr);

@@ -100,7 +100,7 @@ pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
     if !metadata.is_ok_and(|metadata| metadata.is_dir()) {
         return Err(Failure::new(
             format!("{shown} does not exist"),
-            "give the directory of `rutter up`, such as .rutter, of a stopped member or of a backup",
+            "give the directory of `rutter up` (.rutter), of a stopped member or of a backup",
         ));
     }
     let open = if is_backup(dir) { RealDisk::open_unlocked } else { RealDisk::open_read_only };

@@ -1,7 +1,7 @@
 //! Chooses the commands with which an explanation ends.
 use crate::limits::WHY_REFERENCES_MAX;
 use crate::why::answer::Repair;
-use crate::why::diagnosis::{Diagnosis, Relation};
+use crate::why::diagnosis::Relation;
 use crate::why::effect::Effect;
 use crate::why::inquiry::Inquiry;
 use crate::why::problem::{Problem, is_security_control};

@@ -226,7 +226,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "CustomResourceDefinition Namespace PersistentVolume PersistentVolumeClaim \
         Pod", EXPLAINS),
     ("debugger/src/why/rules/pod.rs", "ConfigMap PersistentVolumeClaim", EXPLAINS),
-    ("debugger/src/why/rules/routing.rs", "Ingress", EXPLAINS),
     ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
     ("debugger/src/why/suspects.rs", "Namespace Node", EXPLAINS),
     ("debugger/src/undo/kinds.rs",
