@@ -140,6 +140,20 @@ async fn an_admin_of_the_namespace_restores_a_workload_without_its_controller_re
 }
 
 #[tokio::test]
+async fn a_deployment_that_exists_gets_no_earlier_replica_set() {
+    let cluster = Cluster::new().await;
+    cluster.apply("ann", json!([workload("Deployment", "web", &["A"])])).await;
+    cluster.add_owned(WEB, workload("ReplicaSet", "web-1", &["A"])).await;
+    let moment = cluster.revision().await.to_string();
+    cluster.remove(&[SET]).await;
+    cluster.apply("ann", json!([workload("Deployment", "web", &["B"])])).await;
+
+    let restored = cluster.write("ann", "restores", json!({"object": "ns/a", "at": moment})).await;
+    assert_has(&restored["remarks"], &["replicasets (1)"]);
+    assert!(!cluster.exists(SET).await);
+}
+
+#[tokio::test]
 async fn a_moment_reverts_existing_objects_and_deletes_none() {
     let cluster = Cluster::new().await;
     cluster.apply("ann", json!([map("changed", json!({"k": "1"})), secret("deleted", "x")])).await;

@@ -81,6 +81,17 @@ pub(super) fn is_made_anew(object: &Object) -> bool {
     }
 }
 
+/// Whether it is a ReplicaSet of a Deployment that exists. If it came back with its earlier number
+/// of replicas, the Deployment would have too many pods.
+pub(super) fn is_left_to_deployment(present: &View, object: &Object) -> bool {
+    let exists = |name| {
+        let deployment = present.get("deployments.apps", &object.key.namespace, name);
+        deployment.is_some_and(|deployment| deployment.facet.deleting.is_none())
+    };
+    let owner = object.facet.controller().filter(|owner| &*owner.kind == "Deployment");
+    &*object.key.resource == "replicasets.apps" && owner.is_some_and(|owner| exists(&owner.name))
+}
+
 /// Whether Rutter derives the object from others.
 pub(crate) fn is_derived(object: &Object) -> bool {
     is_record(object) || is_made_anew(object)

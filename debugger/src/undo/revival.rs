@@ -204,7 +204,8 @@ impl<'a> Revival<'a> {
         } else if kinds::is_finished(object) {
             self.count(LeftOut::Finished, key);
             return Ok(false);
-        } else if kinds::is_made_anew(object) {
+        } else if kinds::is_made_anew(object) || kinds::is_left_to_deployment(past.present, object)
+        {
             self.count_made_anew(key);
             return Ok(false);
         } else if present.is_some() {

@@ -231,7 +231,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("debugger/src/undo/kinds.rs",
         "ClusterRoleBinding ConfigMap ControllerRevision CustomResourceDefinition Deployment \
         EndpointSlice Endpoints IPAddress Job Namespace Node PersistentVolumeClaim Pod \
-        ResourceQuota RoleBinding Secret Service ServiceAccount",
+        ReplicaSet ResourceQuota RoleBinding Secret Service ServiceAccount",
         "the order of a transaction, and what a restore leaves out, are one policy"),
     ("debugger/src/undo/plan.rs", "Secret", "a digest must not depend on a Secret's values"),
     ("debugger/src/undo/reversal.rs", "PersistentVolumeClaim", "warns that data may be deleted"),
