@@ -105,8 +105,10 @@ fn password(cluster: &Cluster) -> String {
 }
 
 fn check_forecasts(cluster: &Cluster) {
-    let revision = || cluster.kubectl(&["get", "deploy,nodes", "-o=jsonpath={..resourceVersion}"]);
-    let before = revision();
+    let fields = "-o=jsonpath={.items[*].metadata.uid} {.items[*].metadata.generation} \
+                  {.items[*].spec.unschedulable}";
+    let state = || cluster.kubectl(&["get", "deploy,pods,nodes", fields]);
+    let before = state();
     expect(
         cluster,
         "forecast drain n1",
@@ -124,7 +126,7 @@ fn check_forecasts(cluster: &Cluster) {
     large["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = 999.into();
     std::fs::write(cluster.path("large.json"), large.to_string()).expect("writes");
     expect(cluster, "forecast apply -f large.json", 0, &["would stay pending", "Insufficient cpu"]);
-    assert_eq!(revision(), before);
+    assert_eq!(state(), before);
 
     // The admin of a namespace sees its pods, and nothing of nodes and webhooks.
     cluster.kubectl(&["create", "rolebinding", "ann", "--clusterrole=admin", "--user=ann"]);

@@ -67,11 +67,12 @@ pub fn views_read<'a>(
     index: u64,
 ) -> impl Iterator<Item = &'a View> + use<'a> {
     let read = command.read;
-    let indexes = match command.read_index {
-        0 => 0..index,
-        exact => exact..exact + 1,
+    // `views` may lack an entry without commands, which leaves the view as it was.
+    let (end, count) = match command.read_index {
+        0 => (index, usize::MAX),
+        exact => (exact + 1, 1),
     };
-    let earlier = views.range(indexes).rev().map(|(_, view)| view);
+    let earlier = views.range(..end).rev().take(count).map(|(_, view)| view);
     let reached = earlier.skip_while(move |view| view.revision() > read);
     reached.take_while(move |view| view.revision() == read)
 }

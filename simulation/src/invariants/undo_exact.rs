@@ -6,12 +6,15 @@ use model::object::Object;
 use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for (undo, undone) in undos(evidence) {
-        let maps =
-            undone.changes.iter().filter(|event| &*event.object.key.resource == "configmaps");
+        // The undo of one object leaves the other changes of its command.
+        let named = revisions(undo).expect("an undo names its revisions");
+        let changes = undone.changes.iter().filter(|event| named.contains(&event.revision.0));
+        let maps = changes.filter(|event| &*event.object.key.resource == "configmaps");
         for event in maps.filter(|event| &*event.object.key.name != "kube-root-ca.crt") {
             let key = &event.object.key;
             let left = (event.event_type != EventType::Deleted).then_some(event.revision);
@@ -40,15 +43,21 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 pub(crate) fn undos(evidence: &Evidence) -> Vec<(&AppliedCommand, &AppliedCommand)> {
     let (mut by_first_revision, mut undos) = (BTreeMap::new(), Vec::new());
     for command in &evidence.commands {
-        let name = transaction(command).unwrap_or_default();
-        let revision = name.strip_prefix("undo ").and_then(|range| range.split('.').next());
-        if let Some(revision) = revision.and_then(|revision| revision.parse::<u64>().ok()) {
-            let undone = by_first_revision.range(..=revision).next_back();
+        if let Some(named) = revisions(command) {
+            let undone = by_first_revision.range(..=*named.start()).next_back();
             undos.extend(undone.map(|(_, undone)| (command, *undone)));
         }
         by_first_revision.extend(command.changes.first().map(|first| (first.revision.0, command)));
     }
     undos
+}
+
+/// Returns the revisions that a command takes back, if it is an undo.
+fn revisions(command: &AppliedCommand) -> Option<RangeInclusive<u64>> {
+    let name = transaction(command)?;
+    let range = name.strip_prefix("undo ")?;
+    let (first, last) = range.split_once("..").unwrap_or((range, range));
+    Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
 /// Returns what the command's note calls its transaction.
