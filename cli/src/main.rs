@@ -22,7 +22,7 @@ use crate::commands::{
     asof, bench, control, image, log, manual, member, node, purge, replay, simulate, status, token,
     up, why,
 };
-use crate::flags::cluster;
+use crate::flags::{cluster, scope};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use failure::{EXIT_USAGE, Failure, Output};
 use std::process::ExitCode;
@@ -146,7 +146,10 @@ fn main() -> ExitCode {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
     let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
-    let matches = Cli::command().bin_name(name).try_get_matches();
+    let definition = Cli::command().bin_name(name);
+    let arguments = scope::move_behind_subcommands(&definition, &arguments);
+    let matches =
+        definition.try_get_matches_from(std::env::args().take(1).chain(arguments.clone()));
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return report_usage_error(&error, &arguments),
@@ -315,8 +318,22 @@ pub(crate) fn follow_parent(asked: bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::Cli;
-    use clap::Parser as _;
+    use super::{Cli, scope};
+    use clap::{CommandFactory as _, Parser as _};
+
+    #[test]
+    fn the_namespace_and_the_context_may_precede_the_subcommand() {
+        for (line, want) in [
+            ("-n a log cm/web", "log -n a cm/web"),
+            ("--context=c -o json -na log", "-o json log --context=c -na"),
+            ("forecast --namespace a scale web 2", "forecast scale --namespace a web 2"),
+            ("asof 1m -- kubectl -n a get pods", "asof 1m -- kubectl -n a get pods"),
+            ("-n", "-n"),
+        ] {
+            let words: Vec<String> = line.split(' ').map(String::from).collect();
+            assert_eq!(scope::move_behind_subcommands(&Cli::command(), &words).join(" "), want);
+        }
+    }
 
     #[test]
     fn the_commands_that_why_prints_are_accepted() {

@@ -99,6 +99,35 @@ impl ScopedConnection {
     }
 }
 
+/// Moves the namespace and the context behind the last subcommand, which defines them. kubectl
+/// accepts them anywhere.
+pub(crate) fn move_behind_subcommands(
+    mut command: &clap::Command,
+    arguments: &[String],
+) -> Vec<String> {
+    let (mut kept, mut moved, mut rest) = (Vec::new(), Vec::new(), arguments);
+    while command.has_subcommands()
+        && let Some(first) = rest.first()
+    {
+        let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| first.starts_with(*prefix));
+        let (target, count) = match first.as_str() {
+            "-n" | "--namespace" | "--context" => (&mut moved, 2),
+            "-o" | "--output" => (&mut kept, 2),
+            _ if begins(&["-n", "--namespace=", "--context="]) => (&mut moved, 1),
+            _ if begins(&["-o", "--output="]) => (&mut kept, 1),
+            name => {
+                let Some(subcommand) = command.find_subcommand(name) else { break };
+                command = subcommand;
+                (&mut kept, 1)
+            }
+        };
+        let Some((taken, later)) = rest.split_at_checked(count) else { break };
+        target.extend_from_slice(taken);
+        rest = later;
+    }
+    [kept.as_slice(), moved.as_slice(), rest].concat()
+}
+
 /// Converts a `Status` of the debugger.
 pub(crate) fn refusal(status: u16, body: &[u8]) -> Failure {
     let response: Value = serde_json::from_slice(body).unwrap_or_default();
