@@ -31,7 +31,8 @@ pub struct Workload {
     /// Such as `deployment/web`.
     pub name: String,
     pub ready: ReadyPods,
-    /// The number of pods that would be deleted, by node.
+    /// The number of pods that would be deleted, by node. Here and in `started`, the nodes that
+    /// the caller may not read share one key, such as `2 nodes`.
     pub stopped: BTreeMap<String, usize>,
     /// How many of them would be preempted by pods of a higher priority.
     pub preempted: usize,

@@ -10,7 +10,7 @@ use api::kinds::core::pod::conditions::POD_SCHEDULED;
 use api::kinds::core::pod::eviction::is_ready;
 use api::kinds::core::pod::references::volume_claims;
 use api::typed::apps_v1::ReplicaSet;
-use api::typed::core_v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::typed::core_v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::volume_binding::local_path;
 use model::object::facet::Owner;
 use model::object::key::Key;
@@ -87,6 +87,8 @@ impl<'a> Observer<'a> {
                     self.add_eviction(&mut workload, key, drain);
                 }
             }
+            self.hide_nodes(&mut workload.stopped);
+            self.hide_nodes(&mut workload.started);
             let ReadyPods { now, lowest, afterwards } = workload.ready;
             if workload != unchanged || lowest < now || afterwards != now {
                 workloads.push(workload);
@@ -195,6 +197,25 @@ impl<'a> Observer<'a> {
             }
             _ => {}
         }
+    }
+
+    /// Merges the nodes that the caller may not read into one key, such as `2 nodes`.
+    fn hide_nodes(&self, pods: &mut BTreeMap<String, usize>) {
+        let Past { present, access, .. } = self.past;
+        let is_readable = |name: &str| {
+            access.may_read_all()
+                || present.get(Node::RESOURCE, "", name).is_some_and(|node| access.may_read(node))
+        };
+        let (nodes, total) = (pods.len(), pods.values().sum::<usize>());
+        pods.retain(|name, _| is_readable(name));
+
+        let key = match nodes - pods.len() {
+            0 => return,
+            1 => "1 node".to_owned(),
+            hidden => format!("{hidden} nodes"),
+        };
+        let hidden_pods = total - pods.values().sum::<usize>();
+        pods.insert(key, hidden_pods);
     }
 
     fn add_eviction(&self, workload: &mut Workload, key: &Key, drain: &Drain) {

@@ -152,7 +152,8 @@ fn a_tenant_learns_nothing_of_nodes_webhooks_or_the_pods_that_it_would_preempt()
     );
     assert!(all.ends_with("Not asked: the admission webhooks of hidden-hook."), "{all}");
     let own = json!(ask(cluster.past_for(&Tenant), &spec).expect("it is answered")).to_string();
-    assert!(own.contains("1 pod would start on n1") && !own.contains("hidden"), "{own}");
+    assert!(own.contains("1 pod would start on 1 node") && !own.contains("hidden"), "{own}");
+    assert!(!own.contains("\"n1\""), "{own}");
 
     let refusal = |node: &str| {
         let status = ask(cluster.past_for(&Tenant), &ForecastSpec::Drain(node.into()));
