@@ -222,8 +222,12 @@ impl<'a> Staging<'a> {
         context.body = request.http.body.clone();
         let denied = |error: &Status| audit::record_part(state, &context, error.code);
         let written = written.inspect_err(denied);
-        let response =
-            written.map_err(|error| if is_withheld { withheld(&error) } else { error })?;
+        let conceal = |error: Status| {
+            let is_charged = error.code == 403 && part.verb == "create";
+            let quota = is_charged.then(|| quota_refusal(&request, &self.draft.view()));
+            quota.flatten().unwrap_or_else(|| withheld(&error))
+        };
+        let response = written.map_err(|error| if is_withheld { conceal(error) } else { error })?;
         if state.config.audit.is_some() {
             self.audited.push((context, response.code.as_u16()));
         }
@@ -356,10 +360,16 @@ fn is_apply_conflict(error: &Status) -> bool {
     error.code == 409 && error.causes.iter().any(|cause| cause.reason == "FieldManagerConflict")
 }
 
+/// Asks the quotas alone about the object that `request` creates. They quote none of its values.
+fn quota_refusal(request: &ResourceRequest, view: &View) -> Option<Status> {
+    let object: Value = serde_json::from_slice(&request.http.body).ok()?;
+    write::quota::charges(request, view, None, &object).err()
+}
+
 fn withheld(error: &Status) -> Status {
     let message = format!(
-        "validation, admission or a quota answered with {} {}, and its message is withheld because \
-         it may quote the object",
+        "validation or admission answered with {} {}, and its message is withheld because it may \
+         quote the object",
         error.code, error.reason
     );
     Status::new(error.code, error.reason, message)
