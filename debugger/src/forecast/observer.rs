@@ -252,7 +252,8 @@ impl<'a> Observer<'a> {
         let message =
             conditions::find(&value, POD_SCHEDULED).and_then(|one| one["message"].as_str());
         let scheduler = Pod::new(&value).spec().scheduler_name();
-        message.map_or_else(|| format!("it waits for the scheduler {scheduler}"), str::to_owned)
+        let message = message.map(|text| text.replace(" no new claims to deallocate,", ""));
+        message.unwrap_or_else(|| format!("it waits for the scheduler {scheduler}"))
     }
 }
 

@@ -100,6 +100,7 @@ fn scaling_meets_the_size_of_the_nodes_and_the_quota() {
     assert_eq!(web.started, [("n1".into(), 3), ("n2".into(), 8)].into());
     let pending = web.pending.as_ref().expect("some pods do not fit");
     assert!(pending.count == 4 && pending.reason.contains("Insufficient cpu"), "{pending:?}");
+    assert!(!pending.reason.contains("deallocate"), "{pending:?}");
 
     let quota = json!({
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"},
