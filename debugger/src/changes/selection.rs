@@ -165,13 +165,18 @@ pub(super) fn invalid_token() -> Status {
 
 impl<'r> Subjects<'r> {
     /// # Errors
-    /// 404 for an unknown kind or object.
+    /// 404 for an unknown kind, object or namespace.
     pub(super) fn of(past: Past<'_>, request: &'r ListRequest) -> Result<Self, Status> {
         let namespace = request.namespace.as_deref();
         let scopes = match (request.selection.object.as_deref(), namespace) {
             (None, None) => vec![Scope::default()],
             (None, Some(namespace)) => {
                 let own = Key::new(Namespace::RESOURCE, "", namespace);
+                if past.present.get_key(&own).is_none()
+                    && reference::last_version(past, &own)?.is_none()
+                {
+                    return Err(reference::not_found(past, &own));
+                }
                 vec![Scope::namespace(namespace), Scope::object(&own)]
             }
             (Some(object), Some(namespace)) if object.contains('/') => {

@@ -41,6 +41,14 @@ fn incident() -> (TestCluster, Revision) {
     (cluster, before)
 }
 
+#[test]
+fn the_log_of_an_unknown_namespace_names_the_nearest() {
+    let request = ListRequest { namespace: Some("shp".into()), ..ListRequest::default() };
+    let listed = log::list(incident().0.past(), &request, Content::Omitted);
+    let error = listed.map(drop).expect_err("it is refused");
+    assert!(error.message.ends_with("the nearest name is namespace/shop"), "{error:?}");
+}
+
 fn log_lines(cluster: &TestCluster, selector: &str) -> Vec<String> {
     let page = log::list(cluster.past(), &request(selector), Content::Omitted).expect("a list");
     let line = |change: log::Change| {
