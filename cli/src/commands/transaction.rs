@@ -162,7 +162,12 @@ impl<'a> Session<'a> {
             let failure = Failure::new("--output json cannot ask", "add --yes or --dry-run");
             return Err(failure.with_code(EXIT_USAGE));
         }
-        Ok(Self { flags, connection: flags.scope.connect().await?, kind, output })
+        let connection = flags.scope.connect().await?;
+        if !flags.dry_run && flags.scope.cluster.stopped_dir().is_some() {
+            let what = "nothing was written, because no cluster runs in this directory";
+            return Err(Failure::new(what, "start it, or try the change in a fork"));
+        }
+        Ok(Self { flags, connection, kind, output })
     }
 
     /// Shows the result of a dry run, and returns it if it is to be written.

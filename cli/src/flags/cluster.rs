@@ -52,9 +52,14 @@ impl ClusterFlags {
         Ok(kubeconfig::path_in_home().filter(merged).unwrap_or(local))
     }
 
+    /// The directory of `--dir`, if no cluster runs in it.
+    pub(crate) fn stopped_dir(&self) -> Option<&Path> {
+        self.dir.as_deref().filter(|dir| !replay::in_use(dir))
+    }
+
     /// Serves the directory of `--dir` if no cluster runs in it, for a command that reads.
     pub(crate) async fn serve_if_stopped(&self) -> Result<Option<TemporaryKubeconfig>, Failure> {
-        match self.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
+        match self.stopped_dir() {
             Some(dir) => stopped::serve(dir).await.map(Some),
             None => Ok(None),
         }
