@@ -122,8 +122,7 @@ fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
         let root = root(&chain).filter(|root| Effect::of(&root.event) != Effect::Creation);
         root.map_or_else(|| bring_back(inquiry, key), |root| take_back_root(inquiry, root))
     } else {
-        let commands = vec![command("rutter why", &key.namespace, &inquiry.name(&owner.key), &[])];
-        Repair { text: "Its owner replaces it if needed. To examine the owner".into(), commands }
+        examine_owner(inquiry, &owner.key)
     };
     let (findings, causes) = (diagnosis.findings, causes(inquiry, &chain));
     Explanation { findings, causes, repair: Some(repair), ..Explanation::default() }
@@ -264,10 +263,19 @@ fn causes(inquiry: Inquiry<'_>, chain: &Chain) -> Vec<Cause> {
 fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
     let (key, revision) = (&root.event.object.key, root.event.revision.to_string());
     if Effect::of(&root.event) == Effect::Deletion {
+        let owner = inquiry.top_owner(&root.event.object);
+        if owner.uid != root.event.object.uid {
+            return examine_owner(inquiry, &owner.key);
+        }
         return bring_back(inquiry, key);
     }
     let commands = vec![command("rutter undo", &key.namespace, &revision, &[])];
     Repair { text: "To take it back".into(), commands }
+}
+
+fn examine_owner(inquiry: Inquiry<'_>, owner: &Key) -> Repair {
+    let commands = vec![command("rutter why", &owner.namespace, &inquiry.name(owner), &[])];
+    Repair { text: "Its owner replaces it if needed. To examine the owner".into(), commands }
 }
 
 fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {

@@ -203,6 +203,13 @@ impl Search<'_> {
             if matches!(Effect::of(&event), Effect::Status | Effect::Removal) {
                 continue;
             }
+            // Its controller makes it anew, so a restore repairs nothing.
+            let is_replaced = Effect::of(&event) == Effect::Deletion
+                && event.object.facet.controller().is_some()
+                && diagnosis.missing.as_ref() != Some(&event.object.key);
+            if is_replaced {
+                continue;
+            }
             let of = |version| relation::of(diagnosis, self.namespaces.as_deref(), version);
             let relation = of(&event.object).max(event.before.as_deref().and_then(of));
             let Some(relation) = relation.max(self.is_root(&change).then_some(Relation::Used))

@@ -613,6 +613,21 @@ fn a_target_port_that_no_policy_admits_is_a_problem() {
     assert!(answer.repair.expect("a repair").text.contains("security control"));
 }
 
+#[test]
+fn a_drain_leads_to_the_cordons_and_not_to_the_eviction() {
+    let mut shop = Shop::new();
+    shop.set("node/n1", "/spec/unschedulable", true);
+    let cordon = shop.set("node/n2", "/spec/unschedulable", true);
+    let pod = shop.pods("db").remove(0);
+    let eviction = shop.delete(&format!("pod/{}", pod.key.name));
+
+    let answer = shop.why("deploy/db");
+    assert!(answer.suspects.iter().all(|it| it.change.object.starts_with("node/")));
+    assert_eq!(answer.repair.expect("a repair").commands, [format!("rutter undo {cordon}")]);
+    let answer = shop.ask(&Question { revision: Some(eviction), ..Question::default() });
+    assert_eq!(answer.repair.expect("a repair").commands, ["rutter why -n shop deployment/db"]);
+}
+
 /// Reads `shop`, but not its Secrets.
 struct Tenant;
 
