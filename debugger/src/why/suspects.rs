@@ -97,6 +97,10 @@ impl Candidate {
     }
 }
 
+fn is_of_node(candidate: &Candidate) -> bool {
+    &*candidate.key().resource == Node::RESOURCE
+}
+
 impl Search<'_> {
     pub(super) fn run(&self) -> Suspects {
         let mut suspects = Suspects::default();
@@ -126,6 +130,12 @@ impl Search<'_> {
         for one in &mut *ranked {
             one.is_harmless = !one.is_confirmed && self.is_harmless_change(one, &readers);
         }
+        ranked.retain(|one| one.is_confirmed || !self.is_unrelated(one));
+        if self.diagnosis.problem == Some(Problem::Scheduling)
+            && !ranked.iter().any(|one| one.is_confirmed)
+        {
+            self.remove_bystanders_of_scheduling(ranked);
+        }
         ranked.sort_by_key(|one| {
             Reverse((one.is_confirmed, !one.is_harmless, one.score, one.revision()))
         });
@@ -136,6 +146,62 @@ impl Search<'_> {
             ranked.retain(|one| !one.is_harmless);
         }
         suspects
+    }
+
+    /// Whether nothing but its time or its place connects an unconfirmed change with the problem.
+    fn is_unrelated(&self, candidate: &Candidate) -> bool {
+        let (diagnosis, key) = (self.diagnosis, candidate.key());
+        if self.is_root(&candidate.change) || diagnosis.path.is_empty() {
+            return false;
+        }
+        if candidate.relation == Relation::Neighbour {
+            // Only a container can depend on an object that it does not name.
+            return candidate.is_harmless
+                || diagnosis.problem.is_some_and(|problem| !problem.is_of_container());
+        }
+        match diagnosis.problem {
+            Some(Problem::Storage) => {
+                diagnosis.missing.is_some() && !diagnosis.related.contains_key(key)
+            }
+            Some(Problem::Eviction) if is_of_node(candidate) => {
+                !diagnosis.evidence.to_lowercase().contains("taint") || self.score(candidate) < FITTING
+            }
+            Some(Problem::Eviction) => {
+                let is_of_pod = relation::failing_pod(diagnosis).is_some_and(|pod| pod.key == *key);
+                (self.is_after_pod(candidate) && !is_of_pod) || self.score(candidate) < FITTING
+            }
+            _ => false,
+        }
+    }
+
+    fn is_after_pod(&self, candidate: &Candidate) -> bool {
+        self.pod_creation.is_some_and(|created| candidate.revision() > created)
+    }
+
+    /// No single change is confirmed. The pod has waited since its creation, so later changes are
+    /// no causes. The changes of nodes stay only if taking all of them back ends the problem.
+    fn remove_bystanders_of_scheduling(&self, ranked: &mut Vec<Candidate>) {
+        let inquiry = self.diagnosis.inquiry;
+        let uncordons = |field: &FieldChange| {
+            field.path.to_string() == "spec.unschedulable" && field.new != Some(Value::Bool(true))
+        };
+        ranked.retain(|one| !self.is_after_pod(one) && !one.fields.iter().any(uncordons));
+
+        let mut of_nodes: Vec<&Candidate> = ranked.iter().filter(|one| is_of_node(one)).collect();
+        of_nodes.sort_by_key(|one| (one.key().clone(), one.revision()));
+        of_nodes.dedup_by_key(|one| one.key().clone());
+        let present = inquiry.past.present;
+        let reversals = of_nodes.into_iter().filter_map(|oldest| {
+            let newest = present.get_key(oldest.key()).unwrap_or(&oldest.change.event.object);
+            reversal(inquiry, present, oldest.old.as_ref(), newest)
+        });
+        let reversals: Vec<_> = reversals.collect();
+
+        let Some(subject) = &self.subject else { return };
+        let is_cause = !reversals.is_empty() && trial::repairs(inquiry, reversals, &subject.key);
+        if !is_cause && !inquiry.is_exhausted() {
+            ranked.retain(|one| !is_of_node(one));
+        }
     }
 
     /// A pod keeps what admission gave it. So a later change is no cause, and may be the repair.
@@ -383,7 +449,7 @@ impl Search<'_> {
             for candidate in group.into_iter().take(WHY_TRIALS_MAX / 2) {
                 let (old, new) = (candidate.old.as_ref(), &candidate.change.event.object);
                 let write = reversal(inquiry, inquiry.past.present, old, new);
-                if write.is_some_and(|write| trial::repairs(inquiry, write, &subject.key)) {
+                if write.is_some_and(|write| trial::repairs(inquiry, vec![write], &subject.key)) {
                     candidate.is_confirmed = true;
                     candidate.score = self.score_of_confirmed(candidate);
                 }

@@ -628,6 +628,24 @@ fn a_drain_leads_to_the_cordons_and_not_to_the_eviction() {
     assert_eq!(answer.repair.expect("a repair").commands, ["rutter why -n shop deployment/db"]);
 }
 
+/// Makes changes that cause no problem.
+fn add_noise(shop: &mut Shop) {
+    shop.set("deploy/db", "/spec/replicas", 2);
+    shop.set("node/n1", "/spec/unschedulable", true);
+    shop.set("node/n1", "/spec/unschedulable", false);
+    shop.set("node/n2", "/spec/unschedulable", true);
+    shop.delete("cm/unused");
+}
+
+#[test]
+fn a_pod_that_fits_no_node_has_no_unrelated_suspect() {
+    let mut shop = Shop::new();
+    add_noise(&mut shop);
+    let container = json!({"name": "c", "image": "c:1", "resources": {"requests": {"cpu": "99"}}});
+    shop.create("dave", object("v1", "Pod", "big", json!({"spec": {"containers": [container]}})));
+    assert!(shop.why("pod/big").suspects.is_empty());
+}
+
 /// Reads `shop`, but not its Secrets.
 struct Tenant;
 

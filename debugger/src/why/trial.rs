@@ -9,8 +9,8 @@ use api::typed::core_v1::{Node, Pod};
 use model::command::Write;
 use model::object::key::Key;
 
-/// Whether `subject` is healthy after `reversal`.
-pub(super) fn repairs(inquiry: Inquiry<'_>, reversal: Write, subject: &Key) -> bool {
+/// Whether `subject` is healthy after `reversals`.
+pub(super) fn repairs(inquiry: Inquiry<'_>, reversals: Vec<Write>, subject: &Key) -> bool {
     let Past { present, now, .. } = inquiry.past;
     // The scheduler of the copy reads all of these.
     let objects = present.count(Pod::RESOURCE, None) + present.count(Node::RESOURCE, None);
@@ -19,7 +19,7 @@ pub(super) fn repairs(inquiry: Inquiry<'_>, reversal: Write, subject: &Key) -> b
     }
 
     let mut model = Model::new(present, now);
-    model.write("", "", vec![reversal]);
+    model.write("", "", reversals);
     let mut steps = 0;
     while model.step() {
         let events = model.take_written().into_iter().flat_map(|written| written.events);
