@@ -115,7 +115,7 @@ fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
     diagnosis.state(key, "no longer exists");
     rules::add_last_state(&mut diagnosis, object);
     let deletion = chain::deletion(inquiry, key, object.revision);
-    let chain = deletion.map(|change| chain::follow(inquiry, change)).unwrap_or_default();
+    let mut chain = deletion.map(|change| chain::follow(inquiry, change)).unwrap_or_default();
 
     let owner = inquiry.top_owner(object);
     let repair = if owner.uid == object.uid {
@@ -124,6 +124,9 @@ fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
     } else {
         examine_owner(inquiry, &owner.key)
     };
+    if diagnosis.problem == Some(Problem::Eviction) {
+        chain::extend_to_person(inquiry, &mut chain, object);
+    }
     let (findings, causes) = (diagnosis.findings, causes(inquiry, &chain));
     Explanation { findings, causes, repair: Some(repair), ..Explanation::default() }
 }
@@ -138,7 +141,7 @@ fn of_diagnosis(
     finalizers::trace(&mut diagnosis);
     diagnosis.quote(output);
     let chain = first_cause(&diagnosis).map(|first| chain::follow(inquiry, first));
-    let chain = chain.unwrap_or_default();
+    let mut chain = chain.unwrap_or_default();
 
     let pod = diagnosis.path.iter().rfind(|object| &*object.key.resource == Pod::RESOURCE).cloned();
     let is_asked = |pod: &Object| diagnosis.path.first().is_some_and(|first| first.uid == pod.uid);
@@ -155,6 +158,11 @@ fn of_diagnosis(
 
     let search = search(&diagnosis, namespace, root(&chain).cloned());
     let suspects = search.run();
+    if matches!(diagnosis.problem, Some(Problem::Eviction | Problem::Storage))
+        && let Some(object) = pod.as_ref().or(diagnosis.path.first())
+    {
+        chain::extend_to_person(inquiry, &mut chain, object);
+    }
     // The scheduler proposes to label any node, but the confirmed suspect names the right one.
     if let Some(scheduling) = &mut scheduling
         && suspects.ranked.first().is_some_and(|best| best.is_confirmed)
@@ -253,9 +261,15 @@ fn root(chain: &Chain) -> Option<&RecordedChange> {
 }
 
 fn causes(inquiry: Inquiry<'_>, chain: &Chain) -> Vec<Cause> {
-    let cause = |(change, certainty): &(_, _)| Cause {
-        change: summarize(inquiry, change),
-        certainty: *certainty,
+    let cause = |(change, certainty): &(RecordedChange, Certainty)| {
+        let mut summary = summarize(inquiry, change);
+        // The findings have the state of a pod in words.
+        if &*change.event.object.key.resource == Pod::RESOURCE
+            && Effect::of(&change.event) == Effect::Status
+        {
+            summary.fields.clear();
+        }
+        Cause { change: summary, certainty: *certainty }
     };
     chain.iter().map(cause).collect()
 }

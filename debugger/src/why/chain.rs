@@ -18,6 +18,7 @@ use model::object::{Object, raw};
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use std::cmp::Reverse;
+use std::sync::Arc;
 use store::context::Context;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
 use store::view::View;
@@ -30,6 +31,37 @@ pub(super) fn follow(
     let first = Some((first, Certainty::Recorded));
     let chain = std::iter::successors(first, |(change, _)| reason(inquiry, change));
     chain.take(WHY_CAUSES_MAX).collect()
+}
+
+/// If `chain` reaches no person, continues it with the creation of `object`, and then with the
+/// last change of its top owner.
+pub(super) fn extend_to_person(
+    inquiry: Inquiry<'_>,
+    chain: &mut Vec<(RecordedChange, Certainty)>,
+    object: &Arc<Object>,
+) {
+    let is_of_person = |change: &RecordedChange| {
+        change.command.is_of_client() && Effect::of(&change.event) != Effect::Status
+    };
+    if chain.iter().any(|(change, _)| is_of_person(change)) {
+        return;
+    }
+    if let Some(created) = creation(inquiry, object)
+        && chain.iter().all(|(change, _)| change.event.revision != created.event.revision)
+    {
+        let mut rest = follow(inquiry, created);
+        if !chain.is_empty() {
+            rest[0].1 = Certainty::Probable;
+        }
+        chain.extend(rest);
+    }
+
+    if !chain.iter().any(|(change, _)| is_of_person(change)) {
+        let owner = inquiry.top_owner(object);
+        let through = chain.last().map_or(owner.revision, |(change, _)| change.event.revision);
+        let last = inquiry.versions(&owner.key, through, WHY_VERSIONS_MAX).find(is_of_person);
+        chain.extend(last.map(|change| (change, Certainty::Probable)));
+    }
 }
 
 pub(super) fn creation(inquiry: Inquiry<'_>, object: &Object) -> Option<RecordedChange> {

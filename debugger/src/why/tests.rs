@@ -646,6 +646,28 @@ fn a_pod_that_fits_no_node_has_no_unrelated_suspect() {
     assert!(shop.why("pod/big").suspects.is_empty());
 }
 
+#[test]
+fn a_mistyped_class_and_an_eviction_by_a_node_lead_to_their_authors() {
+    let mut shop = Shop::new();
+    let spec = json!({
+        "storageClassName": "fsat", "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1Gi"}},
+    });
+    shop.create("dave", object("v1", "PersistentVolumeClaim", "data", json!({"spec": spec})));
+    let pod = shop.newest_pod();
+    let revision = shop.cluster.overwrite("system:node:n1", "", &pod, |pod| {
+        pod["status"] = json!({"phase": "Failed", "reason": "Evicted", "message": "It is full."});
+    });
+    shop.settle(revision);
+    add_noise(&mut shop);
+
+    for (object, user) in [("pvc/data".into(), "dave"), (format!("pod/{}", pod.name), "alice")] {
+        let answer = shop.why(&object);
+        assert!(answer.suspects.is_empty() && answer.causes[0].change.fields.is_empty());
+        assert_eq!(answer.causes.last().expect("a chain").change.user, user);
+    }
+}
+
 /// Reads `shop`, but not its Secrets.
 struct Tenant;
 
