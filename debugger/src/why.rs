@@ -26,7 +26,7 @@ use crate::past::Past;
 use crate::{operation, reference};
 use answer::{Cause, Certainty, Explanation, Finding, LastGood, Question, Repair, Suspect};
 use api::status::Status;
-use api::typed::core_v1::{Namespace, Pod, Service};
+use api::typed::core_v1::{Namespace, Node, Pod, Service};
 use diagnosis::Diagnosis;
 use effect::{Effect, summarize};
 use inquiry::{Account, Inquiry, WORKLOADS};
@@ -58,7 +58,13 @@ pub fn explain(
         }
         (Some(text), None) => of_object(inquiry, &reference::find(past, namespace, text)?, output),
         (None, Some(revision)) => of_revision(inquiry, revision)?,
-        (None, None) if question.all_namespaces => of_all(inquiry, None, output),
+        (None, None) if question.all_namespaces => {
+            let reads_pods = inquiry.could_read(&Key::new(Pod::RESOURCE, "", ""));
+            if !reads_pods || !inquiry.could_read(&Key::new(Node::RESOURCE, "", "")) {
+                inquiry.omit("Your view is limited: only objects that you may read were examined.");
+            }
+            of_all(inquiry, None, output)
+        }
         (None, None) => {
             let key = Key::new(Namespace::RESOURCE, "", namespace);
             match reference::last_version(past, &key)? {

@@ -703,6 +703,8 @@ fn a_tenant_learns_nothing_about_objects_that_it_may_not_read() {
     let words = ["bob", "confidential", "rival", "node/n2", "secret/login"];
     let full = json!([shop.why("deploy/web"), shop.why("secret/login")]).to_string();
     assert!(words.iter().all(|word| full.contains(word)));
+    let is_limited = |answer: Explanation| answer.omissions.concat().contains("view is limited");
+    assert!(is_limited(ask(&all).expect("it is answered")) && !is_limited(shop.ask(&all)));
     for question in [about("deploy/web"), all] {
         let answer = json!(ask(&question).expect("it is answered")).to_string();
         assert!(answer.contains("You may not read nodes"));
