@@ -164,7 +164,8 @@ impl Search<'_> {
                 diagnosis.missing.is_some() && !diagnosis.related.contains_key(key)
             }
             Some(Problem::Eviction) if is_of_node(candidate) => {
-                !diagnosis.evidence.to_lowercase().contains("taint") || self.score(candidate) < FITTING
+                !diagnosis.evidence.to_lowercase().contains("taint")
+                    || self.score(candidate) < FITTING
             }
             Some(Problem::Eviction) => {
                 let is_of_pod = relation::failing_pod(diagnosis).is_some_and(|pod| pod.key == *key);
