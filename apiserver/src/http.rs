@@ -1,6 +1,7 @@
 //! The HTTPS listener: HTTP/1.1 and HTTP/2 on one port. It verifies client certificates, limits
 //! request sizes and times, and passes each request to `ApiServer`.
 pub(crate) mod coalesce;
+pub mod console;
 pub(crate) mod forwarding;
 pub(crate) mod large_response;
 pub mod request;

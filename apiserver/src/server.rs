@@ -10,7 +10,8 @@
 //!    view, the body and the kind.
 //! 5. `handlers::dispatch`: the handler of the verb.
 //!
-//! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server.
+//! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server. The console's
+//! files pass none of the steps.
 use crate::admission::question;
 use crate::authentication::agent::Agent;
 use crate::authentication::cluster_keys::ClusterKeys;
@@ -24,9 +25,10 @@ use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
 use crate::handlers::history::reading::resolve_mark;
 use crate::handlers::non_resource::{self, NonResourceRequest};
+use crate::http::console;
 use crate::http::large_response::{self, Preferences};
-use crate::http::request::{PendingBody, Request, Response};
-use crate::limits::REQUEST_MAX;
+use crate::http::request::{Content, PendingBody, Request, Response};
+use crate::limits::{PIECE_BYTES, REQUEST_MAX};
 use crate::request::context::{AUDIT_ID, RequestContext};
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
@@ -88,6 +90,9 @@ impl ApiServer {
         request: Request,
         body: PendingBody<'a>,
     ) -> BoxFuture<'a, Response> {
+        if let Some(response) = serve_console(&self.state, &request) {
+            return ready(response).boxed();
+        }
         Box::pin(async move {
             let state = &self.state;
             let mut context = RequestContext::new(&request);
@@ -116,6 +121,9 @@ impl ApiServer {
                 && context.long_running()
             {
                 response = agent.limit(state.member().clone(), response);
+            }
+            if state.config.console.is_some() && is_from_other_server(&context) {
+                console::isolate(&mut response.headers);
             }
             let is_large = connection.is_some()
                 && large_response::applies(&response)
@@ -200,6 +208,17 @@ struct ParsedRequest<'a> {
     path: &'a str,
     query: Parameters,
     as_of: Option<AsOf>,
+}
+
+/// Returns `None` if the request is not for the console. A large file takes turns with other large
+/// responses, because anyone may ask for it.
+fn serve_console(state: &ServerState, request: &Request) -> Option<Response> {
+    let response = console::serve(state.config.console?, request)?;
+    if !matches!(&response.content, Content::Whole(bytes) if bytes.len() > PIECE_BYTES) {
+        return Some(response);
+    }
+    let pace = state.turns.pace(Holder::of(None, request.from));
+    Some(large_response::send(response, Preferences { indent: false, gzip: false }, pace))
 }
 
 async fn serve(
@@ -336,7 +355,7 @@ async fn filter(
     context.body = http.body.clone();
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
     context.kind_served = true;
-    let format = resolve::response_format(&http, &kind, &target, context.verb)?;
+    let format = resolve::response_format(&http, &query, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;
     let origin = context.origin();
     let holder = context.holder();
@@ -515,6 +534,11 @@ async fn serve_moment(
         None => AsOf::Revision(resolve_mark(state, user, target).await?.0),
     };
     history::resolve_moment(state, target, &moment).await
+}
+
+/// Whether a pod, a node or an aggregated API server may have written the response.
+fn is_from_other_server(context: &RequestContext) -> bool {
+    context.delegated || context.target.as_ref().is_some_and(|target| target.subresource == "proxy")
 }
 
 /// Watches, streams, fixed documents and the responses of other servers are never reformatted.

@@ -20,6 +20,7 @@ use crate::extension::conversion::cache::ConversionCache;
 use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
 use crate::filters::priority_and_fairness::FlowControl;
+use crate::http::console::ConsoleHandler;
 use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, TURN, WATCH_SHARDS, WATCHES_MAX};
 use crate::metrics::{Metrics, monitored};
 use crate::read::watch::encoded_events::EncodedEventCache;
@@ -62,6 +63,8 @@ pub struct ServerConfig {
     pub operator: Option<Arc<dyn Operator>>,
     /// `None`: `metrics.k8s.io` is not served.
     pub metrics: Option<Arc<dyn MetricsSource>>,
+    /// `None`: `/console/` is not served.
+    pub console: Option<ConsoleHandler>,
     pub authentication: AuthenticationConfig,
     /// `None`: no audit log. The Raft log still records the author of each write.
     pub audit: Option<AuditConfig>,
@@ -84,6 +87,7 @@ impl ServerConfig {
             front_proxy: None,
             operator: None,
             metrics: None,
+            console: None,
             authentication: AuthenticationConfig::default(),
             audit: None,
             keys: Keys::default(),

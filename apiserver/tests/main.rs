@@ -5,6 +5,7 @@ mod apply;
 mod audit;
 mod components;
 mod conformance;
+mod console;
 mod conversion;
 mod corpus;
 mod custom_resources;

@@ -119,6 +119,7 @@ async fn answer(
         "/elsewhere" => response.status(302).header("Location", "/there"),
         "/page" => response
             .header("Content-Type", "text/html; charset=utf-8")
+            .header("Service-Worker-Allowed", "/")
             .header("Access-Control-Allow-Origin", "*"),
         _ => response,
     };
@@ -127,9 +128,14 @@ async fn answer(
 
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 
+fn no_files(_: &hyper::Method, _: &str, _: &hyper::HeaderMap) -> Option<hyper::Response<Bytes>> {
+    None
+}
+
 async fn server() -> ApiServer {
     let api = ApiServer::new(ServerConfig {
         nodes: Some(Arc::new(WebNode)),
+        console: Some(no_files),
         ..ServerConfig::new(consensus::Member::standalone())
     });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("a cluster is founded");
@@ -212,6 +218,16 @@ async fn requests_reach_the_selected_port() {
             (&json!(method), &json!("words"), &json!("mine"), &json!(false))
         );
     }
+}
+
+#[tokio::test]
+async fn the_page_of_a_pod_does_not_share_the_consoles_origin() {
+    let page =
+        ask(&server().await, "GET", &format!("{NAMESPACE}/pods/p/proxy/page"), &[], "").await;
+    let policy = page.headers["content-security-policy"].to_str().expect("text");
+    assert!(policy.starts_with("sandbox") && !policy.contains("allow-same-origin"), "{policy}");
+    assert_eq!(page.headers["x-content-type-options"], "nosniff");
+    assert!(!page.headers.contains_key("service-worker-allowed"));
 }
 
 #[tokio::test]

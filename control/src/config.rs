@@ -1,5 +1,6 @@
 //! The startup configuration of a member.
 use api::cluster_network::NetworkChoice;
+use apiserver::http::console::ConsoleHandler;
 pub use consensus::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN, RetentionPolicy, WriteLimits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -39,6 +40,8 @@ pub struct Config {
     pub disable: Vec<api::parts::Part>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
+    /// `None`: the member serves no console.
+    pub console: Option<ConsoleHandler>,
     pub begin: StartMode,
 }
 

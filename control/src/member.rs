@@ -107,6 +107,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             others,
             extensions: None,
             load_generator: config.load_generator,
+            console: config.console,
             keys,
         };
         let mut wired = match wire(parts).await {

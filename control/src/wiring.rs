@@ -28,6 +28,7 @@ use apiserver::authentication::authenticator::Authenticator;
 use apiserver::extension::aggregation;
 use apiserver::extension::client::ExtensionClient;
 use apiserver::extension::https_client::HttpsExtensionClient;
+use apiserver::http::console::ConsoleHandler;
 use apiserver::node_access::NodeAccess;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
@@ -69,6 +70,8 @@ pub struct MemberParts {
     pub extensions: Option<Arc<dyn ExtensionClient>>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.
     pub load_generator: bool,
+    /// `None`: the member serves no console.
+    pub console: Option<ConsoleHandler>,
     /// The keys that encrypt Secrets.
     pub keys: KeyStore,
     /// The process ID that the status shows.
@@ -150,6 +153,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             nodes: node_streams,
             operator: operations,
             metrics: Some(metrics.clone()),
+            console: parts.console,
             audit,
             authentication: authentication::of(&cluster_keys, others),
             keys,

@@ -32,6 +32,7 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         cloud: None,
         disable: Vec::new(),
         load_generator: false,
+        console: None,
         begin,
     }
 }

@@ -399,6 +399,7 @@ impl Harness {
             others: Vec::new(),
             extensions: Some(Arc::new(self.webhooks.clone())),
             load_generator: false,
+            console: None,
             keys,
         };
         let mut wired = match wire(parts).await {
@@ -721,7 +722,7 @@ impl Harness {
         }
     }
 
-    /// Records an event for the timeline.
+    /// Records that a process has started, stopped or changed its role.
     pub(crate) fn record_event(&self, node: Node, what: Transition) {
         let mark = ProcessEvent { time: self.world.time(), process: name(node), what };
         self.lock().process_events.push(mark);

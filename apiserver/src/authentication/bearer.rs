@@ -16,11 +16,17 @@ pub fn token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
         let token = rest.split(' ').next().filter(|token| !token.is_empty())?;
         return scheme.eq_ignore_ascii_case("bearer").then_some(Cow::Borrowed(token));
     }
-    let found = offered(headers).find_map(|protocol| protocol.strip_prefix(PROTOCOL))?;
+    let found = token_protocol(headers)?.strip_prefix(PROTOCOL)?;
     String::from_utf8(URL_SAFE_NO_PAD.decode(found).ok()?)
         .ok()
         .filter(|token| !token.is_empty())
         .map(Cow::Owned)
+}
+
+/// The offered WebSocket subprotocol that carries a token.
+#[must_use]
+pub fn token_protocol(headers: &HeaderMap) -> Option<&str> {
+    offered(headers).find(|protocol| protocol.starts_with(PROTOCOL))
 }
 
 /// The WebSocket subprotocols that the client offers, except the one that carries a token.

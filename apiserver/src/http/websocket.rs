@@ -21,6 +21,8 @@ const CLIENT_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 pub struct Handshake {
     accept: String,
     offered: Vec<String>,
+    /// The subprotocol with the client's token, which `offered` does not have.
+    token_protocol: Option<String>,
 }
 
 impl Handshake {
@@ -32,7 +34,11 @@ impl Handshake {
             .is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket"));
         let key = request.headers.get(SEC_WEBSOCKET_KEY).filter(|_| websocket)?;
         let offered = bearer::protocols(&request.headers).map(str::to_owned);
-        Some(Self { accept: derive_accept_key(key.as_bytes()), offered: offered.collect() })
+        Some(Self {
+            accept: derive_accept_key(key.as_bytes()),
+            offered: offered.collect(),
+            token_protocol: bearer::token_protocol(&request.headers).map(str::to_owned),
+        })
     }
 
     #[must_use]
@@ -75,6 +81,11 @@ impl Handshake {
             .with(UPGRADE, "websocket")
             .with(CONNECTION, "Upgrade")
             .with(SEC_WEBSOCKET_ACCEPT, &self.accept);
+        // A browser closes the connection unless the response names a subprotocol that it offered.
+        let protocol = match &self.token_protocol {
+            Some(only) if protocol.is_empty() => only.as_str(),
+            _ => protocol,
+        };
         if protocol.is_empty() { response } else { response.with(SEC_WEBSOCKET_PROTOCOL, protocol) }
     }
 }

@@ -2,7 +2,9 @@
 //! checks the path.
 use crate::encoding::negotiation::{self, ResponseFormat, SupportedFormats};
 use crate::http::request::Request;
+use crate::http::websocket::Handshake;
 use crate::request::info::RequestInfo;
+use crate::request::options::Parameters;
 use crate::request::resource::{no_resource, not_allowed};
 use crate::state::ServerState;
 use crate::state::consistency;
@@ -12,6 +14,9 @@ use api::status::Status;
 use hyper::header::ACCEPT;
 use std::sync::Arc;
 use store::view::View;
+
+/// What the parameter `accept=table` stands for.
+const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
 /// The target's kind, now or in the view `past`.
 ///
@@ -45,6 +50,7 @@ pub fn kind_in(state: &ServerState, view: &View, target: &RequestInfo) -> Option
 /// 406 if the client accepts none of the formats of this kind and verb.
 pub fn response_format(
     http: &Request,
+    query: &Parameters,
     kind: &Kind,
     target: &RequestInfo,
     verb: &str,
@@ -52,7 +58,10 @@ pub fn response_format(
     if streams::is_stream(target) {
         return Ok(ResponseFormat::Json);
     }
-    let accept = http.header(ACCEPT);
+    // A browser cannot set the headers of a WebSocket.
+    let asks_for_table =
+        verb == "watch" && query.get("accept") == Some("table") && Handshake::of(http).is_some();
+    let accept = if asks_for_table { Some(ACCEPT_TABLE) } else { http.header(ACCEPT) };
     if !kind.custom() {
         negotiation::check_acceptable(accept, matches!(verb, "list" | "watch"))?;
     }

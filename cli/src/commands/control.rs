@@ -87,6 +87,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         cloud: flags.cloud.endpoint()?,
         disable: flags.parts.disable.clone(),
         load_generator: flags.load_generator,
+        console: Some(console::serve_for_member),
         begin,
     };
     let running =

@@ -8,7 +8,7 @@ const README_LINES_MAX: usize = 150;
 
 /// What `ls` shows at the root of a clean clone.
 const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api apiserver cli \
-    consensus control controllers debugger docs lib node scheduler simulation store tools";
+    consensus console control controllers debugger docs lib node scheduler simulation store tools";
 
 #[test]
 fn the_readme_is_short() {

@@ -16,6 +16,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("api", "model cel"),
     ("store", "model"),
     ("consensus", "model rt store link"),
+    ("console", "rt"),
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
     ("debugger", "model api store scheduler controllers"),
@@ -31,7 +32,8 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "model api rt https store link debugger control node node-ingress node-linux simulation",
+        "model api rt https store link debugger console control node node-ingress node-linux \
+         simulation",
     ),
 ];
 

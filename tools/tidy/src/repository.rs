@@ -5,8 +5,17 @@ use std::path::{Path, PathBuf};
 
 /// Lists the files below a folder, without Git's data, build output and the data of `make up`.
 pub fn files(below: &Path) -> Vec<PathBuf> {
-    const IGNORED: [&str; 6] =
-        [".git", ".rutter", ".ruff_cache", "target", "node_modules", "__pycache__"];
+    const IGNORED: [&str; 9] = [
+        ".git",
+        ".rutter",
+        ".ruff_cache",
+        "target",
+        "node_modules",
+        "__pycache__",
+        "console/dist",
+        "console/playwright-report",
+        "console/test-results",
+    ];
     let mut found = Vec::new();
     for entry in fs::read_dir(below).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -43,13 +52,21 @@ pub fn crate_folders() -> Vec<String> {
 pub fn crate_sources(folder: &str) -> Vec<PathBuf> {
     let home = root().join(folder);
     let mut found = ["src", "tests", "examples"].map(|part| sources(&home.join(part))).concat();
-    found.extend(Some(home.join("build.rs")).filter(|path| path.exists()));
+    let beside_manifest = ["build.rs", "lib.rs"].map(|name| home.join(name));
+    found.extend(beside_manifest.into_iter().filter(|path| path.exists()));
     found
 }
 
 /// Lists the Rust files of all of Rutter's crates.
 pub fn all_sources() -> Vec<PathBuf> {
     crate_folders().iter().flat_map(|folder| crate_sources(folder)).collect()
+}
+
+/// Lists the TypeScript and CSS files of the console.
+pub fn web_sources() -> Vec<PathBuf> {
+    let mut found = files(&root().join("console"));
+    found.retain(|path| ["ts", "tsx", "css"].iter().any(|wanted| has_extension(path, wanted)));
+    found
 }
 
 /// Lists the Rust files of a crate that are not tests.

@@ -1,6 +1,6 @@
 //! Sizes of files and lines, and the words of code and documents.
 use crate::repository::{
-    all_sources, assert_none, documents, files, has_extension, relative, sources,
+    all_sources, assert_none, documents, files, has_extension, relative, sources, web_sources,
 };
 use crate::typed_views::GENERATED;
 use crate::{read, root};
@@ -10,10 +10,10 @@ const VAGUE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", 
 
 #[test]
 fn every_file_says_what_it_is_for() {
-    for path in all_sources() {
+    for path in all_sources().into_iter().chain(web_sources()) {
         let text = read(&path);
         assert!(
-            text.starts_with("//!"),
+            text.starts_with("//!") || !has_extension(&path, "rs"),
             "{}: the first line must say what the module does (//!)",
             path.display()
         );
@@ -41,6 +41,7 @@ fn the_project_speaks_only_of_itself() {
     // is not checked.
     words.extend((here.components().count() > 2).then(|| format!("{}/", here.display())));
     let mut texts = all_sources();
+    texts.extend(web_sources());
     texts.extend(documents());
     texts.push(root().join("Makefile"));
     for folder in ["tools/scripts", "tools/bench", ".ci"] {
@@ -104,7 +105,7 @@ fn code_and_documents_use_standard_words() {
     let mut found = Vec::new();
     let scenarios =
         ["scenarios", "seeds"].map(|folder| files(&root().join("simulation").join(folder)));
-    let mut texts = [all_sources(), documents(), scenarios.concat()].concat();
+    let mut texts = [all_sources(), web_sources(), documents(), scenarios.concat()].concat();
     texts.retain(|path| !WITH_OLD_WORDS.iter().any(|exempt| relative(path) == *exempt));
     for path in texts {
         for (number, line) in (1..).zip(read(&path).lines()) {
@@ -153,7 +154,7 @@ fn lines_have_at_most_100_columns() {
     for path in files(&root()) {
         let name = relative(&path);
         let is_document = has_extension(&path, "md");
-        let is_code = ["rs", "py", "mjs", "sh", "toml"]
+        let is_code = ["rs", "py", "mjs", "sh", "toml", "ts", "tsx", "css"]
             .iter()
             .any(|extension| has_extension(&path, extension));
         let is_script = name.starts_with("tools/scripts/") && path.extension().is_none();

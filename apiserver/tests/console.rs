@@ -1,0 +1,96 @@
+//! What the console needs of a member: its files without credentials, and WebSockets as a browser
+//! opens them.
+
+use crate::serve::{self, ask, ask_as};
+use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use hyper::{HeaderMap, Method};
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+
+const LARGE_BYTES: usize = 300_000;
+
+fn files(_: &Method, path: &str, _: &HeaderMap) -> Option<hyper::Response<Bytes>> {
+    (path == "/console/").then(|| hyper::Response::new(Bytes::from("x".repeat(LARGE_BYTES))))
+}
+
+#[tokio::test]
+async fn the_consoles_files_need_no_credentials_and_are_not_compressed_again() {
+    let config = ServerConfig::new(consensus::Member::standalone());
+    let api = ApiServer::new(ServerConfig { console: Some(files), ..config });
+    let page = ask_as(&api, None, "GET", "/console/", &["Accept-Encoding: gzip"], "").await;
+    assert_eq!((page.code, page.body.len()), (200, LARGE_BYTES));
+    assert_eq!(ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await.code, 401);
+
+    let without = serve::standalone().await;
+    assert_eq!(ask_as(&without, None, "GET", "/console/", &[], "").await.code, 401);
+}
+
+/// The subprotocol with the token of an administrator.
+async fn token_protocol(api: &ApiServer) -> String {
+    let binding = json!({
+        "metadata": {"name": "console"},
+        "roleRef": {
+            "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin",
+        },
+        "subjects": [{"kind": "ServiceAccount", "namespace": "default", "name": "default"}],
+    });
+    let path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+    let bound = ask(api, "POST", path, &[], binding.to_string()).await;
+    assert_eq!(bound.code, 201, "{}", bound.body);
+
+    let request =
+        json!({"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1", "spec": {}});
+    let path = "/api/v1/namespaces/default/serviceaccounts/default/token";
+    let answer = ask(api, "POST", path, &[], request.to_string()).await.json();
+    let token = answer["status"]["token"].as_str().expect("a token");
+    format!("base64url.bearer.authorization.k8s.io.{}", URL_SAFE_NO_PAD.encode(token))
+}
+
+/// Opens a WebSocket without a certificate. Returns the chosen subprotocol, and the first message
+/// that has content.
+async fn first_message(server: &serve::Https, path: &str, offered: &str) -> (String, Bytes) {
+    let url = format!("wss://localhost/api/v1/namespaces/default/{path}");
+    let mut request = url.into_client_request().expect("a request");
+    request.headers_mut().insert("sec-websocket-protocol", offered.parse().expect("a value"));
+    let stream = crate::https::tls(server, false).await;
+    let (mut socket, response) =
+        tokio_tungstenite::client_async(request, stream).await.expect("an upgrade");
+    let chosen = response.headers()["sec-websocket-protocol"].to_str().expect("text").to_owned();
+    loop {
+        let message = socket.next().await.expect("a message").expect("no error").into_data();
+        if message.len() > 1 {
+            return (chosen, message);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_browser_watches_a_table_and_runs_a_command_with_a_token() {
+    let (api, _) = serve::with_pod().await;
+    let token = token_protocol(&api).await;
+    let server = serve::https(api).await;
+
+    for (query, offered, expected, kind) in [
+        ("&accept=table", format!("{token},json"), "json", "Table"),
+        ("&accept=table", token.clone(), token.as_str(), "Table"),
+        ("", token.clone(), token.as_str(), "Pod"),
+    ] {
+        let path = format!("pods?watch=true{query}");
+        let (chosen, message) = first_message(&server, &path, &offered).await;
+        let event: Value = serde_json::from_slice(&message).expect("JSON");
+        assert_eq!(chosen, expected);
+        assert_eq!(event["object"]["kind"], kind, "{event}");
+    }
+
+    let path = "pods/p/exec?command=echo&command=hello&stdout=true";
+    let (chosen, message) =
+        first_message(&server, path, &format!("{token},v5.channel.k8s.io")).await;
+    assert_eq!(chosen, "v5.channel.k8s.io");
+    assert_eq!(String::from_utf8_lossy(&message), "\u{1}hello\n");
+    server.server.stop().await;
+}
