@@ -23,6 +23,7 @@ pub mod world;
 
 pub use harness::backup::Backup;
 pub use member_equivalence::{Equivalence, compare_members};
+pub use report::marks::Mark;
 pub use run::{Capture, Run};
 pub use scenario::file::ScenarioFile;
 pub use scenario::size::Size;

@@ -1,3 +1,3 @@
-//! Reports of a run, as text and as a timeline.
+//! Reports of a run: a text, and marks for the console.
+pub(crate) mod marks;
 pub(crate) mod text;
-pub(crate) mod timeline;

@@ -1,7 +1,7 @@
 //! Runs many seeds in parallel, each in a new thread, and reports the failures.
 use super::minimize::minimize;
+use super::report::marks::{self, Mark};
 use super::report::text;
-use super::report::timeline;
 use super::run::{Capture, Run, run_scenario};
 use super::scenario::Scenario;
 use super::scenario::file::ScenarioFile;
@@ -31,7 +31,7 @@ pub struct Options {
     pub failures_max: usize,
     /// Looks for the smallest scenario that still fails.
     pub minimize: bool,
-    /// Saves the members' files and the timeline of the first failed run, or else of the last run.
+    /// Saves the members' files and the marks of the first failed run, or else of the last run.
     pub save_artifacts: bool,
     pub settings: ScenarioFile,
     /// The command that repeats the sweep, without `--runs` and `--seed`.
@@ -100,8 +100,8 @@ pub struct Artifacts {
     pub failed: bool,
     /// By member and file.
     pub disks: BTreeMap<String, Files>,
-    /// The timeline, as a self-contained HTML page.
-    pub page: String,
+    /// The faults and the violations.
+    pub marks: Vec<Mark>,
 }
 
 impl Artifacts {
@@ -244,7 +244,7 @@ fn keep_artifacts(
         return;
     }
     let artifacts =
-        Artifacts { seed, failed, disks: run.disks.clone(), page: timeline::page(scenario, run) };
+        Artifacts { seed, failed, disks: run.disks.clone(), marks: marks::of_run(scenario, run) };
     progress(Progress::Artifacts(&artifacts));
     *kept = Some(artifacts);
 }

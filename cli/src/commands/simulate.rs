@@ -49,17 +49,17 @@ pub(crate) struct Simulate {
     /// Print the scenario of the first seed and exit.
     #[arg(long)]
     print: bool,
-    /// Save the members' log files in this directory, from the first failed run or else the last
-    /// run.
+    /// Save the members' log files, the faults and the violations in this directory, from the first
+    /// failed run or else the last run. `rutter console --dir DIR` shows them.
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
-    /// Save a timeline as a self-contained HTML page, of the first failed run or else the last run.
-    #[arg(long, value_name = "FILE.html")]
-    timeline: Option<PathBuf>,
     /// Number of parallel runs [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: Option<u16>,
 }
+
+/// The file in the directory of `--log` that has the faults and the violations.
+pub(crate) const MARKS_FILE: &str = "marks.json";
 
 /// More threads bring no benefit, and the kernel may refuse them.
 const THREADS_MAX: i64 = 1_024;
@@ -193,13 +193,6 @@ fn check_output_paths(flags: &Simulate) -> Result<(), Failure> {
             Failure::new(what, "run it in a directory that can be written")
         })?;
     }
-    if let Some(page) = &flags.timeline {
-        std::fs::File::options()
-            .append(true)
-            .create(true)
-            .open(page)
-            .map_err(|error| write_failure(page, &error))?;
-    }
     Ok(())
 }
 
@@ -228,7 +221,7 @@ fn sweep(
         twice: flags.twice,
         failures_max: if flags.keep_going { usize::MAX } else { 1 },
         minimize: flags.minimize,
-        save_artifacts: flags.log.is_some() || flags.timeline.is_some(),
+        save_artifacts: flags.log.is_some(),
         settings,
         command: flags.command(),
     };
@@ -279,12 +272,12 @@ fn show_progress(flags: &Simulate, output: Output, progress: Progress<'_>) {
     }
 }
 
-/// Writes the timeline and the members' logs, if the flags ask for them.
+/// Writes the marks and the members' logs, if the flags ask for them.
 fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result<(), Failure> {
-    if let Some(path) = &flags.timeline {
-        std::fs::write(path, &artifacts.page).map_err(|error| write_failure(path, &error))?;
-    }
     let Some(directory) = &flags.log else { return Ok(()) };
+    let (path, marks) = (directory.join(MARKS_FILE), serde_json::json!(artifacts.marks));
+    std::fs::write(&path, format!("{marks:#}\n")).map_err(|error| write_failure(&path, &error))?;
+
     for (member, files) in &artifacts.disks {
         let folder = directory.join(member).join("log");
         // Replace the files of an earlier run of this sweep.
@@ -302,14 +295,11 @@ fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result
 
 fn print_artifact_paths(flags: &Simulate, artifacts: &simulation::Artifacts) {
     let seed = artifacts.seed;
-    if let Some(path) = &flags.timeline {
-        eprintln!("the timeline of seed {seed} is in {}: open it in a browser", path.display());
-    }
     if let Some(directory) = &flags.log {
-        let directory = directory.display();
+        let directory = shell_quote(directory);
         eprintln!(
-            "the members' logs of seed {seed} are in {directory}: read one with `rutter log --dir \
-             {directory}/m1`"
+            "the members' logs of seed {seed} are in {directory}: open them with `rutter console \
+             --dir {directory}`, or read one with `rutter log --dir {directory}/m1`"
         );
     }
 }

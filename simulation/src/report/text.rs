@@ -45,7 +45,12 @@ pub(crate) fn format_failure(
     for line in scenario.to_string().lines() {
         let _ = writeln!(text, "    {line}");
     }
-    let _ = write!(text, "  to reproduce: {command} --runs 1 --seed {}", scenario.seed);
+    let seed = scenario.seed;
+    let _ = writeln!(text, "  to reproduce: {command} --runs 1 --seed {seed}");
+    let _ = write!(
+        text,
+        "  to inspect: add `--log run-{seed}`, then `rutter console --dir run-{seed}`"
+    );
     text
 }
 
