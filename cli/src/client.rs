@@ -7,6 +7,7 @@ use http_body_util::{BodyExt, Full};
 use https::{Identity, Tls, Trust};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
+use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
@@ -126,7 +127,7 @@ impl ApiClient {
                 .await
                 .map_err(|error| self.unreachable(&error))?;
             // The pending request reports any connection error.
-            rt::spawn("http connection", connection);
+            rt::spawn("http connection", connection.with_upgrades());
             Sender::Http1(send)
         };
         Ok(Connection { send, target: self.clone() })
@@ -143,7 +144,7 @@ impl ApiClient {
     }
 
     /// `host:port`, with an IPv6 address in brackets.
-    fn authority(&self) -> String {
+    pub(crate) fn authority(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
@@ -187,9 +188,45 @@ impl Connection {
         body: Option<Bytes>,
         content_type: &str,
     ) -> Result<Response<Incoming>, Failure> {
+        let mut request = self
+            .begin(path)
+            .method(method)
+            .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")))
+            .header("accept", "application/json");
+        if body.is_some() {
+            request = request.header("content-type", content_type);
+        }
+        self.exchange(request, body.unwrap_or_default()).await
+    }
+
+    /// Sends another client's request with these credentials. The response may be an upgrade.
+    pub(crate) async fn forward(
+        &mut self,
+        original: &Request<Bytes>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let mut request = self.begin(&original.uri().to_string()).method(original.method().clone());
+        for (name, value) in original.headers() {
+            request = request.header(name, value);
+        }
+        self.exchange(request, original.body().clone()).await
+    }
+
+    pub(crate) fn target(&self) -> &ApiClient {
+        &self.target
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        match &self.send {
+            Sender::Http1(send) => send.is_closed(),
+            Sender::Http2(send) => send.is_closed(),
+        }
+    }
+
+    /// A request with the server's address and the token.
+    fn begin(&self, path: &str) -> Builder {
         let (authority, base) = (self.target.authority(), &self.target.base);
         let scheme = if self.target.tls.is_some() { "https" } else { "http" };
-        let mut request = match self.send {
+        let request = match self.send {
             Sender::Http1(_) => {
                 Request::builder().uri(format!("{base}{path}")).header("host", &authority)
             }
@@ -197,19 +234,21 @@ impl Connection {
                 Request::builder().uri(format!("{scheme}://{authority}{base}{path}"))
             }
         };
-        request = request
-            .method(method)
-            .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")))
-            .header("accept", "application/json");
-        if let Some(token) = &self.target.token {
-            request = request.header("authorization", format!("Bearer {token}"));
+        match &self.target.token {
+            Some(token) => request.header("authorization", format!("Bearer {token}")),
+            None => request,
         }
-        if body.is_some() {
-            request = request.header("content-type", content_type);
-        }
+    }
+
+    async fn exchange(
+        &mut self,
+        request: Builder,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Failure> {
         let request = request
-            .body(Full::new(body.unwrap_or_default()))
+            .body(Full::new(body))
             .map_err(|error| Failure::new(error, "fix the server URL in the kubeconfig"))?;
+        let authority = self.target.authority();
         let failed = |error: hyper::Error| {
             Failure::new(format!("the connection to {authority} failed: {error}"), NEXT)
         };

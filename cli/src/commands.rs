@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod blame;
 pub(crate) mod cloud;
+pub(crate) mod console;
 pub(crate) mod control;
 pub(crate) mod diff;
 pub(crate) mod forecast;

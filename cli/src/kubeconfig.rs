@@ -46,6 +46,11 @@ pub(crate) fn is_rutter_context(path: &Path) -> bool {
     })
 }
 
+/// `None` if the file is unreadable or has no current context.
+pub(crate) fn current_context_name(path: &Path) -> Option<String> {
+    current(path).ok()?.name.as_str().map(str::to_owned)
+}
+
 /// A field of any user in the file that makes a client run a program or send another file. An
 /// unreadable file has none.
 pub(crate) fn external_credential(path: &Path) -> Option<&'static str> {

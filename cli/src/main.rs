@@ -56,6 +56,13 @@ enum Command {
     ///
     /// If the cluster is degraded, it says what to do and exits with 5.
     Status(cluster::ClusterFlags),
+    /// Opens the cluster in a browser: its objects, their history, and who changed them.
+    ///
+    /// The console runs on 127.0.0.1 until Ctrl-C, and acts with the identity of the kubeconfig, so
+    /// keep its URL to yourself. With --dir, it also shows a stopped member, a backup, or the
+    /// directory of `rutter simulate --log`. Each member serves the same page at /console/, where
+    /// it asks for a token.
+    Console(commands::console::ConsoleFlags),
     /// Rotates and forgets the keys that encrypt Secrets.
     #[command(subcommand)]
     Secrets(commands::secrets::SecretsCommand),
@@ -238,6 +245,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Ingress(ingress) => commands::ingress::run(ingress, cli.output).await,
         Command::Image(image) => image::run(image, cli.output).await,
         Command::Status(cluster) => status::run(cluster, cli.output).await,
+        Command::Console(flags) => commands::console::run(flags, cli.output).await,
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
         Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,
         Command::Log(log) => log::run(log, cli.output).await,

@@ -12,6 +12,7 @@ mod client;
 mod cloud;
 mod cluster;
 mod command_line;
+mod console;
 mod conversion;
 mod crash;
 mod disk;

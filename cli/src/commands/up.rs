@@ -233,8 +233,8 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
     if is_fork(&up.dir) {
         return format!(
             "The cluster is up. It is a fork: its nodes are hollow, and run no programs. In \
-             another terminal:\n\n  . {}\n  kubectl get pods -A\n\nCtrl-C stops it; the same \
-             command resumes it.",
+             another terminal:\n\n  . {}\n  kubectl get pods -A\n  rutter console\n\n\
+             Ctrl-C stops it; the same command resumes it.",
             quoted(environment)
         );
     }
@@ -263,7 +263,8 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
         "The cluster is up: {}, {}{zones}. In another terminal:\n\n  \
          . {}\n  kubectl get nodes{columns}\n  \
          kubectl create deployment hello --image=rutter.dev/hello --port=8080\n  \
-         kubectl expose deployment hello{kind} --target-port=8080\n  rutter {status}\n\n\
+         kubectl expose deployment hello{kind} --target-port=8080\n  rutter {status}\n  \
+         rutter console\n\n\
          {how}Ctrl-C stops the cluster and leaves its pods running; the same command resumes it. \
          `rutter purge --dir {}` removes the pods with their networks and mounts.",
         counted(up.members, "member"),

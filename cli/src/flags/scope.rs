@@ -51,7 +51,7 @@ impl ScopeFlags {
     }
 
     /// A context is one of kubectl's, unless a flag names another file.
-    fn kubeconfig(&self) -> Result<PathBuf, Failure> {
+    pub(crate) fn kubeconfig(&self) -> Result<PathBuf, Failure> {
         if self.context.is_some()
             && self.cluster.kubeconfig.is_none()
             && let Some(path) =

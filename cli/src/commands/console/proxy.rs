@@ -1,0 +1,185 @@
+//! The HTTP server of `rutter console`. Below a random path, it serves the console's files and
+//! passes all other requests to the cluster, also streams and WebSockets.
+use super::guard;
+use super::upstream::Upstream;
+use crate::client::Connection;
+use api::status::Status;
+use bytes::Bytes;
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::upgrade::OnUpgrade;
+use hyper::{Request, Response, StatusCode, Uri};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use model::limits::REQUEST_BYTES_MAX;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+
+/// How long a browser may take to start.
+const TICKET_LIFETIME: Duration = Duration::from_secs(60);
+/// The pause after a failed `accept`, in which other connections can close.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+type ProxyResponse = Response<BoxBody<Bytes, hyper::Error>>;
+
+pub(super) struct ConsoleProxy {
+    upstream: Arc<Upstream>,
+    /// The content of `session.json`.
+    session: Bytes,
+    /// The first segment of each path.
+    secret: String,
+    /// A second secret that redirects to the page once, and the time at which it expires.
+    ticket: Mutex<Option<(String, rt::Instant)>>,
+}
+
+impl ConsoleProxy {
+    pub(super) fn new(upstream: Arc<Upstream>, session: Bytes) -> Self {
+        Self { upstream, session, secret: new_secret(), ticket: Mutex::new(None) }
+    }
+
+    /// The path of the page.
+    pub(super) fn page(&self) -> String {
+        format!("/{}/console/", self.secret)
+    }
+
+    /// Returns a path that redirects to the page once, within `TICKET_LIFETIME`.
+    pub(super) fn issue_ticket(&self) -> String {
+        let ticket = new_secret();
+        let path = format!("/{ticket}/");
+        let expiry = rt::now().after(TICKET_LIFETIME);
+        *self.ticket.lock().unwrap_or_else(PoisonError::into_inner) = Some((ticket, expiry));
+        path
+    }
+
+    /// Serves connections forever.
+    pub(super) async fn accept(self: Arc<Self>, listener: TcpListener) {
+        loop {
+            match listener.accept().await {
+                Ok((socket, _)) => {
+                    rt::spawn("console connection", self.clone().serve(socket));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection; retrying");
+                    rt::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn serve(self: Arc<Self>, socket: TcpStream) {
+        // A failure only costs latency.
+        let _ = socket.set_nodelay(true);
+        // Each connection of the browser has its own to the cluster.
+        let kept = Arc::new(tokio::sync::Mutex::new(None::<Connection>));
+        let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+            let (proxy, kept) = (self.clone(), kept.clone());
+            async move {
+                let mut kept = kept.lock().await;
+                let mut response = proxy.answer(&mut kept, request).await.unwrap_or_else(refusal);
+                console::protect(response.headers_mut());
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new());
+        let serving = builder.serve_connection(TokioIo::new(socket), service).with_upgrades();
+        if let Err(error) = serving.await {
+            tracing::debug!(%error, "a connection of the browser ended");
+        }
+    }
+
+    async fn answer(
+        &self,
+        kept: &mut Option<Connection>,
+        request: Request<Incoming>,
+    ) -> Result<ProxyResponse, Status> {
+        guard::check_sender(request.headers())?;
+        let uri = request.uri().clone();
+        let Some(path) = guard::strip_secret(uri.path(), &self.secret) else {
+            return self.redeem_ticket(uri.path());
+        };
+        if let Some(file) = console::serve(request.method(), path, request.headers(), &self.session)
+        {
+            return Ok(file.map(whole));
+        }
+
+        guard::check_api_request(path, request.headers())?;
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let target = format!("{path}{query}").parse::<Uri>();
+        let target = target.map_err(|_| Status::bad_request("the path is not valid"))?;
+        self.forward(kept, request, target).await
+    }
+
+    fn redeem_ticket(&self, path: &str) -> Result<ProxyResponse, Status> {
+        let mut ticket = self.ticket.lock().unwrap_or_else(PoisonError::into_inner);
+        let redeemed = ticket.take_if(|(secret, expiry)| {
+            guard::strip_secret(path, secret).is_some() && rt::now() < *expiry
+        });
+        if redeemed.is_none() {
+            return Err(Status::new(404, "NotFound", "open the URL that `rutter console` printed"));
+        }
+        let location = HeaderValue::from_str(&self.page()).expect("the path is ASCII");
+        let mut response = Response::new(whole(Bytes::new()));
+        *response.status_mut() = StatusCode::FOUND;
+        response.headers_mut().insert(header::LOCATION, location);
+        Ok(response)
+    }
+
+    async fn forward(
+        &self,
+        kept: &mut Option<Connection>,
+        mut request: Request<Incoming>,
+        target: Uri,
+    ) -> Result<ProxyResponse, Status> {
+        let browser = hyper::upgrade::on(&mut request);
+        let (head, body) = request.into_parts();
+        let mut forwarded = Request::new(read_body(body).await?);
+        *forwarded.headers_mut() = guard::request_headers(&head.headers);
+        *forwarded.method_mut() = head.method;
+        *forwarded.uri_mut() = target;
+
+        let sent = self.upstream.send(kept, &forwarded).await;
+        let mut response = sent.map_err(|failure| Status::unavailable(failure.to_string()))?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            rt::spawn("console stream", relay(browser, hyper::upgrade::on(&mut response)));
+        }
+        let headers = guard::response_headers(response.headers());
+        *response.headers_mut() = headers;
+        Ok(response.map(BoxBody::new))
+    }
+}
+
+fn new_secret() -> String {
+    format!("{:016x}{:016x}", rt::random(), rt::random())
+}
+
+async fn read_body(body: Incoming) -> Result<Bytes, Status> {
+    match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
+    }
+}
+
+async fn relay(browser: OnUpgrade, cluster: OnUpgrade) {
+    // After the upgrade there is no way to report an error. The page connects again.
+    let Ok(browser) = browser.await else { return };
+    let Ok(cluster) = cluster.await else { return };
+    let (mut browser, mut cluster) = (TokioIo::new(browser), TokioIo::new(cluster));
+    let _ = tokio::io::copy_bidirectional(&mut browser, &mut cluster).await;
+}
+
+fn whole(bytes: Bytes) -> BoxBody<Bytes, hyper::Error> {
+    BoxBody::new(Full::new(bytes).map_err(|never| match never {}))
+}
+
+fn refusal(status: Status) -> ProxyResponse {
+    let mut response = Response::new(whole(status.to_value().to_string().into()));
+    *response.status_mut() = StatusCode::from_u16(status.code).expect("the code is one of HTTP");
+    let json = HeaderValue::from_static("application/json");
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    response
+}
