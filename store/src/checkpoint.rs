@@ -269,7 +269,7 @@ pub(crate) fn database_options(table: &BlockBasedOptions) -> Options {
     options
 }
 
-pub(crate) fn unlogged() -> WriteOptions {
+fn unlogged() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
     options

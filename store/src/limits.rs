@@ -69,16 +69,24 @@ pub const INDEX_RECENT_OBJECTS_MAX: usize = 64;
 pub const INDEX_FORWARD_REVISIONS_MAX: u64 = 16 * 1024;
 /// Bytes of the index's block cache.
 pub const INDEX_CACHE_BYTES: usize = 8 * 1024 * 1024;
-/// Bytes of each of its write buffers.
+/// Bytes of new rows that it keeps in memory before it writes a file.
 pub const INDEX_BUFFER_BYTES: usize = 8 * 1024 * 1024;
-/// Bytes of one of its files.
-pub const INDEX_FILE_BYTES: u64 = 8 * 1024 * 1024;
-/// Each of its levels is this many times as large as the previous one.
-pub const INDEX_LEVEL_RATIO: f64 = 6.0;
+/// Its newest sorted runs are merged when there are this many.
+pub const INDEX_SORTED_RUNS: i32 = 8;
+/// Bits of a file's Bloom filter for each object.
+pub const INDEX_FILTER_BITS: f64 = 10.0;
 /// Reads that one answer of the index has in progress at once.
 pub const INDEX_READERS_MAX: usize = 16;
 /// The items that make another of those readers worthwhile.
 pub const INDEX_READER_ITEMS: usize = 4;
+/// The most neighbouring items that a reader takes at once.
+pub const INDEX_READER_BATCH_ITEMS_MAX: usize = 32;
+/// Writes that are at most this many bytes apart in the log are read together.
+pub const INDEX_SPAN_GAP_BYTES_MAX: u64 = 16 * 1024;
+/// The bytes after which such a read ends.
+pub const INDEX_SPAN_BYTES: u64 = 256 * 1024;
+/// The bytes of such writes that one view keeps in memory. It reads the others one by one.
+pub const INDEX_PREFETCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// A list of changes is searched in parts of at least this many revisions.
 pub const INDEX_PART_REVISIONS_MIN: u64 = 64 * 1024;
 /// The most parts of one list.

@@ -543,8 +543,8 @@ fn an_index_in_rocksdb_is_continued_rebuilt_after_its_deletion_and_expired() {
 
     std::fs::remove_dir_all(&path).expect("deletes");
     member.compare();
-    member.store.write(vec![(b"z".to_vec(), vec![1])]).expect("memory takes the row");
-    assert!(member.store.expire(Revision(0)).is_err(), "the flush finds no directory");
+    let whole_buffer = (b"z".to_vec(), vec![1; store::limits::INDEX_BUFFER_BYTES]);
+    assert!(member.store.write(vec![whole_buffer]).is_err(), "the flush finds no directory");
     member.write(vec![member.change((1, 1, 1, 1))]);
     assert!(member.indexer.step().is_err());
     member.catch_up();
@@ -552,4 +552,52 @@ fn an_index_in_rocksdb_is_continued_rebuilt_after_its_deletion_and_expired() {
     assert_index_answers(&member);
 
     assert_rows_expire(&mut member);
+}
+
+/// Keys of two letters collide often. The long ones have the prefix that RocksDB's filters use.
+#[cfg(feature = "disk")]
+fn row_key() -> impl Strategy<Value = Vec<u8>> {
+    let letters = proptest::collection::vec(0..2_u8, 0..4);
+    (0..3_usize, letters).prop_map(|(kind, end)| [vec![1; [1, 8, 16][kind]], end].concat())
+}
+
+#[cfg(feature = "disk")]
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+    #[test]
+    fn an_index_in_rocksdb_has_the_same_rows_as_one_in_memory(
+        batches in proptest::collection::vec(
+            (proptest::collection::btree_map(row_key(), any::<[u8; 2]>(), 1..12), any::<bool>()),
+            1..8,
+        ),
+        starts in proptest::collection::vec((row_key(), 0..20_usize), 20),
+    ) {
+        use store::history::index::RocksDbIndex;
+        let directory = tempfile::tempdir().expect("a directory");
+        let new = || RocksDbIndex::new(directory.path().join("index"));
+        let (mut rocks_db, memory) = (new(), MemoryIndex::default());
+        for (batch, reopens) in batches {
+            if reopens {
+                rocks_db = new();
+            }
+            rocks_db.open().expect("opens");
+            let stores: [&dyn IndexStore; 2] = [&rocks_db, &memory];
+            for store in stores {
+                let rows = batch.iter().map(|(key, value)| (key.clone(), value.to_vec()));
+                store.write(rows.collect()).expect("writes");
+            }
+            for (from, length) in &starts {
+                let [found, expected] = stores.map(|store| {
+                    let mut rows = Vec::new();
+                    let mut visit = |key: &[u8], value: &[u8]| {
+                        rows.push((key.to_vec(), value.to_vec()));
+                        true
+                    };
+                    store.scan(&from[..from.len().min(*length)], from, &mut visit).expect("reads");
+                    rows
+                });
+                prop_assert_eq!(found, expected);
+            }
+        }
+    }
 }

@@ -306,6 +306,15 @@ pub(crate) fn on_threads(threads: usize, work: &(dyn Fn() + Sync)) {
     });
 }
 
+/// Deletes a file. One that does not exist is no error.
+#[cfg(feature = "disk")]
+pub(crate) fn remove_if_present(path: &Path) -> std::io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

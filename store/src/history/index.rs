@@ -7,8 +7,11 @@ mod queue;
 pub(super) mod reader;
 #[cfg(feature = "disk")]
 mod rocks_db;
+#[cfg(feature = "disk")]
+mod row_buffer;
 mod rows;
 pub(super) mod shared;
+mod spans;
 mod storage;
 mod views;
 mod writer;

@@ -3,11 +3,12 @@ use crate::apply;
 use crate::encoding::{self, Decoder};
 use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
 use crate::history::index::shared::{Coverage, Index};
+use crate::history::index::spans::{Prefetched, Span};
 use crate::history::index::storage::IndexError;
 use crate::history::query::CommandHeader;
 use crate::limits::{
-    INDEX_AHEAD_BYTES, INDEX_CHAIN_LENGTH_MAX, INDEX_READER_ITEMS, INDEX_READERS_MAX,
-    INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES,
+    INDEX_AHEAD_BYTES, INDEX_CHAIN_LENGTH_MAX, INDEX_READER_BATCH_ITEMS_MAX, INDEX_READER_ITEMS,
+    INDEX_READERS_MAX, INDEX_ROW_WORK_BYTES, STEP_WORK_BYTES,
 };
 use crate::log::error::LogError;
 use crate::log::reader::Reader;
@@ -53,16 +54,22 @@ impl<'a> IndexReader<'a> {
             return items.iter().map(|item| read(self, item)).collect();
         }
 
+        // Neighbouring items often need the same row of entries, which a reader keeps.
+        let batch = INDEX_READER_BATCH_ITEMS_MAX.min(items.len() / INDEX_READER_ITEMS / readers);
         let results: Vec<_> = items.iter().map(|_| OnceLock::new()).collect();
         let (next, work_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
         let (log, index, coverage, epoch) = (self.log, self.index, &self.coverage, self.epoch);
         index.store.read_in_parallel(readers, &|| {
             let mut reader = Self::new(log, index, coverage.clone(), epoch);
             loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                let Some(item) = items.get(number) else { break };
-                if results[number].get_or_init(|| read(&mut reader, item)).is_err() {
+                let first = next.fetch_add(batch, Ordering::Relaxed);
+                let mut own = (first..items.len()).take(batch);
+                let mut succeeds = |number: usize| {
+                    results[number].get_or_init(|| read(&mut reader, &items[number])).is_ok()
+                };
+                if first >= items.len() || !own.all(&mut succeeds) {
                     next.fetch_max(items.len(), Ordering::Relaxed);
+                    break;
                 }
             }
             work_bytes.fetch_add(reader.work_bytes, Ordering::Relaxed);
@@ -133,24 +140,43 @@ impl<'a> IndexReader<'a> {
         Ok(WatchEvent { event_type, revision, time, object, before })
     }
 
-    /// Returns the object as it was at `revision`: its last whole body, with the later splices.
-    pub(super) fn object_at(
+    /// Returns each object as it was at `revision`.
+    pub(super) fn objects_at(
+        &mut self,
+        keys: &[Key],
+        revision: Revision,
+    ) -> Result<Vec<Option<Object>>, IndexError> {
+        let chains = self.read_each(keys, |reader, key| reader.chain_at(key, revision))?;
+        let spans = Span::around(chains.iter().flatten().map(|(_, version)| version));
+        let writes = self.read_each(&spans, |reader, span| Ok(span.read(reader.log)))?;
+        let writes = writes.into_iter().flatten().collect();
+        let objects: Vec<_> = keys.iter().zip(&chains).collect();
+        self.read_each(&objects, |reader, (key, chain)| reader.object_of(key, chain, &writes))
+    }
+
+    fn object_at(&mut self, key: &Key, revision: Revision) -> Result<Option<Object>, IndexError> {
+        let chain = self.chain_at(key, revision)?;
+        self.object_of(key, &chain, &Prefetched::new())
+    }
+
+    /// Applies the splices of a result of `chain_at` to its whole body.
+    fn object_of(
         &mut self,
         key: &Key,
-        revision: Revision,
+        mut chain: &[(Revision, Version)],
+        prefetched: &Prefetched,
     ) -> Result<Option<Object>, IndexError> {
-        let mut chain = self.chain_at(key, revision)?;
         let newest = chain.first().map(|(revision, _)| *revision);
-        let whole = chain.pop_if(|(_, version)| !matches!(version.origin, Origin::Spliced));
-        let (mut body, uid, created) = match whole {
-            Some((revision, version)) => {
-                let Some((uid, created)) = identity(&version) else { return Ok(None) };
-                let Change::Put(body) = self.change_of(revision, &version)? else {
+        let (mut body, uid, created) = match chain.split_last() {
+            Some(((revision, whole), splices)) if !matches!(whole.origin, Origin::Spliced) => {
+                let Some((uid, created)) = identity(whole) else { return Ok(None) };
+                let Change::Put(body) = self.change_of(*revision, whole, prefetched)? else {
                     return Err(MISMATCH);
                 };
+                chain = splices;
                 (body, uid, created)
             }
-            None => match self.base_object(key)? {
+            _ => match self.base_object(key)? {
                 found if chain.is_empty() => return Ok(found),
                 Some(object) => (object.body(), object.uid, object.created),
                 None => return Err(MISMATCH),
@@ -158,7 +184,7 @@ impl<'a> IndexReader<'a> {
         };
 
         for (revision, version) in chain.iter().rev() {
-            let change = self.change_of(*revision, version)?;
+            let change = self.change_of(*revision, version, prefetched)?;
             body = self.next_body(&body, &change)?;
         }
         Ok(newest.map(|revision| body.join(key.clone(), uid, created, revision)))
@@ -259,13 +285,21 @@ impl<'a> IndexReader<'a> {
     }
 
     /// Reads only the bytes of a version's write, if they are still where the index has seen them.
-    fn change_of(&mut self, revision: Revision, version: &Version) -> Result<Change, IndexError> {
+    fn change_of(
+        &mut self,
+        revision: Revision,
+        version: &Version,
+        prefetched: &Prefetched,
+    ) -> Result<Change, IndexError> {
         let Version { index, extent, .. } = *version;
         self.work_bytes += STEP_WORK_BYTES + extent.length as u64;
-        let bytes =
-            (extent.length > 0).then(|| self.log.bytes_at(index, extent.offset, extent.length));
-        let write = match bytes.flatten().filter(|bytes| extent.matches(bytes)) {
-            Some(bytes) => record::decode_write(&bytes.into()).ok_or(MISMATCH)?,
+        let read = || {
+            let bytes = self.log.bytes_at(index, extent.offset, extent.length)?;
+            extent.matches(&bytes).then(|| bytes.into())
+        };
+        let known = || prefetched.get(&(index, extent.offset)).cloned();
+        let write = match (extent.length > 0).then(|| known().or_else(read)).flatten() {
+            Some(bytes) => record::decode_write(&bytes).ok_or(MISMATCH)?,
             None => self.write_of(revision)?,
         };
         Ok(write.change)

@@ -1,26 +1,39 @@
-//! The `IndexStore` in RocksDB, without its write-ahead log and without compression.
-use crate::checkpoint::{database_options, unlogged};
-use crate::disk::real::{check_free_space, on_threads, restrict};
-use crate::history::index::rows;
+//! The `IndexStore` in RocksDB, without compression. New rows wait in a `RowBuffer`, and RocksDB
+//! ingests them as a whole file. Its own write buffer would double the CPU time of a row.
+use crate::checkpoint::database_options;
+use crate::disk::real::{check_free_space, on_threads, remove_if_present, restrict};
+use crate::history::index::row_buffer::RowBuffer;
+use crate::history::index::rows::{self, VERSIONS_PREFIX_BYTES};
 use crate::history::index::storage::{IndexError, IndexStore, Row};
 use crate::limits::{
-    CHECKPOINT_OPEN_BYTES, INDEX_BUFFER_BYTES, INDEX_CACHE_BYTES, INDEX_FILE_BYTES,
-    INDEX_LEVEL_RATIO, INDEX_RESTART_INTERVAL,
+    CHECKPOINT_OPEN_BYTES, INDEX_BUFFER_BYTES, INDEX_CACHE_BYTES, INDEX_FILTER_BITS,
+    INDEX_RESTART_INTERVAL, INDEX_SORTED_RUNS,
 };
 use model::revision::Revision;
 use rocksdb::{
-    BlockBasedOptions, Cache, CompactionDecision, DB, DBCompressionType, Options, WriteBatch,
+    BlockBasedOptions, Cache, CompactionDecision, DB, DBCompactionStyle, DBCompressionType,
+    IngestExternalFileOptions, Options, ReadOptions, SliceTransform, SstFileWriter,
 };
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+/// The file that is ingested next.
+const NEW_ROWS: &str = "new-rows";
 
 /// The index in one directory, which is created when it is needed.
 pub struct RocksDbIndex {
     path: PathBuf,
-    database: RwLock<Option<DB>>,
+    database: RwLock<Option<Database>>,
     /// Compactions drop the rows that have expired at this revision.
     floor: Arc<AtomicU64>,
+}
+
+struct Database {
+    files: DB,
+    options: Options,
+    /// Its rows replace those in the files.
+    buffer: RowBuffer,
 }
 
 impl RocksDbIndex {
@@ -30,7 +43,7 @@ impl RocksDbIndex {
         Self { path, database: RwLock::default(), floor: Arc::default() }
     }
 
-    fn open_database(&self) -> Result<DB, IndexError> {
+    fn open_database(&self) -> Result<Database, IndexError> {
         check_free_space(&self.path, CHECKPOINT_OPEN_BYTES)
             .and_then(|()| restrict(&self.path))
             .map_err(|error| IndexError::Store(error.to_string()))?;
@@ -38,13 +51,13 @@ impl RocksDbIndex {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache(INDEX_CACHE_BYTES));
         table.set_block_restart_interval(INDEX_RESTART_INTERVAL);
+        table.set_bloom_filter(INDEX_FILTER_BITS, false);
+        table.set_whole_key_filtering(false);
         let mut options = database_options(&table);
-        options.set_write_buffer_size(INDEX_BUFFER_BYTES);
-        // By default each compaction of the newest files would rewrite 256 MiB.
-        options.set_target_file_size_base(INDEX_FILE_BYTES);
-        options.set_max_bytes_for_level_base(4 * INDEX_FILE_BYTES);
-        options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_RATIO);
-        options.set_level_compaction_dynamic_level_bytes(true);
+        options.set_prefix_extractor(SliceTransform::create_fixed_prefix(VERSIONS_PREFIX_BYTES));
+        // Rows are seldom replaced, so the default style would rewrite them many times for nothing.
+        options.set_compaction_style(DBCompactionStyle::Universal);
+        options.set_level_zero_file_num_compaction_trigger(INDEX_SORTED_RUNS);
         options.set_compression_type(DBCompressionType::None);
         // The default would take 4 MiB from the log of a small disk.
         options.set_manifest_preallocation_size(0);
@@ -56,16 +69,47 @@ impl RocksDbIndex {
                 CompactionDecision::Keep
             }
         });
-        Ok(DB::open(&options, &self.path)?)
+        Ok(Database {
+            files: DB::open(&options, &self.path)?,
+            options,
+            buffer: RowBuffer::default(),
+        })
     }
 
-    fn with_database(
-        &self,
-        work: impl FnOnce(&DB) -> Result<(), rocksdb::Error>,
-    ) -> Result<(), IndexError> {
-        let database = self.database.read().unwrap_or_else(PoisonError::into_inner);
-        let database = database.as_ref().ok_or_else(|| IndexError::Store("it is closed".into()))?;
-        Ok(work(database)?)
+    fn shared(&self) -> RwLockReadGuard<'_, Option<Database>> {
+        self.database.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn exclusive(&self) -> RwLockWriteGuard<'_, Option<Database>> {
+        self.database.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Moves the buffer's rows into a file. Reads go on meanwhile.
+    fn flush(&self) -> Result<(), IndexError> {
+        if let Some(database) = self.shared().as_ref().filter(|open| open.buffer.bytes() > 0) {
+            let path = self.path.join(NEW_ROWS);
+            // After a crash the name may be a second link to an ingested file.
+            remove_if_present(&path).map_err(|error| IndexError::Store(error.to_string()))?;
+            let mut file = SstFileWriter::create(&database.options);
+            file.open(&path)?;
+            for (key, value) in database.buffer.rows_from(&[]) {
+                file.put(key, value)?;
+            }
+            file.finish()?;
+            let mut options = IngestExternalFileOptions::default();
+            options.set_move_files(true);
+            database.files.ingest_external_file_opts(&options, vec![path])?;
+        }
+        // The rows are freed without the lock.
+        let _rows = self.exclusive().as_mut().map(|open| std::mem::take(&mut open.buffer));
+        Ok(())
+    }
+}
+
+impl Drop for RocksDbIndex {
+    fn drop(&mut self) {
+        // After a failure, the next start indexes those entries again.
+        let _ = self.flush();
     }
 }
 
@@ -77,7 +121,7 @@ impl From<rocksdb::Error> for IndexError {
 
 impl IndexStore for RocksDbIndex {
     fn open(&self) -> Result<(), IndexError> {
-        let mut database = self.database.write().unwrap_or_else(PoisonError::into_inner);
+        let mut database = self.exclusive();
         if database.is_none() {
             *database = Some(self.open_database()?);
         }
@@ -85,7 +129,7 @@ impl IndexStore for RocksDbIndex {
     }
 
     fn clear(&self) -> Result<(), IndexError> {
-        let mut database = self.database.write().unwrap_or_else(PoisonError::into_inner);
+        let mut database = self.exclusive();
         *database = None;
         self.floor.store(0, Ordering::Relaxed);
         DB::destroy(&Options::default(), &self.path)?;
@@ -94,11 +138,8 @@ impl IndexStore for RocksDbIndex {
     }
 
     fn write(&self, rows: Vec<Row>) -> Result<(), IndexError> {
-        let mut batch = WriteBatch::default();
-        for (key, value) in rows {
-            batch.put(key, value);
-        }
-        self.with_database(|database| database.write_opt(batch, &unlogged()))
+        let bytes = self.exclusive().as_mut().ok_or_else(closed)?.buffer.insert(rows);
+        if bytes < INDEX_BUFFER_BYTES { Ok(()) } else { self.flush() }
     }
 
     fn scan(
@@ -107,17 +148,26 @@ impl IndexStore for RocksDbIndex {
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), IndexError> {
-        self.with_database(|database| {
-            let mut rows = database.raw_iterator();
-            rows.seek(from);
-            while rows
-                .item()
-                .is_some_and(|(key, value)| key.starts_with(prefix) && visit(key, value))
-            {
-                rows.next();
+        let database = self.shared();
+        let Database { files, buffer, .. } = database.as_ref().ok_or_else(closed)?;
+        let mut options = ReadOptions::default();
+        options.set_total_order_seek(prefix.len() < VERSIONS_PREFIX_BYTES);
+        let mut stored = files.raw_iterator_opt(options);
+        stored.seek(from);
+        let mut buffered =
+            buffer.rows_from(from).take_while(|(key, _)| key.starts_with(prefix)).peekable();
+        loop {
+            stored.status()?;
+            let old = stored.item().filter(|(key, _)| key.starts_with(prefix));
+            let new = buffered.next_if(|(new, _)| old.is_none_or(|(old, _)| *new <= old));
+            let Some((key, value)) = new.or(old) else { return Ok(()) };
+            if !visit(key, value) {
+                return Ok(());
             }
-            rows.status()
-        })
+            if old.is_some_and(|(old, _)| old == key) {
+                stored.next();
+            }
+        }
     }
 
     fn read_in_parallel(&self, calls: usize, work: &(dyn Fn() + Sync)) {
@@ -125,12 +175,15 @@ impl IndexStore for RocksDbIndex {
     }
 
     fn expire(&self, floor: Revision) -> Result<(), IndexError> {
-        self.with_database(|database| {
-            // The summary on disk must not claim rows that a compaction has dropped.
-            database.flush()?;
-            self.floor.store(floor.0, Ordering::Relaxed);
-            database.compact_range(None::<&[u8]>, None::<&[u8]>);
-            Ok(())
-        })
+        // The summary on disk must not claim rows that a compaction has dropped.
+        self.flush()?;
+        self.floor.store(floor.0, Ordering::Relaxed);
+        let database = self.shared();
+        database.as_ref().ok_or_else(closed)?.files.compact_range(None::<&[u8]>, None::<&[u8]>);
+        Ok(())
     }
+}
+
+fn closed() -> IndexError {
+    IndexError::Store("it is closed".into())
 }

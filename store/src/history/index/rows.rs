@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! s                                     the summary: how far the index reaches
-//! v resource namespace name ↓revision   a version of an object, and where its write is
+//! v hash ↓revision                      a version of an object, and where its write is
 //! b ↓revision ↓index resource ...       where an object is in that base snapshot
 //! e ↓revision ↓index                    consecutive entries, by the state before the first one
 //! l term ↓revision                      consecutive changes that have the term, by the first one
@@ -11,7 +11,8 @@
 //!
 //! `↓` marks a number that sorts downwards, so that a scan begins at the newest row that is not
 //! later. Other numbers are unsigned LEB128, and a length precedes each text. `e` and `l` rows hold
-//! differences of many items, because RocksDB needs 11 bytes for a row.
+//! differences of many items, because RocksDB needs 11 bytes for a row. `hash` is 16 bytes of
+//! BLAKE3 of the object's key. Its fixed length lets RocksDB skip the files that lack an object.
 use crate::base_snapshot::BasePosition;
 use crate::encoding::{Decoder, Malformed};
 use crate::history::query::ChangeFlags;
@@ -20,9 +21,11 @@ use model::object::Uid;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 
-const VERSION: u64 = 1;
+const VERSION: u64 = 2;
 pub(super) const SUMMARY: &[u8] = b"s";
 pub(super) const ENTRIES: &[u8] = b"e";
+/// The length of `versions_prefix`.
+pub(super) const VERSIONS_PREFIX_BYTES: usize = 17;
 const FLAG_BITS: u32 = 3;
 
 /// The part of the log that the index has.
@@ -325,9 +328,12 @@ impl Term<'_> {
 /// The prefix of an object's `v` rows.
 pub(super) fn versions_prefix(key: &Key) -> Vec<u8> {
     let mut out =
-        Vec::with_capacity(16 + key.resource.len() + key.namespace.len() + key.name.len());
-    out.push(b'v');
+        Vec::with_capacity(32 + key.resource.len() + key.namespace.len() + key.name.len());
     put_key(&mut out, key);
+    let hash = blake3::hash(&out);
+    out.clear();
+    out.push(b'v');
+    out.extend_from_slice(&hash.as_bytes()[..VERSIONS_PREFIX_BYTES - 1]);
     out
 }
 
@@ -360,7 +366,7 @@ pub(super) fn is_expired(key: &[u8], value: &[u8], floor: Revision) -> bool {
         let mut input = Decoder(key);
         Ok::<_, Malformed>(match input.take(1)? {
             b"v" => {
-                input.skip_texts(3)?;
+                input.take(VERSIONS_PREFIX_BYTES - 1)?;
                 input.descending()? <= floor.0
             }
             b"l" => {

@@ -25,7 +25,7 @@ pub trait IndexStore: Send + Sync {
     /// If the disk fails.
     fn clear(&self) -> Result<(), IndexError>;
 
-    /// Inserts or replaces rows. It is fastest if they are sorted.
+    /// Inserts or replaces rows.
     ///
     /// # Errors
     /// If the disk fails.

@@ -15,7 +15,7 @@ use crate::view::View;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The revision, the log index and the time of a view.
@@ -24,11 +24,24 @@ pub(crate) struct ViewPosition {
     pub(crate) index: u64,
     revision: Revision,
     time: Millis,
+    /// As `time_jumps::range_of`.
+    range: u64,
 }
 
 impl ViewPosition {
     fn after(entry: &EntryItem) -> Self {
-        Self { index: entry.index, revision: entry.revision(), time: entry.time }
+        Self {
+            index: entry.index,
+            revision: entry.revision(),
+            time: entry.time,
+            range: entry.range,
+        }
+    }
+
+    /// Whether the object's creation time shows that it did not exist yet. That needs a log whose
+    /// time had never jumped.
+    fn precedes(&self, object: &Object) -> bool {
+        self.range == 0 && self.time < object.created
     }
 }
 
@@ -75,20 +88,22 @@ impl IndexReader<'_> {
         scopes: &[Scope],
         objects_max: usize,
     ) -> Result<View, IndexError> {
-        let ViewPosition { index, revision, time } = position;
+        let ViewPosition { index, revision, time, .. } = position;
         let known = self.nearest_view(revision, scopes);
-        let mut keys = BTreeSet::new();
+        let mut keys = BTreeMap::new();
         for scope in scopes {
-            self.add_differing_keys(&known, revision, scope, &mut keys)?;
+            self.add_differing_keys(&known, position, scope, &mut keys)?;
         }
         if keys.len() > objects_max {
             return Err(IndexError::NotCovered);
         }
 
         let mut state = State { view: known, ..State::default() };
-        let keys = Vec::from_iter(keys);
-        let objects = self.read_each(&keys, |reader, key| reader.object_at(key, revision))?;
-        for (key, object) in keys.iter().zip(objects) {
+        let differing = keys.len();
+        let (keys, later): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(_, is_read)| *is_read);
+        let keys: Vec<_> = keys.into_iter().map(|(key, _)| key).collect();
+        let objects = keys.iter().zip(self.objects_at(&keys, revision)?);
+        for (key, object) in objects.chain(later.iter().map(|(key, _)| (key, None))) {
             let current = state.view.get_key(key).cloned();
             match (object, current) {
                 (Some(object), current) => {
@@ -101,7 +116,7 @@ impl IndexReader<'_> {
         }
         state.view.restored(index, revision, time);
 
-        if keys.len() >= INDEX_BUILT_OBJECTS_MIN {
+        if differing >= INDEX_BUILT_OBJECTS_MIN {
             let mut shared = self.index.shared();
             shared.built.insert(0, BuiltView { scopes: scopes.to_vec(), view: state.view() });
             shared.built.truncate(REBUILT_STATES_MAX);
@@ -122,19 +137,21 @@ impl IndexReader<'_> {
         nearest.expect("the covered view is one of them").clone()
     }
 
-    /// Adds at least the keys in `scope` whose objects differ between `known` and `revision`.
+    /// Adds at least the keys in `scope` whose objects differ between `known` and `position`, each
+    /// with whether it may have had an object at `position`.
     fn add_differing_keys(
         &mut self,
         known: &View,
-        revision: Revision,
+        position: ViewPosition,
         scope: &Scope,
-        keys: &mut BTreeSet<Key>,
+        keys: &mut BTreeMap<Key, bool>,
     ) -> Result<(), IndexError> {
+        let revision = position.revision;
         if let Some(key) = scope.key() {
             let is_unchanged = revision <= known.revision
                 && known.get_key(&key).is_some_and(|object| object.revision <= revision);
             if !is_unchanged {
-                keys.insert(key);
+                keys.insert(key, true);
             }
             return Ok(());
         }
@@ -147,7 +164,9 @@ impl IndexReader<'_> {
                 let objects = known.list(resource, scope.namespace.as_deref());
                 let later =
                     objects.filter(|one| one.revision > revision && scope.contains(&one.key));
-                keys.extend(later.map(|object| object.key.clone()));
+                for object in later {
+                    *keys.entry(object.key.clone()).or_default() |= !position.precedes(object);
+                }
             }
         }
 
@@ -167,7 +186,7 @@ impl IndexReader<'_> {
         })?;
         let changed =
             self.read_each(&parts.concat(), |reader, at| Ok(reader.write_of(*at)?.key))?;
-        keys.extend(changed.into_iter().filter(|key| scope.contains(key)));
+        keys.extend(changed.into_iter().filter(|key| scope.contains(key)).map(|key| (key, true)));
         Ok(())
     }
 }

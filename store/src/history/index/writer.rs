@@ -1,4 +1,4 @@
-//! Turns applied entries into rows, and writes them in sorted batches.
+//! Turns applied entries into rows, and writes them in batches.
 use crate::history::index::queue::{AppliedChange, AppliedEntry};
 use crate::history::index::rows::{
     self, EntryItem, Extent, Origin, Posting, SUMMARY, Summary, Term, Version,
@@ -73,7 +73,6 @@ impl RowWriter {
         batch.extend(self.entries.as_ref().map(|(row, _)| row.clone()));
         self.lists.end_batch(&mut batch);
         batch.push((SUMMARY.to_vec(), self.summary.encode()));
-        batch.sort_unstable();
         store.write(batch)?;
         self.written = Some(self.summary);
         Ok(())
