@@ -295,12 +295,24 @@ def history_rows():
         ["oldest get to newest get", f"{growth:.1f}", aim("flat (under 2)", growth, growth < 2)],
         ["log per revision", f"{found['log_bytes_per_revision']:,} bytes", ""],
         ["index per revision", f"{each:,} bytes", aim("50 bytes", each, each <= 50)],
-        [
-            "index CPU per revision",
-            f"{found['index_cpu_us_per_revision']:,} us",
-            aim("a write costs at most 7 % more", None, False),
-        ],
+        ["index CPU per revision", f"{found['index_cpu_us_per_revision']:,} us", ""],
+        *index_share_rows(found["index_cpu_us_per_revision"]),
     ]
+
+
+def index_share_rows(index_us):
+    """What the indexes of three members add to the CPU time of a write over HTTPS."""
+    writes = [load for load in LOADS if load[0] in ("create", "update", "patch", "status-patch")]
+    with Cluster() as cluster:
+        names = ",".join(name for name, _, _ in writes)
+        loads = cluster.bench("--operation", names, "--clients", "64")
+    rows = []
+    for name, label, _ in writes:
+        rest = loads[name]["cpu_us_per_op"] - 3 * index_us
+        percent = 100 * 3 * index_us / rest
+        value = f"{percent:.1f} % of {rest:,.0f} us"
+        rows.append([f"three indexes: {label}", value, aim("7 %", percent, percent <= 7)])
+    return rows
 
 
 def network_rows():

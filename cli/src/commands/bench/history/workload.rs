@@ -71,7 +71,9 @@ pub(super) struct Workload {
 
 impl Workload {
     pub(super) fn new(pods: u32) -> Self {
-        let pods = (0..pods as usize).map(|slot| pod_key(slot, slot)).collect();
+        // At any time, an eighth of the slots is between two pods.
+        let slots = pods as usize * 23 / 20;
+        let pods = (0..slots).map(|slot| pod_key(slot, slot)).collect();
         Self { count: 0, pods, events: VecDeque::new(), pod: pod_template() }
     }
 
