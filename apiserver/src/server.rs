@@ -99,6 +99,8 @@ impl ApiServer {
             let accept = request.headers.get(ACCEPT).cloned();
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
             let mut preferences = Preferences::of(&request);
+            let has_console =
+                state.config.console.is_some() && !console::is_through_proxy(&request);
             let span = context.span.clone();
             let serving = serve(state, &mut context, connection, request, body).instrument(span);
             // A panic must not abort the other requests on the connection.
@@ -122,7 +124,7 @@ impl ApiServer {
             {
                 response = agent.limit(state.member().clone(), response);
             }
-            if state.config.console.is_some() && is_from_other_server(&context) {
+            if has_console && is_from_other_server(&context) {
                 console::isolate(&mut response.headers);
             }
             let is_large = connection.is_some()

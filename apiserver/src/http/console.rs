@@ -18,6 +18,12 @@ pub(crate) fn serve(handler: ConsoleHandler, request: &Request) -> Option<Respon
     Some(Response { code: head.status, headers: head.headers, content: Content::Whole(body) })
 }
 
+/// Whether the client is a proxy such as `kubectl proxy`. Its pages have its own origin, where
+/// applications may need cookies and storage. A browser's navigation cannot have this header.
+pub(crate) fn is_through_proxy(request: &Request) -> bool {
+    request.headers.contains_key("x-forwarded-for")
+}
+
 /// Keeps the response of a pod or of an aggregated API server out of the console's origin, where
 /// its scripts could read the user's token.
 pub(crate) fn isolate(headers: &mut HeaderMap) {
