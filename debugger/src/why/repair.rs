@@ -10,10 +10,12 @@ use crate::why::suspects::{Candidate, FITTING, RELATED, Search, Suspects};
 use crate::why::text::command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::Job;
-use api::typed::core_v1::{ConfigMap, Node, Secret};
+use api::typed::core_v1::{ConfigMap, Node, Secret, Taint};
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
+use serde_json::Value;
+use std::collections::BTreeSet;
 
 const JOIN_TEXT: &str = "The machine is shut out. To let it join again, give its agent a new token";
 const JOIN_COMMAND: &str = "rutter token --role node";
@@ -38,11 +40,30 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, candidate: &Candidate) -> String {
             let moment = old.revision.max(inquiry.past.history.oldest()).to_string();
             command("rutter restore", &key.namespace, &inquiry.name(key), &["--at", &moment])
         }
-        _ => {
+        _ => remove_taints(candidate).unwrap_or_else(|| {
             let force = if candidate.is_overwritten { &["--force"][..] } else { &[] };
             command("rutter undo", &key.namespace, &revision.to_string(), force)
-        }
+        }),
     }
+}
+
+/// The command that removes the taints which a change has added, if the list was changed since.
+/// A node's taints are one field, so an undo would also remove those of other people.
+fn remove_taints(candidate: &Candidate) -> Option<String> {
+    let [field] = &candidate.fields[..] else { return None };
+    let is_of_taints =
+        &*candidate.key().resource == Node::RESOURCE && field.path.to_string() == "spec.taints";
+    if !is_of_taints || !candidate.is_overwritten {
+        return None;
+    }
+    let removals = |list: &Option<Value>| -> BTreeSet<String> {
+        let taints = list.iter().filter_map(Value::as_array).flatten().map(Taint::new);
+        taints.map(|taint| format!("{}:{}-", taint.key(), taint.effect().as_str())).collect()
+    };
+    let (old, new) = (removals(&field.old), removals(&field.new));
+    let added: Vec<&str> = new.difference(&old).map(String::as_str).collect();
+    (old.is_subset(&new) && !added.is_empty())
+        .then(|| command("kubectl taint node", "", &candidate.key().name, &added))
 }
 
 pub(super) fn choose(search: &Search<'_>, suspects: &Suspects) -> Option<Repair> {
@@ -91,6 +112,9 @@ fn of_suspect(search: &Search<'_>, best: &Candidate, all: &[Candidate]) -> Repai
     if sets_level || (is_security_control(&best.key().resource) && best.effect != Effect::Deletion)
     {
         text = format!("{SECURITY_WARNING}. {text}");
+    }
+    if commands.iter().any(|line| line.ends_with("--force")) {
+        text += " (it also takes back later changes of the same field)";
     }
     if shapes_pod(diagnosis, best.key()) {
         text += match replace_pods(search) {

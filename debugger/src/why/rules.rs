@@ -2,6 +2,7 @@
 //!
 //! A rule reads only the view, so it also judges a copy of the cluster. It states its findings, and
 //! returns the objects on which its object depends.
+mod api_service;
 mod claim;
 mod conditions;
 mod deletion;
@@ -13,6 +14,7 @@ mod workload;
 use crate::limits::{WHY_BRANCHES_MAX, WHY_DEPTH_MAX};
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::Inquiry;
+use api::typed::apiregistration_v1::APIService;
 use api::typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use api::typed::batch_v1::{CronJob, Job};
@@ -79,6 +81,7 @@ fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Objec
         Ingress::RESOURCE => routing::examine_ingress,
         PersistentVolumeClaim::RESOURCE => claim::examine,
         Node::RESOURCE => node::examine,
+        APIService::RESOURCE => api_service::examine,
         _ => conditions::examine,
     };
     rule(diagnosis, object)

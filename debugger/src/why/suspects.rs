@@ -14,6 +14,7 @@ use crate::why::problem::{Problem, is_restriction};
 use crate::why::text::mentions;
 use crate::why::{relation, trial};
 use api::server_side_apply::difference::FieldChange;
+use api::typed::apiregistration_v1::APIService;
 use api::typed::core_v1::{Namespace, Node};
 use model::object::Object;
 use model::object::key::Key;
@@ -163,6 +164,7 @@ impl Search<'_> {
             Some(Problem::Storage) => {
                 diagnosis.missing.is_some() && !diagnosis.related.contains_key(key)
             }
+            Some(Problem::Node) => !is_of_node(candidate),
             Some(Problem::Eviction) if is_of_node(candidate) => {
                 !diagnosis.evidence.to_lowercase().contains("taint")
                     || self.score(candidate) < FITTING
@@ -494,6 +496,11 @@ impl Search<'_> {
                 && self.last_good.as_ref().is_none_or(|good| good.object.created < event.time);
         }
         if candidate.effect == Effect::Creation {
+            if &*candidate.key().resource == APIService::RESOURCE {
+                // If its server has a pod, that pod is the better lead.
+                return candidate.relation == Relation::Named
+                    && relation::failing_pod(diagnosis).is_none();
+            }
             return is_restriction(&candidate.key().resource)
                 && match candidate.relation {
                     Relation::Named => true,

@@ -668,6 +668,54 @@ fn a_mistyped_class_and_an_eviction_by_a_node_lead_to_their_authors() {
     }
 }
 
+#[test]
+fn a_namespace_that_stays_leads_to_an_aggregated_server() {
+    let mut shop = Shop::new();
+    let spec =
+        json!({"group": "a.io", "version": "v1", "service": {"namespace": "a", "name": "a"}});
+    let server = json!({
+        "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "spec": spec,
+        "metadata": {"name": "v1.a.io"},
+    });
+    let created = shop.create("bob", server);
+    shop.cluster.overwrite("system:rutter:control", "", &shop.key("apiservice/v1.a.io"), |it| {
+        it["status"] = json!({"conditions": [{"type": "Available", "status": "False"}]});
+    });
+    shop.delete("ns/shop");
+    shop.cluster.advance(Duration::from_mins(5));
+    shop.assert_repair(&["ns/shop", "apiservice/v1.a.io"], &[&format!("rutter undo {created}")]);
+}
+
+#[test]
+fn repeated_evictions_lead_to_the_limit() {
+    let mut shop = Shop::new();
+    let limits = json!({"memory": "1Mi"});
+    let limited = shop.set("deploy/web", &format!("{CONTAINER}/resources/limits"), limits);
+    for _ in 0..2 {
+        shop.cluster.advance(Duration::from_secs(10));
+        assert!(shop.why("deploy/web").healthy);
+        shop.cluster.overwrite("system:node:n1", "", &shop.newest_pod(), |pod| {
+            pod["status"] = json!({"phase": "Failed", "reason": "Evicted", "message": "Too much."});
+        });
+    }
+    shop.cluster.advance(Duration::from_secs(1));
+    assert_finds(&shop.assert_undo(&["deploy/web"], limited), "was terminated (Evicted)");
+}
+
+#[test]
+fn the_repair_of_a_taint_keeps_a_later_one() {
+    let mut shop = Shop::new();
+    let first = json!({"key": "repair", "effect": "NoSchedule"});
+    shop.set("node/n1", "/spec/taints", json!([first]));
+    let both = json!([first, {"key": "gpu", "effect": "PreferNoSchedule"}]);
+    shop.set("node/n1", "/spec/taints", both);
+    let answer = shop.why("node/n1");
+    assert_eq!(
+        answer.repair.expect("a repair").commands,
+        ["kubectl taint node n1 repair:NoSchedule-"]
+    );
+}
+
 /// Reads `shop`, but not its Secrets.
 struct Tenant;
 

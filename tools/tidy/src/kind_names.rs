@@ -219,7 +219,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("debugger/src/why/repair.rs",
         "ConfigMap DaemonSet Deployment Job Node Secret StatefulSet", EXPLAINS),
     ("debugger/src/why/rules.rs",
-        "CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
+        "APIService CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
         PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \
         StatefulSet", EXPLAINS),
     ("debugger/src/why/rules/deletion.rs",
@@ -227,7 +227,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         Pod", EXPLAINS),
     ("debugger/src/why/rules/pod.rs", "ConfigMap PersistentVolumeClaim", EXPLAINS),
     ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
-    ("debugger/src/why/suspects.rs", "Namespace Node", EXPLAINS),
+    ("debugger/src/why/suspects.rs", "APIService Namespace Node", EXPLAINS),
     ("debugger/src/undo/kinds.rs",
         "ClusterRoleBinding ConfigMap ControllerRevision CustomResourceDefinition Deployment \
         EndpointSlice Endpoints IPAddress Job Namespace Node PersistentVolumeClaim Pod \

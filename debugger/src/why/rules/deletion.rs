@@ -6,8 +6,11 @@ use crate::why::problem::Problem;
 use crate::why::rules::conditions;
 use crate::why::text::{command, enumerate};
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
+use api::kinds::apiregistration::api_service::may_have_content;
+use api::kinds::conditions::is_true;
 use api::kinds::core::pod::references::volume_claims;
 use api::typed::AnyObject;
+use api::typed::apiregistration_v1::APIService;
 use api::typed::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use model::object::Object;
 use model::object::key::Key;
@@ -82,7 +85,14 @@ fn awaited(diagnosis: &Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> 
             let all = resources.flat_map(|resource| inquiry.list(resource, Some(&key.name)));
             let (terminating, rest): (Vec<_>, Vec<_>) =
                 all.cloned().partition(|object| object.facet.deleting.is_some());
-            if terminating.is_empty() { rest } else { terminating }
+            // An aggregated API server must confirm that it has no object in the namespace.
+            let servers = inquiry.list(APIService::RESOURCE, None).filter(|server| {
+                may_have_content(server) && !is_true(&inquiry.decode(server), "Available")
+            });
+            servers
+                .cloned()
+                .chain(if terminating.is_empty() { rest } else { terminating })
+                .collect()
         }
         DEFINITIONS => inquiry.list(&key.name, None).cloned().collect(),
         Pod::RESOURCE => {

@@ -44,7 +44,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
             let commands = vec![command("kubectl describe node", "", &key.name, &[])];
             Repair { text: "Free that resource on the machine. To see its pods".into(), commands }
         } else {
-            let text = format!("Start the agent on the machine of {}", key.name);
+            let text =
+                format!("Start the agent on the machine of {}. If systemd runs it", key.name);
             Repair { text, commands: vec!["systemctl restart rutter-node".into()] }
         });
     }

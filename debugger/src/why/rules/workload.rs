@@ -1,4 +1,5 @@
 //! The rules for the kinds that own pods, and for their autoscalers.
+use crate::limits::WHY_STABLE_RUN;
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::{Inquiry, pod_template};
 use crate::why::problem::Problem;
@@ -166,6 +167,7 @@ fn pods_to_examine(
     relate_template(diagnosis, &object.key, value);
     let is_job = &*object.key.resource == Job::RESOURCE;
     let mut pods = inquiry.pods_of(object);
+    let evicted = repeated_eviction(inquiry, &pods);
     // The controllers keep evicted pods, but have replaced them.
     pods.retain(|pod| is_job || pod.facet.field("status.phase") != Some("Failed"));
     // A terminating pod matters only if its name is needed.
@@ -178,7 +180,23 @@ fn pods_to_examine(
         let is_terminating = pod.facet.deleting.is_some();
         (is_terminating, inquiry.is_ready(pod), !has_failed, Reverse(pod.created))
     });
-    pods
+    evicted.filter(|_| !is_job).into_iter().chain(pods).collect()
+}
+
+/// Returns the newest evicted pod, if nodes keep evicting the new pods of one template.
+fn repeated_eviction(inquiry: Inquiry<'_>, pods: &[Arc<Object>]) -> Option<Arc<Object>> {
+    let owner = |pod: &Object| pod.facet.controller().map(|owner| owner.uid.clone());
+    let current = owner(pods.iter().max_by_key(|pod| pod.created)?);
+    let evicted = pods.iter().filter(|pod| {
+        pod.facet.field("status.phase") == Some("Failed")
+            && inquiry.past.now.since(pod.created) < WHY_STABLE_RUN
+            && owner(pod) == current
+            && pod.mentions(&Pod::FIELD.status().reason(), "Evicted")
+    });
+    // Pods of the same age may have met a single shortage.
+    let first = evicted.clone().min_by_key(|pod| pod.created)?;
+    let last = evicted.max_by_key(|pod| pod.created)?;
+    (first.created < last.created).then(|| last.clone())
 }
 
 fn is_overdue(inquiry: Inquiry<'_>, pod: &Object) -> bool {
