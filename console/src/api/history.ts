@@ -1,0 +1,155 @@
+// The group history.rutter.dev. The crate debugger defines these messages.
+import { keepPreviousData, useInfiniteQuery, useQuery } from "@tanstack/react-query";
+import { fieldSelector, request } from "./client";
+import { resourcePath } from "./kinds";
+import type { KubeObject } from "./objects";
+import { momentKey } from "./queries";
+
+const API_VERSION = "history.rutter.dev/v1";
+const PAGE_ITEMS_MAX = 500;
+
+export interface Moment {
+  revision: string;
+  /** In milliseconds, cut to a second. */
+  time: number;
+}
+
+export interface Field {
+  path: string;
+  old?: unknown;
+  new?: unknown;
+}
+
+export interface Origin {
+  revision: number;
+  time: string;
+  who: string;
+  author: { user: string; program: string };
+}
+
+export interface Difference {
+  object: string;
+  resource: string;
+  namespace?: string;
+  action: "Created" | "Updated" | "Terminating" | "Deleted" | "Replaced";
+  fields: Field[];
+  moreFields: number;
+  summary: string;
+}
+
+export interface Change extends Origin, Difference {
+  /** The request that began a deletion. */
+  requested?: Origin;
+}
+
+export interface Version extends Change {
+  content: KubeObject;
+}
+
+export interface Blame {
+  lines: { text: string; path?: string; revision?: number }[];
+  origins: Origin[];
+}
+
+export interface Minute {
+  time: string;
+  clients: number;
+  components: number;
+  warnings: number;
+}
+
+interface Lists {
+  blames: Blame;
+  changes: Change;
+  differences: Difference;
+  timelines: Minute;
+  versions: Version;
+}
+
+export interface Question {
+  namespace?: string;
+  object?: string;
+  since?: string;
+  until?: string;
+  by?: string;
+  deleted?: boolean;
+  all?: boolean;
+  labelSelector?: string;
+  /** The items of one page. */
+  limit?: number;
+}
+
+export interface Page<T> {
+  items: T[];
+  /** Continues the list. */
+  next?: string;
+}
+
+/** Resolves a revision, an RFC 3339 time, an age such as `-15m`, or a mark. */
+export async function readMoment(text: string, namespace?: string): Promise<Moment> {
+  type Answer = { metadata: { resourceVersion: string }; time: string };
+  const answer = await request<Answer>(historyPath("moments", namespace, text));
+  return { revision: answer.metadata.resourceVersion, time: Date.parse(answer.time) };
+}
+
+export function useMoment(revision: string | undefined, namespace?: string) {
+  return useQuery({
+    queryKey: ["moment", revision],
+    queryFn: () => readMoment(revision ?? "", namespace),
+    enabled: revision !== undefined,
+  });
+}
+
+/** Reads pages until `limit` items or `pagesMax` pages have arrived. */
+export async function readHistory<K extends keyof Lists>(
+  plural: K,
+  question: Question,
+  { pagesMax = 1, from, signal }: { pagesMax?: number; from?: string; signal?: AbortSignal } = {},
+): Promise<Page<Lists[K]>> {
+  // Only a list with the term `since` has a continue token.
+  const { namespace, labelSelector, limit, since = "0", ...terms } = question;
+  const query = { labelSelector, fieldSelector: fieldSelector({ since, ...terms }) };
+  const page: Page<Lists[K]> = { items: [], next: from };
+  for (let count = 0; count < pagesMax; count++) {
+    type Answer = { items: Lists[K][]; metadata: { continue?: string } };
+    const answer = await request<Answer>(historyPath(plural, namespace), {
+      query: { ...query, limit: limit ?? PAGE_ITEMS_MAX, continue: page.next },
+      signal,
+    });
+    page.items.push(...answer.items);
+    page.next = answer.metadata.continue;
+    if (!page.next || page.items.length >= (limit ?? Infinity)) break;
+  }
+  return page;
+}
+
+/** A list that the user can extend. Its old items stay while those of a new question load. */
+export function useHistory<K extends keyof Lists>(plural: K, question: Question, enabled = true) {
+  const isFixed = /^\d+$/.test(question.until ?? "");
+  return useInfiniteQuery({
+    queryKey: [momentKey(isFixed ? question.until : undefined), plural, question],
+    queryFn: ({ pageParam, signal }) => readHistory(plural, question, { from: pageParam, signal }),
+    initialPageParam: undefined as string | undefined,
+    getNextPageParam: (page) => page.next,
+    select: (data) => data.pages.flatMap((page) => page.items),
+    placeholderData: keepPreviousData,
+    enabled,
+  });
+}
+
+/** Creates an Explanation, a Forecast, a Restore or a Transaction, and returns its status. */
+export async function ask<T>(
+  kind: "Explanation" | "Forecast" | "Restore" | "Transaction",
+  { namespace = "default", spec, isDryRun }: { namespace?: string; spec: object; isDryRun?: true },
+): Promise<T> {
+  const answer = await request<{ status: T }>(historyPath(`${kind.toLowerCase()}s`, namespace), {
+    method: "POST",
+    query: { dryRun: isDryRun && "All" },
+    body: { apiVersion: API_VERSION, kind, spec },
+  });
+  return answer.status;
+}
+
+function historyPath(plural: string, namespace?: string, name?: string): string {
+  return resourcePath({ apiVersion: API_VERSION, plural, namespaced: true }, { namespace, name });
+}

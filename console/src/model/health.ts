@@ -1,0 +1,97 @@
+// Derives a short state from the status of an object, or from a cell of its row.
+import { conditionsOf, isKind } from "../api/objects";
+import type { Condition, ContainerStatus, KubeObject } from "../api/objects";
+
+export type Level = "good" | "warn" | "bad" | "idle";
+
+export interface Health {
+  level: Level;
+  text: string;
+}
+
+const WORDS: [Level, RegExp][] = [
+  ["bad", /Err|BackOff|Fail|NotReady|OOM|Evicted|Lost|Invalid|Unknown|ExitCode|CannotRun/],
+  ["warn", /Pending|Creating|Init|Terminating|Disabled|Gated|Warning|Released|Unschedulable/],
+  ["good", /^(Running|Ready|Active|Bound|Available|Healthy)$/],
+  ["idle", /^(Completed?|Succeeded|Suspended|Normal)$/],
+];
+/** Conditions of these types report a problem if they are true. */
+const NEGATIVE_CONDITION = /Pressure|Unavailable|Fail|Disruption|Degraded|Stalled/;
+
+/** The level of a word such as `CrashLoopBackOff`, if it has one. */
+export function levelOf(word: string): Level | undefined {
+  return WORDS.find(([, pattern]) => pattern.test(word))?.[0];
+}
+
+export function healthOf(object: KubeObject): Health | undefined {
+  if (object.metadata.deletionTimestamp) return { level: "warn", text: "Terminating" };
+  if (isKind(object, "Pod")) return podHealth(object);
+  if (isKind(object, "Deployment", "StatefulSet", "ReplicaSet", "DaemonSet")) {
+    return workloadHealth(object);
+  }
+
+  const conditions = conditionsOf(object);
+  if (isKind(object, "Job")) {
+    const isEnd = ({ type, status }: Condition) =>
+      ["Complete", "Failed", "Suspended"].includes(type) && status === "True";
+    return named(conditions.find(isEnd)?.type ?? "Running");
+  }
+  const ready = conditions.find(({ type }) => type === "Ready");
+  if (ready && ready.status !== "True") return { level: "bad", text: "Not ready" };
+  if (isKind(object, "Node") && object.spec?.unschedulable) {
+    return { level: "warn", text: "Cordoned" };
+  }
+  if (ready) return named("Ready");
+  return typeof object.status?.phase === "string" ? named(object.status.phase) : undefined;
+}
+
+/** The ready and the wanted pods of a workload. */
+export function replicasOf(object: KubeObject): { ready: number; wanted: number } {
+  const { spec, status } = object;
+  return isKind(object, "DaemonSet")
+    ? { ready: status?.numberReady ?? 0, wanted: status?.desiredNumberScheduled ?? 0 }
+    : { ready: status?.readyReplicas ?? 0, wanted: spec?.replicas ?? 1 };
+}
+
+export function containerHealth({ state, ready }: ContainerStatus): Health {
+  if (state?.running) return ready ? named("Running") : { level: "warn", text: "Not ready" };
+  if (state?.terminated) {
+    const { exitCode, reason = "Error" } = state.terminated;
+    return exitCode === 0 ? named("Completed") : { level: "bad", text: `${reason} (${exitCode})` };
+  }
+  const text = state?.waiting?.reason ?? "Waiting";
+  return { level: levelOf(text) ?? "warn", text };
+}
+
+export function conditionHealth({ type, status }: Condition): Health {
+  const isGood = status === (NEGATIVE_CONDITION.test(type) ? "False" : "True");
+  return { level: isGood ? "good" : "warn", text: status };
+}
+
+export function containerStatuses({ status }: KubeObject): ContainerStatus[] {
+  return [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])];
+}
+
+function podHealth(pod: KubeObject): Health {
+  const { phase = "Pending", reason } = pod.status ?? {};
+  if (phase === "Succeeded") return named("Completed");
+  const containers = containerStatuses(pod).map(containerHealth);
+  const worst = (level: Level) => containers.find((one) => one.level === level);
+  if (phase === "Failed") return { level: "bad", text: reason ?? worst("bad")?.text ?? phase };
+  return worst("bad") ?? worst("warn") ?? named(phase);
+}
+
+function workloadHealth(workload: KubeObject): Health {
+  const { ready, wanted } = replicasOf(workload);
+  const text = `${ready}/${wanted} ready`;
+  if (wanted === 0) return { level: "idle", text: "No pods" };
+  if (ready < wanted) return { level: ready === 0 ? "bad" : "warn", text };
+
+  const { replicas = 0, updatedReplicas = 0 } = workload.status ?? {};
+  const isRolling = isKind(workload, "Deployment") && updatedReplicas < replicas;
+  return isRolling ? { level: "warn", text: "Rolling out" } : { level: "good", text };
+}
+
+function named(text: string): Health {
+  return { level: levelOf(text) ?? "idle", text };
+}

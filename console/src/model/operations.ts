@@ -1,0 +1,48 @@
+// Groups changes into operations: what one user wrote with one program without a pause.
+import type { Change, Difference, Origin } from "../api/history";
+import { SECOND } from "./format";
+
+const PAUSE_MS = 5 * SECOND;
+
+export interface Operation {
+  /** The newest first. */
+  changes: Change[];
+  first: Change;
+  last: Change;
+}
+
+export const VERBS: Record<Difference["action"], string> = {
+  Created: "created",
+  Updated: "changed",
+  Terminating: "deleted",
+  Deleted: "deleted",
+  Replaced: "replaced",
+};
+
+/** Both the changes and the result have the newest first. */
+export function groupOperations(changes: Change[]): Operation[] {
+  const operations: Operation[] = [];
+  for (const change of changes) {
+    const open = operations.at(-1);
+    if (open && continues(change, open.first)) {
+      open.changes.push(change);
+      open.first = change;
+    } else {
+      operations.push({ changes: [change], first: change, last: change });
+    }
+  }
+  return operations;
+}
+
+/** A browser cannot choose its user agent, whose first word is always the same. */
+export function programOf({ author }: Origin): string {
+  return author.program === "mozilla" ? "browser" : author.program;
+}
+
+function continues(earlier: Change, later: Change): boolean {
+  return (
+    earlier.who === later.who &&
+    earlier.author.program === later.author.program &&
+    Date.parse(later.time) - Date.parse(earlier.time) < PAUSE_MS
+  );
+}

@@ -1,0 +1,26 @@
+// A value outside React that components can follow.
+import { useSyncExternalStore } from "react";
+
+export interface Store<T> {
+  get(): T;
+  set(value: T): void;
+  use(): T;
+}
+
+export function createStore<T>(initial: T): Store<T> {
+  let value = initial;
+  const listeners = new Set<() => void>();
+  const get = () => value;
+  const subscribe = (listener: () => void) => {
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
+  };
+  return {
+    get,
+    use: () => useSyncExternalStore(subscribe, get),
+    set(next) {
+      value = next;
+      for (const listener of listeners) listener();
+    },
+  };
+}

@@ -1,0 +1,142 @@
+// The tab Map: owners, owned objects and references.
+import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { Background, Handle, Position, ReactFlow, type Node, type NodeProps } from "@xyflow/react";
+import "@xyflow/react/dist/base.css";
+import clsx from "clsx";
+import { Waypoints } from "lucide-react";
+import { useMemo } from "react";
+import { hasCode, request } from "../../api/client";
+import { itemsOf } from "../../api/collections";
+import * as kinds from "../../api/kinds";
+import { parseReference, type KubeObject } from "../../api/objects";
+import { momentKey } from "../../api/queries";
+import { iconOf } from "../../frame/navigation";
+import { count } from "../../model/format";
+import { healthOf } from "../../model/health";
+import { useScope } from "../../model/scope";
+import { HealthIcon } from "../../ui/health";
+import { ObjectLink } from "../../ui/links";
+import { Notice, Pending } from "../../ui/notices";
+import type { Subject } from "./object";
+import { idOf, mapAround, type MapNode } from "./relations";
+
+const RELATED = [
+  kinds.INGRESSES,
+  kinds.SERVICES,
+  kinds.DEPLOYMENTS,
+  kinds.STATEFUL_SETS,
+  kinds.DAEMON_SETS,
+  kinds.CRON_JOBS,
+  kinds.JOBS,
+  kinds.REPLICA_SETS,
+  kinds.PODS,
+];
+const READ_PER_KIND = 500;
+const NODE_SIZE = { width: 248, height: 48 };
+const PITCH = { x: 288, y: 64 };
+const NODE_TYPES = { object: ObjectNode };
+
+type FlowNode = Node<{ node: MapNode; namespace?: string; isSubject: boolean }>;
+
+export default function ObjectMap({ object }: Subject) {
+  const { namespace } = object.metadata;
+  const { at } = useScope();
+  const { data: others, error } = useQuery({
+    queryKey: [momentKey(at), "related", namespace],
+    queryFn: () => (namespace ? readRelated(namespace, at) : []),
+    placeholderData: keepPreviousData,
+  });
+  const map = useMemo(() => others && mapAround(object, others), [object, others]);
+  if (!map) return <Pending error={error} />;
+  if (map.relations.length === 0) {
+    return (
+      <Notice icon={Waypoints} title="No related objects">
+        It has no owner, and no workload refers to it. Open a workload to see what that uses.
+      </Notice>
+    );
+  }
+
+  const nodes = map.columns.flatMap((members) =>
+    members.map((node, row): FlowNode => ({
+      id: node.id,
+      type: "object",
+      ...NODE_SIZE,
+      position: { x: node.column * PITCH.x, y: (row - members.length / 2) * PITCH.y },
+      data: { node, namespace, isSubject: node.id === idOf(object) },
+    })),
+  );
+  const edges = map.relations.map(({ source, target, isOwnership }) => ({
+    id: `${source} ${target}`,
+    source,
+    target,
+    ariaLabel: `${source} ${isOwnership ? "owns" : "refers to"} ${target}`,
+    style: { strokeDasharray: isOwnership ? undefined : "4 4", strokeWidth: 1.5 },
+  }));
+  return (
+    <div className="relative min-h-0 flex-1 bg-inset">
+      <ReactFlow
+        key={map.columns.map(({ length }) => length).join()}
+        nodes={nodes}
+        edges={edges}
+        nodeTypes={NODE_TYPES}
+        fitView
+        fitViewOptions={{ maxZoom: 1, padding: 0.05 }}
+        minZoom={0.3}
+        nodesDraggable={false}
+        nodesConnectable={false}
+        nodesFocusable={false}
+        edgesFocusable={false}
+      >
+        <Background gap={16} />
+      </ReactFlow>
+      <p className="absolute bottom-2 left-4 text-xs text-muted">
+        A solid line leads to an owned object, a dashed one to a reference.
+        {map.omitted > 0 && ` Left out: ${count(map.omitted, "object")}.`}
+      </p>
+    </div>
+  );
+}
+
+function ObjectNode({ data: { node, namespace, isSubject } }: NodeProps<FlowNode>) {
+  const reference = parseReference(node.id, namespace);
+  const kind = kinds.findKind(kinds.useKinds().data, reference.kind);
+  const health = node.object && healthOf(node.object);
+  const Icon = iconOf(kind?.id);
+  return (
+    <>
+      <Handle type="target" position={Position.Left} className="invisible" />
+      <ObjectLink
+        to={{ ...reference, namespace: kind?.namespaced === false ? undefined : namespace }}
+        search={{ tab: "map" }}
+        className={clsx(
+          "flex h-full items-center gap-2.5 rounded-md! border bg-raised px-3 hover:no-underline!",
+          isSubject ? "border-accent ring-3 ring-accent/15" : "border-edge hover:border-muted",
+        )}
+      >
+        <Icon className="text-muted" />
+        <span className="min-w-0 flex-1">
+          <span className="block text-[11px]/4 font-normal text-muted">
+            {kind?.kind ?? reference.kind}
+          </span>
+          <span title={reference.name} className="block truncate text-xs">
+            {reference.name}
+          </span>
+        </span>
+        {health && <HealthIcon level={health.level} />}
+      </ObjectLink>
+      <Handle type="source" position={Position.Right} className="invisible" />
+    </>
+  );
+}
+
+async function readRelated(namespace: string, at: string | undefined): Promise<KubeObject[]> {
+  const read = (resource: kinds.Resource) =>
+    request<KubeObject>(kinds.resourcePath(resource, { namespace, at }), {
+      query: { limit: READ_PER_KIND },
+    }).then(itemsOf, (error) => {
+      // The map has what the user may read.
+      if (!hasCode(error, 403)) throw error;
+      return [];
+    });
+  return (await Promise.all(RELATED.map(read))).flat();
+}

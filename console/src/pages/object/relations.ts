@@ -1,0 +1,135 @@
+// Finds what an object belongs to, what it owns, and what it refers to.
+import { kindName } from "../../api/kinds";
+import {
+  isKind,
+  objectName,
+  podTemplate,
+  type KubeObject,
+  type Reference,
+} from "../../api/objects";
+import { referenceTo } from "../../api/workloads";
+
+/** More objects than this in one column are counted. */
+const COLUMN_NODES_MAX = 12;
+
+export interface Relation {
+  /** `KIND/NAME` */
+  source: string;
+  target: string;
+  isOwnership: boolean;
+}
+
+export interface MapNode {
+  id: string;
+  /** Absent if the object is known only by a reference to it. */
+  object?: KubeObject;
+  column: number;
+}
+
+export function idOf(object: KubeObject): string {
+  return objectName(referenceTo(object));
+}
+
+/** Returns the objects that lead to the subject or follow from it, in columns. */
+export function mapAround(subject: KubeObject, others: KubeObject[]) {
+  const isRetired = (object: KubeObject) =>
+    isKind(object, "ReplicaSet") && !object.spec?.replicas && !object.status?.replicas;
+  const objects = new Map(
+    [...others.filter((one) => !isRetired(one)), subject].map((one) => [idOf(one), one]),
+  );
+  const all = [...objects.values()];
+  const relations = all.flatMap((object) => relationsOf(object, object === subject, all));
+
+  const columns = new Map([[idOf(subject), 0]]);
+  for (const [from, to, step] of [
+    ["source", "target", 1],
+    ["target", "source", -1],
+  ] as const) {
+    const queue = [idOf(subject)];
+    for (const id of queue) {
+      for (const relation of relations.filter((one) => one[from] === id)) {
+        if (columns.has(relation[to])) continue;
+        columns.set(relation[to], (columns.get(id) ?? 0) + step);
+        queue.push(relation[to]);
+      }
+    }
+  }
+
+  const nodes: MapNode[] = [...columns].map(([id, column]) => ({
+    id,
+    column,
+    object: objects.get(id),
+  }));
+  const grouped = [...Map.groupBy(nodes, (node) => node.column).values()].map((members) =>
+    members.slice(0, COLUMN_NODES_MAX),
+  );
+  const shown = new Set(grouped.flat().map(({ id }) => id));
+  const isShown = ({ source, target }: Relation) => shown.has(source) && shown.has(target);
+  const unique = new Map(
+    relations.filter(isShown).map((one) => [`${one.source} ${one.target}`, one]),
+  );
+  return { columns: grouped, relations: [...unique.values()], omitted: nodes.length - shown.size };
+}
+
+function relationsOf(object: KubeObject, isSubject: boolean, all: KubeObject[]): Relation[] {
+  const id = idOf(object);
+  const owners = object.metadata.ownerReferences ?? [];
+  // An owned pod would repeat the references of its workload.
+  const used = isSubject || owners.length === 0 ? referencesOf(object, all) : [];
+  return [
+    ...owners.map((owner) => ({
+      source: `${kindName(owner)}/${owner.name}`,
+      target: id,
+      isOwnership: true,
+    })),
+    ...used.map((target) => ({ source: id, target: objectName(target), isOwnership: false })),
+  ];
+}
+
+function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
+  const named = (kind: string, name?: string) => (name ? [{ kind, name }] : []);
+  const { spec } = object;
+  if (isKind(object, "PersistentVolumeClaim")) return named("persistentvolume", spec?.volumeName);
+  if (isKind(object, "Service"))
+    return all.filter((other) => selects(object, other)).map(referenceTo);
+  if (isKind(object, "Ingress")) {
+    const backends =
+      spec?.rules?.flatMap((rule) => rule.http?.paths.map((path) => path.backend)) ?? [];
+    return [spec?.defaultBackend, ...backends].flatMap((one) =>
+      named("service", one?.service?.name),
+    );
+  }
+
+  const {
+    containers = [],
+    initContainers = [],
+    volumes = [],
+    nodeName,
+  } = podTemplate(object)?.spec ?? {};
+  const sources = [...initContainers, ...containers].flatMap(({ env = [], envFrom = [] }) => [
+    ...envFrom,
+    ...env.map(({ valueFrom }) => ({
+      configMapRef: valueFrom?.configMapKeyRef,
+      secretRef: valueFrom?.secretKeyRef,
+    })),
+  ]);
+  return [
+    ...sources.flatMap((one) => [
+      ...named("configmap", one.configMapRef?.name),
+      ...named("secret", one.secretRef?.name),
+    ]),
+    ...volumes.flatMap((one) => [
+      ...named("configmap", one.configMap?.name),
+      ...named("secret", one.secret?.secretName),
+      ...named("persistentvolumeclaim", one.persistentVolumeClaim?.claimName),
+    ]),
+    ...named("node", nodeName),
+  ];
+}
+
+function selects(service: KubeObject, workload: KubeObject): boolean {
+  const wanted = Object.entries(service.spec?.selector ?? {});
+  const labels = podTemplate(workload)?.metadata?.labels;
+  const isTop = !workload.metadata.ownerReferences?.length;
+  return isTop && wanted.length > 0 && wanted.every(([key, value]) => labels?.[key] === value);
+}

@@ -1,0 +1,97 @@
+// The timeline of a workload, with the nodes and the faults of a simulated run.
+import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { ChartNoAxesGantt } from "lucide-react";
+import { useMemo, useState } from "react";
+import { objectName, type KubeObject } from "../../api/objects";
+import { PRESENT } from "../../api/queries";
+import { useSession } from "../../api/session";
+import { referenceTo, useWorkloads } from "../../api/workloads";
+import { useActivity } from "../../frame/time-bar";
+import { healthOf } from "../../model/health";
+import { useParameters, useScope, useSetParameters } from "../../model/scope";
+import { usePeriod } from "../../model/travel";
+import { Select } from "../../ui/inputs";
+import { Toolbar } from "../../ui/layout";
+import { Notice, Pending } from "../../ui/notices";
+import { Chart } from "./chart";
+import { markTracks, readTracks } from "./tracks";
+
+export function Timeline() {
+  const scope = useScope();
+  const { marks } = useSession();
+  const period = usePeriod();
+  const setParameters = useSetParameters();
+  const { workloads, error: listError } = useWorkloads(scope.namespace);
+  const chosen = useChoice(workloads);
+  const [namespace, kind = "", name = ""] = chosen?.split("/") ?? [];
+  const { data, error } = useQuery({
+    queryKey: [PRESENT, "tracks", chosen, period.terms],
+    queryFn: ({ signal }) =>
+      readTracks(chosen ? { namespace, kind, name } : undefined, { ...period.terms, signal }),
+    enabled: Boolean(chosen ?? workloads),
+    placeholderData: keepPreviousData,
+  });
+  const activity = useActivity(namespace ?? scope.namespace, period.terms);
+  const tracks = useMemo(
+    () => [...markTracks(marks), ...(data?.tracks ?? []), ...(data?.nodes ?? [])],
+    [marks, data],
+  );
+
+  const options = [...new Set([...(workloads ?? []).map(idOf), ...(chosen ? [chosen] : [])])];
+  const describe = (id: string) => id.replace(/^(.*?)\/(.*)/, scope.namespace ? "$2" : "$2 in $1");
+  const picker = chosen && (
+    <Select
+      label="Workload"
+      value={chosen}
+      options={options}
+      describe={describe}
+      onChange={(workload) => setParameters({ workload })}
+    />
+  );
+  return (
+    <>
+      <h1 className="sr-only">Timeline</h1>
+      {tracks.length > 0 && !error ? (
+        <Chart key={chosen} tracks={tracks} changes={activity?.changes ?? []} period={period}>
+          {picker}
+          {!data && <span className="text-muted">Reading the history…</span>}
+          {data?.isPartial && (
+            <span className="text-muted">
+              Only the newest changes are shown. Choose a shorter period below.
+            </span>
+          )}
+        </Chart>
+      ) : (
+        <>
+          {picker && <Toolbar>{picker}</Toolbar>}
+          {data && !error ? (
+            <Notice icon={ChartNoAxesGantt} title="No workload ran here in this period">
+              Choose another namespace, or a longer period on the time bar.
+            </Notice>
+          ) : (
+            <Pending error={error ?? listError} />
+          )}
+        </>
+      )}
+    </>
+  );
+}
+
+/** Without a choice in the URL, an unhealthy workload is shown, and stays when it recovers. */
+function useChoice(workloads: KubeObject[] | undefined): string | undefined {
+  const { workload } = useParameters();
+  const [suggested, setSuggested] = useState<string>();
+  const isUnhealthy = (object: KubeObject) =>
+    ["bad", "warn"].includes(healthOf(object)?.level ?? "");
+  const best =
+    workloads?.find((one) => idOf(one) === suggested) ??
+    workloads?.find(isUnhealthy) ??
+    workloads?.[0];
+  const id = best && idOf(best);
+  if (id !== suggested) setSuggested(id);
+  return workload ?? id;
+}
+
+function idOf(workload: KubeObject): string {
+  return `${workload.metadata.namespace}/${objectName(referenceTo(workload))}`;
+}

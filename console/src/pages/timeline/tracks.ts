@@ -1,0 +1,258 @@
+// Turns the versions of a workload and of what it owns into a tree of tracks.
+import { hasCode, request } from "../../api/client";
+import { itemsOf } from "../../api/collections";
+import { readHistory, readMoment, type Question } from "../../api/history";
+import { JOBS, NODES, PODS, REPLICA_SETS, resourcePath, type Resource } from "../../api/kinds";
+import { conditionsOf, isKind, objectName, podSelector } from "../../api/objects";
+import type { KubeEvent, KubeObject, Reference } from "../../api/objects";
+import type { Mark } from "../../api/session";
+import { referenceTo } from "../../api/workloads";
+import { conditionHealth, containerHealth, containerStatuses, healthOf } from "../../model/health";
+import type { Health } from "../../model/health";
+import type { Period } from "../../model/travel";
+
+/** Of each kind, this many pages of the newest versions are read. */
+const PAGES_MAX = 4;
+/** Of the objects of one owner, the newest are shown. */
+const CHILDREN_MAX = 60;
+
+export interface Segment extends Health {
+  start: number;
+  /** Absent while it lasts. */
+  end?: number;
+  /** It is drawn wide enough for its icon, however short it is. */
+  isMark?: boolean;
+}
+
+export interface Point {
+  time: number;
+  text: string;
+  isWarning: boolean;
+}
+
+export interface Track {
+  id: string;
+  /** What it is, such as `Pod`. */
+  type: string;
+  name: string;
+  reference?: Reference;
+  segments: Segment[];
+  points: Point[];
+  children: Track[];
+  isOpen?: boolean;
+}
+
+/** An object from some time on. */
+interface Sample {
+  time: number;
+  object: KubeObject;
+  isDeleted: boolean;
+}
+
+interface Samples {
+  /** Oldest first. */
+  samples: Sample[];
+  isPartial: boolean;
+}
+
+/** The period, and the signal that ends the reading when the user leaves the page. */
+type Reading = Period["terms"] & { signal: AbortSignal };
+
+/** Reads the tracks of a workload and of the nodes. */
+export async function readTracks(workload: Reference | undefined, terms: Reading) {
+  const [own, nodes] = await Promise.all([
+    workload && readWorkload(workload, terms),
+    readSamples(NODES, terms),
+  ]);
+  const nodeTracks = livesOf(nodes.samples)
+    .slice(0, CHILDREN_MAX)
+    .map((life) => toTrack(life, [], []));
+  return { tracks: own?.tracks ?? [], nodes: nodeTracks, isPartial: Boolean(own?.isPartial) };
+}
+
+async function readWorkload(workload: Reference, terms: Reading) {
+  const question = { ...terms, namespace: workload.namespace };
+  const named = { ...question, object: objectName(workload) };
+  const [own, before, events] = await Promise.all([
+    readVersions(named),
+    readVersions({ ...named, since: undefined, until: terms.since, limit: 1 }).catch(orNothing),
+    readVersions({ ...question, object: "events" }),
+  ]);
+  const samples = [...before.samples, ...own.samples];
+  const latest = samples.at(-1)?.object;
+  if (!latest) return { tracks: [], isPartial: false };
+
+  const owned = isKind(latest, "Pod")
+    ? []
+    : [PODS, isKind(latest, "CronJob") ? JOBS : REPLICA_SETS];
+  const selection = { ...question, labelSelector: podSelector(latest) };
+  const parts = await Promise.all(owned.map((resource) => readSamples(resource, selection)));
+  const lives = livesOf(parts.flatMap((part) => part.samples));
+  // A workload may have been deleted and created again. Only its last life is unfolded.
+  const tracks = livesOf(samples)
+    .slice(-CHILDREN_MAX)
+    .map((life) => toTrack(life, lives, events.samples));
+  for (const earlier of tracks.slice(0, -1)) earlier.isOpen = false;
+  return { tracks, isPartial: [own, ...parts].some((part) => part.isPartial) };
+}
+
+/** Reads the objects at the start of the period, and their later versions. */
+async function readSamples(resource: Resource, question: Question & Reading): Promise<Samples> {
+  const { namespace, labelSelector, since } = question;
+  const readStart = async () => {
+    const { revision, time } = await readMoment(since, namespace);
+    const path = resourcePath(resource, { namespace, at: revision });
+    const list = await request<KubeObject>(path, { query: { labelSelector, limit: 500 } });
+    return { samples: itemsOf(list).map((object) => ({ time, object, isDeleted: false })) };
+  };
+  const [start, later] = await Promise.all([
+    readStart().catch(orNothing),
+    readVersions({ ...question, object: resource.plural }).catch(orNothing),
+  ]);
+  // With a gap after the start, the objects would seem to have stayed as they were.
+  return { ...later, samples: [...(later.isPartial ? [] : start.samples), ...later.samples] };
+}
+
+async function readVersions({
+  signal,
+  ...question
+}: Question & Pick<Reading, "signal">): Promise<Samples> {
+  const { items, next } = await readHistory(
+    "versions",
+    { ...question, all: true },
+    { pagesMax: PAGES_MAX, signal },
+  );
+  const samples = items.toReversed().map(({ time, content, action }) => ({
+    time: Date.parse(time),
+    object: content,
+    isDeleted: action === "Deleted",
+  }));
+  return { samples, isPartial: next !== undefined };
+}
+
+/** The period may begin before the history, and the user need not have the right to each kind. */
+function orNothing(error: unknown): Samples {
+  if (!hasCode(error, 403, 410)) throw error;
+  return { samples: [], isPartial: false };
+}
+
+/** The samples of one object. */
+type Life = [Sample, ...Sample[]];
+
+function livesOf(samples: Sample[]): Life[] {
+  return [...Map.groupBy(samples, ({ object }) => object.metadata.uid).values()] as Life[];
+}
+
+function toTrack(life: Life, others: Life[], events: Sample[]): Track {
+  const [{ object }] = life;
+  const { uid, name } = object.metadata;
+  const isOwned = ([first]: Life) =>
+    first.object.metadata.ownerReferences?.some((owner) => owner.uid === uid);
+  const isEverUsed = (other: Life) => other.some(({ object }) => object.spec?.replicas !== 0);
+  const owned = others.filter(isOwned).filter(isEverUsed).slice(-CHILDREN_MAX);
+  const rest = others.filter((other) => !isOwned(other));
+  const points = events
+    .filter(({ isDeleted }) => !isDeleted)
+    .map(({ time, object }) => ({ time, event: object as KubeEvent }))
+    .filter(({ event }) => event.involvedObject.uid === uid)
+    .map(({ time, event }) => ({
+      time,
+      text: `${event.reason}: ${event.message}`,
+      isWarning: event.type === "Warning",
+    }));
+  return {
+    id: uid,
+    type: object.kind,
+    name,
+    reference: referenceTo(object),
+    segments: toSegments(life, healthOf),
+    points,
+    children: isKind(object, "Pod", "Node")
+      ? partsOf(life)
+      : owned.map((child) => toTrack(child, rest, events)),
+    isOpen: owned.length > 0,
+  };
+}
+
+/** The containers and the conditions of a pod or a node. */
+function partsOf(life: Life): Track[] {
+  const part = (type: string, name: string, read: (object: KubeObject) => Health | undefined) => ({
+    id: `${life[0].object.metadata.uid} ${type} ${name}`,
+    type,
+    name,
+    segments: toSegments(life, read),
+    points: [],
+    children: [],
+  });
+  const containers = new Set(
+    life.flatMap(({ object }) => containerStatuses(object).map(({ name }) => name)),
+  );
+  const conditions = new Set(
+    life.flatMap(({ object }) => conditionsOf(object).map(({ type }) => type)),
+  );
+  return [
+    ...[...containers].map((name) =>
+      part(
+        "Container",
+        name,
+        (object) =>
+          containerStatuses(object)
+            .filter((one) => one.name === name)
+            .map(containerHealth)[0],
+      ),
+    ),
+    ...[...conditions].map((type) =>
+      part(
+        "Condition",
+        type,
+        (object) =>
+          conditionsOf(object)
+            .filter((one) => one.type === type)
+            .map(conditionHealth)[0],
+      ),
+    ),
+  ];
+}
+
+function toSegments(life: Life, read: (object: KubeObject) => Health | undefined): Segment[] {
+  const segments: Segment[] = [];
+  for (const { time, object, isDeleted } of life) {
+    const health = isDeleted ? undefined : read(object);
+    const open = segments.findLast(({ end }) => end === undefined);
+    if (open && open.text === health?.text) continue;
+
+    if (open) open.end = time;
+    if (health) segments.push({ ...health, start: time });
+  }
+  return segments;
+}
+
+/** One track for each broken invariant, and one for each fault of each target. */
+export function markTracks(marks: Mark[]): Track[] {
+  // The text of a fault begins with its line of the scenario, such as `at 2s for 3s stop m2`.
+  const withTarget = (mark: Mark) => ({
+    ...mark,
+    name: /^at \S+ (?:for \S+ )?([^:]+):/.exec(mark.text)?.[1] ?? mark.name,
+  });
+  const violationsFirst = marks.map(withTarget).sort((a, b) => b.type.localeCompare(a.type));
+  return [...Map.groupBy(violationsFirst, ({ type, name }) => `${type} ${name}`)].map(
+    ([id, members]) => {
+      const [{ type, name }] = members as [Mark];
+      const segments = members.map(({ time, endTime, text }): Segment => ({
+        level: type === "fault" ? "warn" : "bad",
+        text,
+        start: Date.parse(time),
+        end: Date.parse(endTime ?? time),
+        isMark: true,
+      }));
+      return {
+        id,
+        type: type === "fault" ? "Fault" : "Invariant",
+        name,
+        segments,
+        points: [],
+        children: [],
+      };
+    },
+  );
+}
