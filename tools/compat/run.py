@@ -32,9 +32,12 @@ SUITES = {
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
+    "console": [str(HERE.parent / "scripts/console"), "test"],
 }
 # Timeouts in seconds.
 SUITE_TIMEOUT = 300 + int(os.environ.get("OUTAGE_SECONDS", "0"))
+# The browser needs much CPU time, and may share two cores with the Rust tests.
+CONSOLE_TIMEOUT = 1200
 START_TIMEOUT = 60
 
 
@@ -102,7 +105,8 @@ def run(name, kubeconfig, known):
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    line = ["timeout", str(SUITE_TIMEOUT), *SUITES[name]]
+    timeout = CONSOLE_TIMEOUT if name == "console" else SUITE_TIMEOUT
+    line = ["timeout", str(timeout), *SUITES[name]]
     process = subprocess.Popen(
         line,
         env=environment,

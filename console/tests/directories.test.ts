@@ -1,0 +1,68 @@
+// `rutter console --dir`: a stopped member, a backup and a simulated run.
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { button, expect, testInNewTab as test, visit } from "./browser";
+import { kubectl, rutter, startCluster, startConsole, variable } from "./programs";
+
+const API_PORT = "25443";
+
+/** The expectation cannot be met, so the run ends with a violation. */
+const SCENARIO = `members 3
+nodes 2
+for 10s
+clients 1 rollouts
+at 2s for 3s stop m2
+at 4s for 4s reboot n1
+expect at least 1000000 evictions granted
+`;
+
+test("a stopped member and a backup are shown, with their past and without actions", async ({
+  page,
+}) => {
+  const [dir, backup] = [join(variable("WORK"), "stopped"), join(variable("WORK"), "backup")];
+  const cluster = await startCluster(dir, "--members", "1", "--nodes", "0", "--api-port", API_PORT);
+  const kubeconfig = join(dir, "kubeconfig");
+  try {
+    kubectl("create configmap kept --from-literal=MODE=good --kubeconfig", kubeconfig);
+    kubectl("patch configmap kept -p", '{"data": {"MODE": "fast"}}', "--kubeconfig", kubeconfig);
+    rutter("backup", "--no-keys", "--to", backup, "--kubeconfig", kubeconfig);
+  } finally {
+    await cluster.stop();
+  }
+
+  for (const source of [join(dir, "members", "m1"), backup]) {
+    const { url, stop } = await startConsole("--dir", source);
+    await page.goto(`${url}#/objects/configmap/default/kept`);
+    const data = page.getByRole("region", { name: "Data" });
+    await expect(data).toContainText("fast");
+    await expect(page.getByText("Read-only")).toBeVisible();
+    await expect(button(page, /^(Edit|Delete)/)).toHaveCount(0);
+
+    await page.getByRole("tab", { name: "History" }).click();
+    await page.getByRole("option", { name: "created" }).click();
+    await button(page, "Show this moment").click();
+    await page.getByRole("tab", { name: "Summary" }).click();
+    await expect(data).toContainText("good");
+    await expect(button(page, /^(Undo|Restore)/)).toHaveCount(0);
+    await stop();
+  }
+});
+
+test("a simulated run has its faults and its violation on the timeline", async ({ page }) => {
+  const [dir, scenario] = [join(variable("WORK"), "run"), join(variable("WORK"), "scenario.txt")];
+  writeFileSync(scenario, SCENARIO);
+  const flags = ["--scenario", scenario, "--seed", "1", "--runs", "1", "--log", dir];
+  expect(() => rutter("simulate", ...flags)).toThrow();
+
+  const { url, stop } = await startConsole("--dir", dir);
+  await page.goto(url);
+  await expect(page.getByRole("region", { name: "Simulated run" })).toContainText(
+    "evictions granted",
+  );
+  await visit(page, "/timeline");
+  for (const name of ["Invariant expectations", "Fault stop m2", "Fault reboot n1"]) {
+    await expect(page.getByRole("row", { name }).locator("[data-lane] > div")).toBeVisible();
+  }
+  await expect(page.getByRole("row", { name: /^Deployment / }).first()).toBeVisible();
+  await stop();
+});

@@ -1,0 +1,58 @@
+// Two incidents, each repaired by keyboard alone.
+import { button, chooseInPalette, expect, open, pressByKeyboard, test } from "./browser";
+import { configMap, deployment } from "./manifests";
+import { apply, createNamespace, kubectl } from "./programs";
+
+test("a bad release is found and undone by keyboard alone", async ({ page }) => {
+  createNamespace("release");
+  apply("release", configMap("settings", { PORT: "8080" }), deployment("web"));
+  kubectl("-n release rollout status deployment/web --timeout=200s");
+  await open(page, "/?ns=release");
+  const attention = page.getByRole("region", { name: "Needs attention" });
+  await expect(attention).toContainText("No object reports a problem");
+
+  kubectl("-n release --as bob patch configmap settings -p", '{"data": {"PORT": "eighty"}}');
+  kubectl("-n release rollout restart deployment/web");
+  await expect(attention).toContainText('PORT is "eighty", which is not a port');
+  await expect(attention).toContainText("data.PORT: 8080 → eighty");
+  await pressByKeyboard(page, button(attention, /^Undo the suspect: .*bob changed configmap/));
+
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByRole("deletion")).toHaveText("eighty");
+  await expect(dialog.getByRole("insertion")).toHaveText("8080");
+  await expect(dialog).toContainText(/rutter undo -n release \d+/);
+  await pressByKeyboard(page, button(dialog, "Undo"));
+  await expect(page.getByText("Wrote 1 object as revision")).toBeVisible();
+  expect(kubectl("-n release get configmap settings -o jsonpath={.data.PORT}")).toBe("8080");
+
+  // The failed pod would wait for its back-off.
+  await chooseInPalette(page, "deployment/web");
+  await pressByKeyboard(page, button(page, "Restart"));
+  await pressByKeyboard(page, button(dialog, "Restart"));
+  await expect(dialog).toBeHidden();
+  await chooseInPalette(page, "Overview");
+  await expect(attention).toContainText("No object reports a problem");
+});
+
+test("a deleted namespace is restored by keyboard alone", async ({ page }) => {
+  createNamespace("lost");
+  apply("lost", configMap("settings", { PORT: "8080" }), deployment("web"));
+  kubectl("-n lost create secret generic password --from-literal=key=value");
+  kubectl("delete namespace lost --timeout=200s");
+
+  await open(page, "/");
+  await chooseInPalette(page, "Deleted");
+  await pressByKeyboard(page, button(page, "Restore namespace/lost"), "Shift+Tab");
+  const dialog = page.getByRole("dialog");
+  await expect(dialog).toContainText("deployment/web");
+  await expect(dialog).toContainText("rutter restore -n lost namespace/lost");
+  await pressByKeyboard(page, button(dialog, "Restore"));
+  await expect(page.getByText(/Wrote \d+ objects as revision/)).toBeVisible();
+  expect(kubectl("-n lost get secret password -o jsonpath={.data.key}")).toBe(btoa("value"));
+  await expect(page.getByRole("listitem").filter({ hasText: "namespace/lost" })).toContainText(
+    "Created again",
+  );
+
+  await chooseInPalette(page, "lost deployment/web", "deployment/web");
+  await expect(page.getByText("1/1 ready")).toBeVisible();
+});

@@ -1,0 +1,142 @@
+// The page of an object: its tabs and its actions.
+import type { Page } from "@playwright/test";
+import { button, expect, open, test } from "./browser";
+import { configMap, deployment } from "./manifests";
+import { apply, createNamespace, kubectl } from "./programs";
+
+async function confirm(page: Page, verb: string, command: string) {
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByText(command, { exact: true })).toBeVisible();
+  await button(dialog, verb).click();
+  await expect(dialog).toBeHidden();
+}
+
+test("edit, scale, restart and delete show their command lines and write", async ({ page }) => {
+  createNamespace("actions");
+  apply(
+    "actions",
+    configMap("settings", { MODE: "good" }),
+    deployment("web", { schedulerName: "none" }),
+  );
+  const read = (object: string, path: string) =>
+    kubectl(`-n actions get ${object} --ignore-not-found -o jsonpath={${path}}`);
+
+  await open(page, "/objects/configmap/actions/settings");
+  await button(page, "Edit").click();
+  await page.locator(".cm-line", { hasText: "MODE: good" }).click();
+  await page.keyboard.press("End");
+  await page.keyboard.type("ness");
+  await confirm(page, "Save", "kubectl edit -n actions configmap/settings");
+  expect(read("configmap/settings", ".data.MODE")).toBe("goodness");
+
+  await button(page, "Edit").click();
+  await page.locator(".cm-line", { hasText: "MODE: goodness" }).click();
+  await page.keyboard.type("es");
+  kubectl("-n actions label configmap settings by=another");
+  await button(page, "Save").click();
+  await expect(page.getByRole("dialog")).toContainText("The object has changed meanwhile");
+  await button(page, "Cancel").click();
+
+  await open(page, "/objects/deployment/actions/web");
+  await button(page, "Scale").click();
+  await page.getByRole("textbox", { name: "Replicas" }).fill("3");
+  await expect(page.getByRole("dialog")).toContainText("deployment/web: 2 pods would");
+  await confirm(page, "Scale", "kubectl scale -n actions deployment/web --replicas=3");
+  expect(read("deployment/web", ".spec.replicas")).toBe("3");
+
+  await button(page, "Restart").click();
+  await confirm(page, "Restart", "kubectl rollout restart -n actions deployment/web");
+  expect(read("deployment/web", ".spec.template.metadata.annotations")).toContain("restartedAt");
+
+  await button(page, "Delete").click();
+  await confirm(page, "Delete", "kubectl delete -n actions deployment/web");
+  expect(read("deployment/web", ".metadata.name")).toBe("");
+  await expect(button(page, "Restore deployment/web")).toBeVisible();
+  await expect(button(page, "Edit")).toBeHidden();
+});
+
+test("the forecast of a drain names the pods that would wait, and writes nothing", async ({
+  page,
+}) => {
+  await open(page, "/objects/node/-/n1");
+  await button(page, "Forecast a drain").click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog).toContainText(/deployment\/web.*would stay pending/);
+  await expect(dialog).toContainText("rutter forecast drain n1");
+  expect(kubectl("get node n1 -o jsonpath={.spec.unschedulable}")).toBe("");
+});
+
+test("an undo on the page Changes stops at a conflict until it is overwritten", async ({
+  page,
+}) => {
+  createNamespace("conflict");
+  apply("conflict", configMap("settings", { MODE: "good" }));
+  kubectl("-n conflict --as bob patch configmap settings -p", '{"data": {"MODE": "fast"}}');
+  kubectl("-n conflict patch configmap settings -p", '{"data": {"MODE": "slow"}}');
+
+  await open(page, "/changes?ns=conflict");
+  await button(page, /^Undo: .*bob changed configmap/).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByRole("alert")).toContainText("fast -> slow");
+  await expect(button(dialog, "Undo")).toBeDisabled();
+  await dialog.getByText("Overwrite later changes").click();
+  await expect(dialog).toContainText("--force");
+  await button(dialog, "Undo").click();
+  await expect(dialog).toBeHidden();
+  expect(kubectl("-n conflict get configmap settings -o jsonpath={.data.MODE}")).toBe("good");
+});
+
+test("blame, history, map, Events and timeline lead to each other", async ({ page }) => {
+  await open(page, "/objects/configmap/shop/settings?tab=yaml");
+  const author = page.getByRole("tabpanel").getByRole("link", { name: "bob" });
+  await expect(author.locator("xpath=../following-sibling::pre")).toHaveText("data:  MODE: fast");
+  await author.click();
+  await expect(page.getByRole("option", { selected: true })).toContainText("data.MODE: added fast");
+  await expect(page.locator(".cm-changedLine")).toHaveText(["  MODE: fast"]);
+
+  await page.getByRole("tab", { name: "Map" }).click();
+  await page.getByRole("link", { name: "Deployment web" }).click();
+  await expect(page.getByRole("link", { name: /^Pod web-/ })).toBeVisible();
+  await page.getByRole("tab", { name: "Events" }).click();
+  await expect(page.getByRole("tabpanel")).toContainText("ScalingReplicaSet");
+
+  await button(page, "Show the timeline").click();
+  const pod = page.getByRole("treegrid").getByRole("row", { name: /^Pod web-/ });
+  await expect(pod).toContainText("Running");
+  await pod.getByRole("button").click();
+  await expect(page.getByRole("row", { name: "Container hello" })).toContainText("Running");
+
+  const bar = pod.getByTitle(/^Running/).last();
+  await bar.click();
+  await expect(page.getByRole("region", { name: "The past" })).toBeVisible();
+  // The node became ready before the pod, so a zoom at the pod moves that time out of view.
+  const lane = page.getByRole("row", { name: "Node n1" }).locator("[data-lane]");
+  const start = async () =>
+    (
+      await lane
+        .getByTitle(/^Ready/)
+        .last()
+        .boundingBox()
+    )?.x ?? 0;
+  await page.keyboard.down("Control");
+  for (let turns = 0; turns < 8; turns++) await page.mouse.wheel(0, -100);
+  await page.keyboard.up("Control");
+  await expect.poll(start).toBeLessThan((await lane.boundingBox())?.x ?? 0);
+});
+
+test("logs show a container's output, and the shell runs a command in it", async ({ page }) => {
+  await open(page, "/objects/deployment/shop/web?tab=logs");
+  await expect(page.getByRole("log", { name: "Output" })).toContainText("hello from pod web-");
+
+  await page.getByRole("tab", { name: "Shell" }).click();
+  await expect(page.getByText(/kubectl exec -n shop -it web-\S+ -c hello -- sh/)).toBeVisible();
+  await button(page, "Connect").click();
+  const screen = page.locator(".xterm-rows");
+  await expect(screen).toContainText(/[#$]/);
+  await page.keyboard.type("echo $((PORT + 1))\n");
+  await expect(screen).toContainText("8081");
+  await page.keyboard.type("exit 3\n");
+  await expect(screen).toContainText("exit status 3");
+  await page.keyboard.press("Shift+Tab");
+  await expect(button(page, "Connect")).toBeFocused();
+});
