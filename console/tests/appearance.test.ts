@@ -1,6 +1,6 @@
 // The size of the first page, and the accessibility of all pages.
-import { AxeBuilder } from "@axe-core/playwright";
 import type { Page } from "@playwright/test";
+import axe from "axe-core";
 import { button, expect, open, test, testInNewTab } from "./browser";
 import { members, variable } from "./programs";
 
@@ -25,17 +25,22 @@ const pages = (revision: string) => ({
 
 /** The themes differ only in colours, so the dark one needs only the rules about those. */
 async function expectAccessible(page: Page, name: string, within = "html") {
-  const axe = () =>
-    new AxeBuilder({ page })
-      .include(within)
-      .setLegacyMode()
-      .options({ resultTypes: ["violations"], preload: false });
-  await page.emulateMedia({ colorScheme: "light" });
-  const light = await axe().analyze();
-  await page.emulateMedia({ colorScheme: "dark" });
-  const dark = await axe().withRules(["color-contrast", "link-in-text-block"]).analyze();
+  if (await page.evaluate(() => !("axe" in window))) await page.evaluate(axe.source);
+  const analyze = async (colorScheme: "light" | "dark", runOnly?: string[]) => {
+    await page.emulateMedia({ colorScheme });
+    const options: axe.RunOptions = { runOnly, resultTypes: ["violations"], preload: false };
+    return page.evaluate(
+      async ({ within, options }) => {
+        const injected = (window as unknown as { axe: typeof axe }).axe;
+        return (await injected.run(within, options)).violations;
+      },
+      { within, options },
+    );
+  };
+  const dark = await analyze("dark", ["color-contrast", "link-in-text-block"]);
+  const light = await analyze("light");
 
-  const found = [...light.violations, ...dark.violations].flatMap(({ id, nodes }) =>
+  const found = [...light, ...dark].flatMap(({ id, nodes }) =>
     nodes.map(({ html, failureSummary }) => `${id}: ${html}: ${failureSummary}`),
   );
   expect.soft(found, name).toEqual([]);
