@@ -154,6 +154,20 @@ async fn a_deployment_that_exists_gets_no_earlier_replica_set() {
 }
 
 #[tokio::test]
+async fn an_object_that_has_a_controller_today_is_not_reverted() {
+    let cluster = Cluster::new().await;
+    cluster.apply("ann", json!([workload("ReplicaSet", "web-1", &["A"])])).await;
+    let moment = cluster.revision().await.to_string();
+    cluster.remove(&[SET]).await;
+    cluster.apply("ann", json!([workload("Deployment", "web", &["B"])])).await;
+    cluster.add_owned(WEB, workload("ReplicaSet", "web-1", &["B"])).await;
+    let before = cluster.get(SET).await;
+
+    cluster.write("ann", "restores", json!({"object": "ns/a", "at": moment})).await;
+    assert_eq!(cluster.get(SET).await, before);
+}
+
+#[tokio::test]
 async fn a_moment_reverts_existing_objects_and_deletes_none() {
     let cluster = Cluster::new().await;
     cluster.apply("ann", json!([map("changed", json!({"k": "1"})), secret("deleted", "x")])).await;

@@ -196,7 +196,10 @@ impl<'a> Revival<'a> {
         if is_staying {
             self.check_claim(object);
             let is_changed = present.is_some_and(|present| present.revision != object.revision);
-            if existing == Existing::Keep || !is_changed || !kinds::can_be_reverted(object) {
+            // A controller may have adopted the object since.
+            let mut versions = present.into_iter().chain([object]);
+            let can_be_reverted = versions.all(|version| kinds::can_be_reverted(version));
+            if existing == Existing::Keep || !is_changed || !can_be_reverted {
                 return Ok(true);
             }
         } else if object.facet.deleting.is_some() || has_lost_owners {

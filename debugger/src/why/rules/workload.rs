@@ -185,7 +185,7 @@ fn pods_to_examine(
 
 /// Returns the newest evicted pod, if nodes keep evicting the new pods of one template.
 fn repeated_eviction(inquiry: Inquiry<'_>, pods: &[Arc<Object>]) -> Option<Arc<Object>> {
-    let owner = |pod: &Object| pod.facet.controller().map(|owner| owner.uid.clone());
+    let owner = |pod: &Object| pod.facet.controller().map(|owner| owner.uid);
     let current = owner(pods.iter().max_by_key(|pod| pod.created)?);
     let evicted = pods.iter().filter(|pod| {
         pod.facet.field("status.phase") == Some("Failed")
