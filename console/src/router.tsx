@@ -10,6 +10,7 @@ import {
 } from "@tanstack/react-router";
 import { SearchX } from "lucide-react";
 import { Frame } from "./frame/frame";
+import { whenConnected } from "./model/on-demand";
 import { parseSearch, stringifySearch, type SearchParameters } from "./model/scope";
 import { Overview } from "./pages/overview/overview";
 import { buttonClass } from "./ui/controls";
@@ -24,32 +25,25 @@ function page<Path extends string>(path: Path, component: RouteComponent) {
   return createRoute({ getParentRoute: () => root, path, component });
 }
 
+function lazyPage<Path extends string, Name extends string>(
+  path: Path,
+  load: () => Promise<Record<NoInfer<Name>, RouteComponent>>,
+  name: Name,
+) {
+  return page(
+    path,
+    lazyRouteComponent(whenConnected(async () => ({ default: (await load())[name] }))),
+  );
+}
+
 const routeTree = root.addChildren([
   page("/", Overview),
-  page(
-    "/timeline",
-    lazyRouteComponent(() => import("./pages/timeline/timeline"), "Timeline"),
-  ),
-  page(
-    "/changes",
-    lazyRouteComponent(() => import("./pages/changes"), "Changes"),
-  ),
-  page(
-    "/compare",
-    lazyRouteComponent(() => import("./pages/compare"), "Compare"),
-  ),
-  page(
-    "/deleted",
-    lazyRouteComponent(() => import("./pages/deleted"), "Deleted"),
-  ),
-  page(
-    "/kinds/$kind",
-    lazyRouteComponent(() => import("./pages/list/list"), "List"),
-  ),
-  page(
-    "/objects/$kind/$namespace/$name",
-    lazyRouteComponent(() => import("./pages/object/object"), "ObjectPage"),
-  ),
+  lazyPage("/timeline", () => import("./pages/timeline/timeline"), "Timeline"),
+  lazyPage("/changes", () => import("./pages/changes"), "Changes"),
+  lazyPage("/compare", () => import("./pages/compare"), "Compare"),
+  lazyPage("/deleted", () => import("./pages/deleted"), "Deleted"),
+  lazyPage("/kinds/$kind", () => import("./pages/list/list"), "List"),
+  lazyPage("/objects/$kind/$namespace/$name", () => import("./pages/object/object"), "ObjectPage"),
 ]);
 
 export const router = createRouter({

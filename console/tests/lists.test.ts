@@ -76,6 +76,35 @@ test("a list of several pages is filtered and opened by keyboard", async ({ page
   await expect(panel).toBeHidden();
 });
 
+test("the switch Deleted lists the deleted objects of the kind", async ({ page }) => {
+  await open(page, "/kinds/configmaps?ns=shop");
+  await page.getByRole("main").getByText("Deleted", { exact: true }).click();
+  await expect(button(page, "Restore configmap/old")).toBeVisible();
+  await expect(button(page, "Copy: rutter log -n shop configmaps --deleted")).toBeVisible();
+  await page.getByRole("searchbox").fill("other");
+  await expect(page.getByText("No deleted object matches the filter")).toBeVisible();
+});
+
+test("an address with an expired or future moment, or a wrong namespace, says so", async ({
+  page,
+}) => {
+  for (const [at, title] of [
+    ["0", "This moment is no longer kept"],
+    ["999999999", "There is no such moment"],
+  ] as const) {
+    await open(page, `/?ns=shop&at=${at}`);
+    await expect(page.getByRole("region", { name: "Recent changes" })).toBeHidden();
+    await expect(page.getByText(title)).toBeVisible();
+    await expect(page.getByRole("region", { name: "The past" })).toBeHidden();
+    await page.getByRole("link", { name: "Back to now" }).click();
+    await expect(page.getByRole("region", { name: "Workloads" })).toContainText("web");
+  }
+
+  await open(page, "/objects/deployment/-/web?ns=..");
+  await expect(page.getByText("There is no deployment/web")).toBeVisible();
+  await expect(button(page, "Namespace: All namespaces")).toBeVisible();
+});
+
 testInNewTab(
   "a click on the time bar shows a moment, a drag compares two, and the URL holds both",
   async ({ page }) => {

@@ -1,7 +1,7 @@
 // The page of an object: its tabs and its actions.
 import type { Page } from "@playwright/test";
 import { button, expect, open, test } from "./browser";
-import { configMap, deployment } from "./manifests";
+import { IMAGE, configMap, deployment } from "./manifests";
 import { apply, createNamespace, kubectl } from "./programs";
 
 async function confirm(page: Page, verb: string, command: string) {
@@ -26,6 +26,11 @@ test("edit, scale, restart and delete show their command lines and write", async
   await page.locator(".cm-line", { hasText: "MODE: good" }).click();
   await page.keyboard.press("End");
   await page.keyboard.type("ness");
+  await page.keyboard.type(": x");
+  await button(page, "Save").click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("Line 3 is not valid");
+  await page.locator(".cm-line", { hasText: "MODE: goodness" }).last().click();
+  for (const key of ["End", "Backspace", "Backspace", "Backspace"]) await page.keyboard.press(key);
   await confirm(page, "Save", "kubectl edit -n actions configmap/settings");
   expect(read("configmap/settings", ".data.MODE")).toBe("goodness");
 
@@ -84,6 +89,21 @@ test("an undo on the page Changes stops at a conflict until it is overwritten", 
   await button(dialog, "Undo").click();
   await expect(dialog).toBeHidden();
   expect(kubectl("-n conflict get configmap settings -o jsonpath={.data.MODE}")).toBe("good");
+});
+
+test("what followed an operation ends at the shown moment", async ({ page }) => {
+  createNamespace("followed");
+  const created = kubectl(
+    `-n followed --as bob create deployment web --image=${IMAGE} --replicas=0`,
+    "--output=jsonpath={.metadata.resourceVersion}",
+  );
+  const operation = page.getByRole("listitem").filter({ hasText: "bob created deployment/web" });
+  await open(page, "/changes?ns=followed");
+  await button(operation, "What followed").click();
+  await expect(operation).toContainText(/replicaset\/web-.*controller: created/);
+
+  await open(page, `/changes?ns=followed&at=${created}`);
+  await expect(operation).toContainText("No controller wrote anything up to this moment");
 });
 
 test("blame, history, map, Events and timeline lead to each other", async ({ page }) => {

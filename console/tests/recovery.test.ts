@@ -20,10 +20,14 @@ test("pages recover by themselves after the leader is killed", async ({ page, co
     process.kill(leader.pid, "SIGKILL");
     await expect(page.getByRole("alert")).toContainText("open the console of another member");
     await expect(page.getByRole("gridcell", { name: "settings" })).toBeVisible();
+    // The palette has not been loaded yet.
+    await page.keyboard.press("Control+k");
   } finally {
     process.kill(supervisor, "SIGCONT");
   }
 
+  await expect(page.getByRole("dialog", { name: "Search" })).toBeVisible();
+  await page.keyboard.press("Escape");
   await expect(() => {
     kubectl("-n shop label --overwrite configmap settings leader=new");
   }).toPass();

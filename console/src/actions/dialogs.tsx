@@ -1,11 +1,11 @@
 // Chooses the dialog of an action.
-import { lazy } from "react";
+import { onDemand } from "../model/on-demand";
 import type { Action } from "./action";
 import { DeleteDialog, DrainDialog, RestartDialog, ScaleDialog } from "./object-dialogs";
 import { RestoreDialog, UndoDialog } from "./transaction";
 
 const OBJECT_DIALOGS = {
-  edit: lazy(() => import("./edit")),
+  edit: onDemand(() => import("./edit")),
   scale: ScaleDialog,
   restart: RestartDialog,
   delete: DeleteDialog,

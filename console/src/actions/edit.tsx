@@ -23,7 +23,7 @@ export default function EditDialog(action: ObjectAction) {
     }
     const { uid, resourceVersion, annotations } = latest.metadata;
     const applied = annotations?.[LAST_APPLIED];
-    const metadata = { ...edited?.metadata, uid, resourceVersion };
+    const metadata = { ...edited.metadata, uid, resourceVersion };
     if (applied) metadata.annotations = { ...metadata.annotations, [LAST_APPLIED]: applied };
     await request(path, {
       method: "PUT",

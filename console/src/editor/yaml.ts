@@ -1,5 +1,5 @@
 // Objects as YAML, without the bookkeeping of the API server and kubectl.
-import { parse, stringify } from "yaml";
+import { LineCounter, isMap, parseDocument, stringify } from "yaml";
 import { LAST_APPLIED, isKind, type KubeObject } from "../api/objects";
 
 const BOOKKEEPING = ["managedFields", "resourceVersion", "generation", "uid", "creationTimestamp"];
@@ -24,13 +24,24 @@ export function toYaml(object: KubeObject, { withStatus = false } = {}): string 
   );
 }
 
+/** Throws an error of one line, unless the text is one object. */
 export function fromYaml(text: string) {
+  const lineCounter = new LineCounter();
   // A file mode such as 0644 is octal, as for kubectl.
-  return parse(text, {
+  const document = parseDocument(text, {
+    lineCounter,
+    prettyErrors: false,
     version: "1.1",
     customTags: (tags) =>
       tags.filter((tag) => !(tag as { tag: string }).tag.endsWith(":timestamp")),
   });
+  const [error] = document.errors;
+  if (error) {
+    const reason = error.code === "MULTIPLE_DOCS" ? "A second document begins" : error.message;
+    throw new Error(`Line ${lineCounter.linePos(error.pos[0]).line} is not valid: ${reason}.`);
+  }
+  if (!isMap(document.contents)) throw new Error("The text is no object. Correct it, or cancel.");
+  return document.toJS();
 }
 
 /** Hides the values of a Secret, as the debugger does. */

@@ -66,7 +66,7 @@ export function ConnectionBand() {
         reconnects by itself. If this lasts,{" "}
         {mode === "member"
           ? "open the console of another member."
-          : "check that the cluster and rutter console run."}
+          : "check the cluster, or run rutter console again and open its new URL."}
       </p>
     </section>
   );

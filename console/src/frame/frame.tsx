@@ -1,10 +1,13 @@
 // What surrounds every page: sidebar, header, bands and time bar.
 import { Outlet } from "@tanstack/react-router";
-import { Suspense, lazy } from "react";
+import { Suspense } from "react";
 import { openAction } from "../actions/action";
 import { useRefresh } from "../api/refresh";
+import { onDemand } from "../model/on-demand";
 import { useScope } from "../model/scope";
 import { useShortcuts } from "../model/shortcuts";
+import { useMomentError } from "../model/travel";
+import { MomentFailure } from "../ui/notices";
 import { Toasts } from "../ui/toasts";
 import { ConnectionBand, PastBand } from "./bands";
 import { Header } from "./header";
@@ -12,11 +15,12 @@ import { openOverlay } from "./overlay";
 import { Sidebar } from "./sidebar";
 import { TimeBar } from "./time-bar";
 
-const Overlays = lazy(() => import("./overlays"));
-const ActionDialog = lazy(() => import("../actions/dialogs"));
+const Overlays = onDemand(() => import("./overlays"));
+const ActionDialog = onDemand(() => import("../actions/dialogs"));
 
 export function Frame() {
   const { namespace, isStopped } = useScope();
+  const momentError = useMomentError();
   const overlay = openOverlay.use();
   const action = openAction.use();
   useRefresh(namespace, !isStopped);
@@ -35,10 +39,10 @@ export function Frame() {
           lg:my-2 lg:mr-2 lg:rounded-lg lg:border"
       >
         <Header />
-        <PastBand />
+        {!momentError && <PastBand />}
         <ConnectionBand />
         <main className="flex min-h-0 flex-1 flex-col">
-          <Outlet />
+          {momentError ? <MomentFailure error={momentError} /> : <Outlet />}
         </main>
         <TimeBar />
       </div>

@@ -10,7 +10,13 @@ import { useTable } from "../api/collections";
 import { useHistory } from "../api/history";
 import { NAMESPACES, resourcePath, useKinds } from "../api/kinds";
 import { parseReference, type KubeObject } from "../api/objects";
-import { ALL_NAMESPACES, keepScope, useScope, useSetParameters } from "../model/scope";
+import {
+  ALL_NAMESPACES,
+  NAMESPACE_NAME,
+  keepScope,
+  useScope,
+  useSetParameters,
+} from "../model/scope";
 import { useMayTravel, useTravel } from "../model/travel";
 import { toList, toObject } from "../ui/links";
 import { PAGES, iconOf, isUsual } from "./navigation";
@@ -19,7 +25,6 @@ import { SearchMenu, matching, type Choice } from "./search-menu";
 const METADATA = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
 const SEARCHED_PER_KIND = 500;
 const MOMENT = /^(\d+|(\d+[dhms])+|\d\d?:\d\d(:\d\d)?|\d{4}-\d\d-\d\d.+|yesterday)$/;
-const NAMESPACE_NAME = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
 export function Palette() {
   const [text, setText] = useState("");

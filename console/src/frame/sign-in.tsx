@@ -1,6 +1,7 @@
 // The screens before a session exists.
 import { KeyRound } from "lucide-react";
 import { useState, type ReactNode } from "react";
+import { closeAction } from "../actions/action";
 import { setToken } from "../api/client";
 import { queryClient } from "../api/queries";
 import logo from "../logo.svg";
@@ -24,6 +25,7 @@ export function Entrance({ children }: { children: ReactNode }) {
 /** Forgets all that the previous user has read. */
 export function changeUser(token: string | null) {
   queryClient.removeQueries({ predicate: ({ queryKey }) => queryKey[0] !== "serving" });
+  closeAction();
   setToken(token);
 }
 

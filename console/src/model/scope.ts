@@ -3,6 +3,7 @@ import { useNavigate, useSearch } from "@tanstack/react-router";
 import { useSession } from "../api/session";
 
 export const ALL_NAMESPACES = "*";
+export const NAMESPACE_NAME = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
 /** The parameters that every link keeps. */
 interface ScopeParameters {
@@ -33,6 +34,7 @@ export function parseSearch(text: string): SearchParameters {
   for (const name of ["at", "from"] as const) {
     if (!/^\d+$/.test(search[name] ?? "")) delete search[name];
   }
+  if (search.ns !== ALL_NAMESPACES && !NAMESPACE_NAME.test(search.ns ?? "")) delete search.ns;
   return search;
 }
 

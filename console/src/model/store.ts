@@ -5,6 +5,8 @@ export interface Store<T> {
   get(): T;
   set(value: T): void;
   use(): T;
+  /** Returns a function that ends the calls. */
+  subscribe(listener: () => void): () => void;
 }
 
 export function createStore<T>(initial: T): Store<T> {
@@ -17,6 +19,7 @@ export function createStore<T>(initial: T): Store<T> {
   };
   return {
     get,
+    subscribe,
     use: () => useSyncExternalStore(subscribe, get),
     set(next) {
       value = next;

@@ -1,6 +1,7 @@
 // Moves between moments, and says which period the time bar shows.
 import { useNavigate } from "@tanstack/react-router";
 import { useMay } from "../api/access";
+import { hasCode } from "../api/client";
 import { readHistory, readMoment, useMoment, type Moment } from "../api/history";
 import { queryClient } from "../api/queries";
 import { useNow, useSession } from "../api/session";
@@ -14,6 +15,8 @@ export const SPANS: Record<string, number> = {
   "6h": 6 * HOUR,
   "24h": DAY,
 };
+
+const CLOCK_TIME = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
 
 export interface Period {
   span: string;
@@ -29,6 +32,13 @@ export function useMayTravel(namespace: string | undefined): boolean | undefined
   const resource = "moments.history.rutter.dev";
   const may = useMay(!isStopped && { verb: "get", resource, namespace });
   return isStopped || may;
+}
+
+/** Says why the URL's moment cannot be shown: it has expired, or it is in the future. */
+export function useMomentError(): Error | undefined {
+  const { at, namespace } = useScope();
+  const { error } = useMoment(at, namespace);
+  return error && hasCode(error, 400, 410) ? error : undefined;
 }
 
 /** The period ends now, unless the shown moment is older than that. */
@@ -93,7 +103,7 @@ function momentText(words: string, now: number): string | undefined {
   if (/^(\d+[dhms])+$/.test(text)) return `-${text}`;
   if (/^\d{4}-\d\d-\d\d \d\d:\d\d/.test(text) && Date.parse(text)) return rfc3339(Date.parse(text));
 
-  const [, hours, minutes, seconds = 0] = /^(\d\d?):(\d\d)(?::(\d\d))?$/.exec(text) ?? [];
+  const [, hours, minutes, seconds = 0] = CLOCK_TIME.exec(text) ?? [];
   if (!hours) return text;
   const time = new Date(now).setHours(Number(hours), Number(minutes), Number(seconds), 0);
   return rfc3339(time > now ? time - DAY : time);

@@ -76,23 +76,27 @@ export function Changes() {
 function Consequences({ operation, next }: { operation: Operation; next?: Operation }) {
   const session = useSession();
   const { first, last } = operation;
-  const { namespace = last.namespace } = useScope();
+  const { namespace = last.namespace, at } = useScope();
   const { data, error } = useQuery({
-    queryKey: [PRESENT, "consequences", namespace, first.revision, next?.first.revision],
+    queryKey: [PRESENT, "consequences", namespace, first.revision, next?.first.revision, at],
     queryFn: async () => {
       const end = Date.parse(last.time) + MINUTE;
       let until = next && String(next.first.revision - 1);
       if (end < (next ? Date.parse(next.first.time) : (session.last?.time ?? session.now()))) {
         until = (await readMoment(rfc3339(end), namespace)).revision;
       }
+      // The changes after the shown moment are not listed, so the next operation may be unknown.
+      if (at && Number(at) < Number(until ?? Infinity)) until = at;
       const question = { namespace, since: String(first.revision), until, all: true };
       const { items } = await readHistory("changes", question, { pagesMax: 4 });
       return items.filter(({ who, resource }) => who !== first.who && !NOISE.test(resource));
     },
   });
   if (!data) return <Pending error={error} />;
-  if (data.length === 0)
-    return <p className="text-xs text-muted">No controller wrote anything in response.</p>;
+  if (data.length === 0) {
+    const end = at && !next ? "up to this moment" : "in response";
+    return <p className="text-xs text-muted">No controller wrote anything {end}.</p>;
+  }
 
   const byObject = [...Map.groupBy(data.toReversed(), (one) => `${one.namespace}/${one.object}`)];
   return (

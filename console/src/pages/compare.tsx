@@ -1,13 +1,15 @@
 // The objects that differ between two moments.
 import { useQuery } from "@tanstack/react-query";
-import { ArrowRight, Equal, Minus, Pencil, Plus } from "lucide-react";
-import { Suspense, lazy, memo, useState } from "react";
+import { ArrowRight, ClockAlert, Equal, Minus, Pencil, Plus } from "lucide-react";
+import { Suspense, memo, useState } from "react";
 import * as aria from "react-aria-components";
 import { RestoreButton } from "../actions/buttons";
+import { hasCode } from "../api/client";
 import { readMoment, useHistory, useMoment, type Difference } from "../api/history";
 import { parseReference } from "../api/objects";
 import { useSession } from "../api/session";
 import { clock, date, rfc3339, scopedCommand } from "../model/format";
+import { onDemand } from "../model/on-demand";
 import { useParameters, useScope, useSetParameters } from "../model/scope";
 import { usePeriod, useTravel } from "../model/travel";
 import { Fields } from "../ui/fields";
@@ -17,7 +19,7 @@ import { Card, Page, Tag } from "../ui/layout";
 import { ObjectLink } from "../ui/links";
 import { MoreButton, Notice, Pending } from "../ui/notices";
 
-const ObjectDifference = lazy(() => import("../editor/object-difference"));
+const ObjectDifference = onDemand(() => import("../editor/object-difference"));
 
 const GROUPS = [
   { title: "Changed", icon: Pencil, actions: ["Updated", "Replaced", "Terminating"] },
@@ -47,7 +49,13 @@ export function Compare() {
   if (since) return <Comparison since={since} until={from && at} />;
   return (
     <Page title="Compare" description="Drag across the time bar to choose two moments.">
-      <Pending error={error} />
+      {hasCode(error, 410) ? (
+        <Notice icon={ClockAlert} title="The history is shorter than the time bar">
+          Drag across a later part of the bar. <code className="mt-2 block">{error?.message}</code>
+        </Notice>
+      ) : (
+        <Pending error={error} />
+      )}
     </Page>
   );
 }

@@ -1,5 +1,5 @@
 // Deleted objects, each with its Restore.
-import { Trash2 } from "lucide-react";
+import { SearchX, Trash2 } from "lucide-react";
 import { RestoreButton } from "../actions/buttons";
 import { useHistory, type Change } from "../api/history";
 import { parseReference } from "../api/objects";
@@ -41,7 +41,7 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
   const byObject = Map.groupBy(pages.data, (change) => `${change.namespace}/${change.object}`);
   const deletions = [...byObject.values()]
     .flatMap((changes) => changes.slice(0, 1))
-    .filter(({ object }) => object.includes(filter));
+    .filter(({ object }) => object.toLowerCase().includes(filter.trim().toLowerCase()));
   const contentOf = (outer: Change) =>
     deletions.filter(
       ({ namespace, revision }) =>
@@ -58,7 +58,12 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
 
   return (
     <>
-      {deletions.length === 0 && (
+      {deletions.length === 0 && byObject.size > 0 && (
+        <Notice icon={SearchX} title="No deleted object matches the filter">
+          The filter searches their names. Clear it with Esc.
+        </Notice>
+      )}
+      {byObject.size === 0 && (
         <Notice icon={Trash2} title="Nothing was deleted here">
           An object that is deleted appears here, and can be restored. Try another namespace.
         </Notice>

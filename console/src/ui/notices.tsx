@@ -63,6 +63,16 @@ export function Failure({ error }: { error: Error }) {
   );
 }
 
+/** The server refuses a revision in the future with 400. */
+export function MomentFailure({ error }: { error: Error }) {
+  if (!hasCode(error, 400)) return <Failure error={error} />;
+  return (
+    <Notice icon={ClockAlert} title="There is no such moment" action={<NowLink />}>
+      Choose another one on the time bar. <code className="mt-2 block">{error.message}</code>
+    </Notice>
+  );
+}
+
 /** Stands for data that has not arrived: an error if there is one, or else grey lines. */
 export function Pending({ error }: { error?: Error | null }) {
   if (error) return <Failure error={error} />;

@@ -1,11 +1,12 @@
 // The objects of any kind, live, with the columns of `kubectl get`.
 import { useParams } from "@tanstack/react-router";
 import { SearchX } from "lucide-react";
-import { Suspense, lazy, useMemo, useState } from "react";
+import { Suspense, useMemo, useState } from "react";
 import { keyOf, useTable, type Row } from "../../api/collections";
 import { findKind, useKinds, type Kind } from "../../api/kinds";
 import { iconOf } from "../../frame/navigation";
 import { asOf, commandLine, count, scopedCommand } from "../../model/format";
+import { onDemand } from "../../model/on-demand";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
 import { useShortcuts } from "../../model/shortcuts";
 import { useMayTravel } from "../../model/travel";
@@ -16,7 +17,7 @@ import { Notice, Pending } from "../../ui/notices";
 import { DeletedObjects } from "../deleted";
 import { Rows, focusRows } from "./rows";
 
-const SidePanel = lazy(() => import("./side-panel"));
+const SidePanel = onDemand(() => import("./side-panel"));
 
 export function List() {
   const { kind: name = "" } = useParams({ strict: false });
@@ -42,9 +43,11 @@ function KindList({ kind }: { kind: Kind }) {
   const rows = useMemo(() => filterRows(table.items, filter), [table.items, filter]);
   const total = (table.items?.length ?? 0) + table.remaining;
   const words = [kind.id, isWide && "-o", isWide && "wide"];
-  const line = kind.namespaced
-    ? scopedCommand("kubectl get", namespace, ...words)
-    : commandLine("kubectl get", undefined, ...words);
+  const command = kind.namespaced ? scopedCommand : commandLine;
+  const within = kind.namespaced ? namespace : undefined;
+  const line = showsDeleted
+    ? command("rutter log", within, kind.id, "--deleted", at && "--until", at)
+    : asOf(at, command("kubectl get", within, ...words));
   const close = () => {
     setParameters({ open: undefined, tab: undefined, version: undefined });
     focusRows();
@@ -67,7 +70,7 @@ function KindList({ kind }: { kind: Kind }) {
               !showsDeleted &&
               `${filter ? `${rows.length} of ` : ""}${count(total, "object")}`}
           </span>
-          {table.columns?.some(({ priority }) => priority > 0) && (
+          {!showsDeleted && table.columns?.some(({ priority }) => priority > 0) && (
             <Switch isSelected={isWide} onChange={setWide}>
               Wide
             </Switch>
@@ -80,7 +83,7 @@ function KindList({ kind }: { kind: Kind }) {
               Deleted
             </Switch>
           )}
-          <CopyButton label={`Copy: ${asOf(at, line)}`} text={asOf(at, line)} />
+          <CopyButton label={`Copy: ${line}`} text={line} />
         </Toolbar>
         {showsDeleted ? (
           <Scroller label="Deleted objects">

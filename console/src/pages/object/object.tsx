@@ -1,7 +1,7 @@
 // One object, which may be deleted: its state, why it is so, its actions and its tabs.
 import { useParams } from "@tanstack/react-router";
 import { SearchX } from "lucide-react";
-import { Suspense, lazy, type ComponentType, type ReactNode } from "react";
+import { Suspense, type ComponentType, type ReactNode } from "react";
 import * as aria from "react-aria-components";
 import { useMay } from "../../api/access";
 import { nameSelection, useObjects } from "../../api/collections";
@@ -12,6 +12,7 @@ import type { KubeObject, Reference } from "../../api/objects";
 import { useExplanation } from "../../api/why";
 import { iconOf } from "../../frame/navigation";
 import { healthOf } from "../../model/health";
+import { onDemand } from "../../model/on-demand";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
 import { useMayTravel } from "../../model/travel";
 import { HealthBadge } from "../../ui/health";
@@ -35,12 +36,12 @@ export interface Subject {
 
 const TABS: Record<string, ComponentType<Subject>> = {
   Summary,
-  YAML: lazy(() => import("./blame")),
-  History: lazy(() => import("./history")),
+  YAML: onDemand(() => import("./blame")),
+  History: onDemand(() => import("./history")),
   Events,
-  Logs: lazy(() => import("./logs")),
-  Shell: lazy(() => import("./shell")),
-  Map: lazy(() => import("./map")),
+  Logs: onDemand(() => import("./logs")),
+  Shell: onDemand(() => import("./shell")),
+  Map: onDemand(() => import("./map")),
 };
 
 export function ObjectPage() {
@@ -108,7 +109,12 @@ function useSubject(reference: Reference) {
   const { at } = useScope();
   const kinds = useKinds();
   const kind = findKind(kinds.data, reference.kind);
-  const { items, error } = useObjects(kind, nameSelection(namespace, name));
+  // Without a name or a namespace, the selection would match another object.
+  const isIncomplete = !name || Boolean(kind?.namespaced && !namespace);
+  const { items, error } = useObjects(
+    isIncomplete ? undefined : kind,
+    nameSelection(namespace, name),
+  );
   const isAbsent = kind ? items?.length === 0 : kinds.data !== undefined;
   const mayTravel = useMayTravel(namespace);
   const question = { namespace, object: objectName(reference), until: at, all: true, limit: 1 };
@@ -119,7 +125,7 @@ function useSubject(reference: Reference) {
   return {
     kind,
     subject: object && { reference, kind, object, isDeleted: isAbsent },
-    isMissing: isAbsent && !object && isSearched,
+    isMissing: isIncomplete || (isAbsent && !object && isSearched),
     error: error ?? kinds.error,
   };
 }

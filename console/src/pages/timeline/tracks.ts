@@ -1,8 +1,9 @@
 // Turns the versions of a workload and of what it owns into a tree of tracks.
-import { hasCode, request } from "../../api/client";
+import { fieldSelector, hasCode, request } from "../../api/client";
 import { itemsOf } from "../../api/collections";
 import { readHistory, readMoment, type Question } from "../../api/history";
 import { JOBS, NODES, PODS, REPLICA_SETS, resourcePath, type Resource } from "../../api/kinds";
+import { CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS } from "../../api/kinds";
 import { conditionsOf, isKind, objectName, podSelector } from "../../api/objects";
 import type { KubeEvent, KubeObject, Reference } from "../../api/objects";
 import type { Mark } from "../../api/session";
@@ -15,6 +16,7 @@ import type { Period } from "../../model/travel";
 const PAGES_MAX = 4;
 /** Of the objects of one owner, the newest are shown. */
 const CHILDREN_MAX = 60;
+const WORKLOADS = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, CRON_JOBS, JOBS, REPLICA_SETS, PODS];
 
 export interface Segment extends Health {
   start: number;
@@ -78,7 +80,15 @@ async function readWorkload(workload: Reference, terms: Reading) {
     readVersions({ ...named, since: undefined, until: terms.since, limit: 1 }).catch(orNothing),
     readVersions({ ...question, object: "events" }),
   ]);
-  const samples = [...before.samples, ...own.samples];
+  // The workload's last change before the period may be older than the history.
+  const resource = WORKLOADS.find(({ plural }) => plural === `${workload.kind}s`);
+  const start =
+    before.samples.length === 0 && resource && !own.isPartial
+      ? await readStart(resource, { ...question, name: workload.name }, own.samples).catch(
+          orNothing,
+        )
+      : before;
+  const samples = [...start.samples, ...own.samples];
   const latest = samples.at(-1)?.object;
   if (!latest) return { tracks: [], isPartial: false };
 
@@ -98,19 +108,35 @@ async function readWorkload(workload: Reference, terms: Reading) {
 
 /** Reads the objects at the start of the period, and their later versions. */
 async function readSamples(resource: Resource, question: Question & Reading): Promise<Samples> {
-  const { namespace, labelSelector, since } = question;
-  const readStart = async () => {
-    const { revision, time } = await readMoment(since, namespace);
-    const path = resourcePath(resource, { namespace, at: revision });
-    const list = await request<KubeObject>(path, { query: { labelSelector, limit: 500 } });
-    return { samples: itemsOf(list).map((object) => ({ time, object, isDeleted: false })) };
-  };
-  const [start, later] = await Promise.all([
-    readStart().catch(orNothing),
-    readVersions({ ...question, object: resource.plural }).catch(orNothing),
-  ]);
+  const later = await readVersions({ ...question, object: resource.plural }).catch(orNothing);
   // With a gap after the start, the objects would seem to have stayed as they were.
-  return { ...later, samples: [...(later.isPartial ? [] : start.samples), ...later.samples] };
+  if (later.isPartial) return later;
+  const start = await readStart(resource, question, later.samples).catch(orNothing);
+  return { ...later, samples: [...start.samples, ...later.samples] };
+}
+
+/** If the period begins before the history, returns the objects that have no `later` sample. */
+async function readStart(
+  resource: Resource,
+  { namespace, name, labelSelector, since, until = "-0s" }: Question & Reading & { name?: string },
+  later: Sample[],
+): Promise<Samples> {
+  const read = async (moment: string) => {
+    const { revision } = await readMoment(moment, namespace);
+    const path = resourcePath(resource, { namespace, at: revision });
+    const query = { labelSelector, fieldSelector: fieldSelector({ "metadata.name": name }) };
+    return itemsOf(await request<KubeObject>(path, { query: { ...query, limit: 500 } }));
+  };
+  const objects = await read(since).catch(async (error) => {
+    if (!hasCode(error, 410)) throw error;
+    const changed = new Set(later.map(({ object }) => object.metadata.uid));
+    return (await read(until)).filter(({ metadata }) => !changed.has(metadata.uid));
+  });
+  const samples = objects.map((object) => {
+    const time = Math.max(Date.parse(since), Date.parse(object.metadata.creationTimestamp));
+    return { time, object, isDeleted: false };
+  });
+  return { samples, isPartial: false };
 }
 
 async function readVersions({

@@ -1,2 +1,0 @@
-import{Ai as e,Kr as t,Yi as o,kt as r,vi as i,yt as a}from"./index-q2MnTXIW.js";import{n}from"./editor-6MtESsSE.js";var s=o();function c(o){let{object:c,since:l,until:u,action:d,withStatus:f}=o,p=async e=>{let o={namespace:c.namespace,object:a(c),all:f},{items:r}=await t(`blames`,{...o,until:e});return r.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=e({queryKey:[i(u),`texts`,o],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(r,{error:h})}export{c as default};
