@@ -73,10 +73,14 @@ fn an_old_directory_keeps_its_format_until_the_operator_raises_it() {
     members.begin("m3", &[]);
     members.agree("m1", 3);
 
-    for previous in [1, 2] {
-        let raised = members.rutter("m2", &["member", "upgrade"]);
-        assert_eq!(raised, json!({"format": 2, "previousFormat": previous}));
-    }
+    // A call to m3 may still wait for the process that was stopped.
+    let raised = eventually("the format is raised", || {
+        let output = members.try_rutter("m2", &["member", "upgrade"]);
+        output.status.success().then(|| serde_json::from_slice::<Value>(&output.stdout))
+    });
+    assert_eq!(raised.expect("JSON"), json!({"format": 2, "previousFormat": 1}));
+    let repeated = members.rutter("m2", &["member", "upgrade"]);
+    assert_eq!(repeated, json!({"format": 2, "previousFormat": 2}));
     eventually("each directory refuses the old version", || {
         ["m1", "m2", "m3"].iter().all(|name| identity(&members, name)["format"] == 2).then_some(())
     });
