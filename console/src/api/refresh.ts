@@ -15,7 +15,7 @@ const WATCHED = [
   kinds.DEFINITIONS,
 ];
 const PAUSE_MS_MIN = 1_500;
-const PAUSE_MS_MAX = 60_000;
+const PAUSE_MS_MAX = 600_000;
 /** An unattended tab pauses for this many times the duration of its last refresh. */
 const IDLE_PAUSE_FACTOR = 200;
 const IDLE_AFTER_MS = 60_000;
