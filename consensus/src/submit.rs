@@ -352,13 +352,17 @@ impl Batcher {
                 None => self.next(&mut in_flight).await,
             };
             let Some(first) = first else { break };
+            if in_flight.is_empty() {
+                self.timestamps.reset();
+            }
             let lead = self.shared.leadership();
             let batch = self.gather(lead, first);
             let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
             in_flight.extend(self.send(lead, batch).await);
             // An entry costs as much CPU as a dozen commands, so the next one collects commands
             // until this one is applied.
-            while in_flight.len() >= if large { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
+            let may_overlap = large && !self.timestamps.is_jumping();
+            while in_flight.len() >= if may_overlap { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
                 in_flight.next().await;
             }
         }

@@ -1,4 +1,5 @@
 //! All integration tests of this crate. They share one executable, because linking is slow.
+mod clocks;
 mod divergence;
 mod formats;
 mod full_disk;

@@ -6,10 +6,11 @@ use model::revision::Millis;
 use store::time_jumps::{self, CLOCK_TOLERANCE, TimeJump, TimeJumps};
 use store::view::View;
 
-/// The term and the timestamp of the last entry that this member proposed.
+/// The term and the timestamp of the last entry that this member proposed, until Raft answers.
 #[derive(Default)]
 pub(super) struct Timestamps {
     last: Option<(u64, Millis)>,
+    is_jumping: bool,
 }
 
 impl Timestamps {
@@ -32,7 +33,19 @@ impl Timestamps {
             entry.commands.insert(0, announce(&shared.published.view(), jump));
         }
         self.last = Some((term, entry.time));
+        self.is_jumping = entry.sets_time;
         entry
+    }
+
+    /// Whether the last entry is a jump. No entry may follow a jump before Raft has answered.
+    pub(super) fn is_jumping(&self) -> bool {
+        self.is_jumping
+    }
+
+    /// Returns to the time of the view, after Raft has answered for all entries. An entry may have
+    /// been refused without a new term, such as when the leader's lease had expired.
+    pub(super) fn reset(&mut self) {
+        *self = Self::default();
     }
 }
 
