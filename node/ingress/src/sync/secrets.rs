@@ -16,11 +16,13 @@ pub(super) struct CertificateCache {
     valid: BTreeMap<String, TlsCertificate>,
     /// The table's entry at the time when each Secret was read.
     read: BTreeMap<String, TlsSecret>,
+    /// For each invalid Secret, the uid of the Ingress that got its Event.
+    reported: BTreeMap<String, Option<String>>,
 }
 
 impl CertificateCache {
     pub(super) fn new(valid: BTreeMap<String, TlsCertificate>) -> Self {
-        Self { valid, read: BTreeMap::new() }
+        Self { valid, read: BTreeMap::new(), reported: BTreeMap::new() }
     }
 
     /// Reads the Secrets that have changed, and reports each invalid one with an Event.
@@ -33,8 +35,7 @@ impl CertificateCache {
         api: &dyn ClusterApi,
         proxy: &dyn IngressProxy,
     ) -> Result<(), SyncError> {
-        self.valid.retain(|secret, _| table.secrets.contains_key(secret));
-        self.read.retain(|secret, entry| table.secrets.get(secret) == Some(entry));
+        self.forget_outdated(table);
         let mut result = Ok(());
         for (secret, entry) in &table.secrets {
             if entry.revision.is_none() || self.read.contains_key(secret) {
@@ -47,6 +48,7 @@ impl CertificateCache {
                 && let Some(defect) = self.insert(secret, &body, proxy).await?
             {
                 tracing::warn!(secret, defect, "certificate is invalid and is not served");
+                self.reported.insert(secret.clone(), table.ingresses.get(&entry.ingress).cloned());
                 let event = self.event(table, secret, &entry.ingress, &defect);
                 (code, _) =
                     fetch(api, &format!("/api/v1/namespaces/{namespace}/events"), Some(event))
@@ -83,6 +85,18 @@ impl CertificateCache {
             }
         }
         config
+    }
+
+    /// Forgets the Secrets that are unused or must be read again. An Ingress that was created anew
+    /// under the same name needs an Event of its own.
+    fn forget_outdated(&mut self, table: &RouteTable) {
+        self.valid.retain(|secret, _| table.secrets.contains_key(secret));
+        self.read.retain(|secret, entry| {
+            let uid = table.ingresses.get(&entry.ingress);
+            table.secrets.get(secret) == Some(entry)
+                && self.reported.get(secret).is_none_or(|reported| reported.as_ref() == uid)
+        });
+        self.reported.retain(|secret, _| self.read.contains_key(secret));
     }
 
     /// Stores the certificate of a Secret, or returns its defect.
@@ -155,5 +169,24 @@ mod tests {
         assert_eq!(cache.resolve(&other, Some(&previous)), ProxyConfig::default());
         cache.read = table.secrets.clone();
         assert_eq!(cache.resolve(&table, Some(&previous)), ProxyConfig::default());
+    }
+
+    #[test]
+    fn an_invalid_secret_is_read_again_for_an_ingress_that_was_created_anew() {
+        let entry = json!({"revision": 1, "ingress": "a/web"});
+        let table = json!({
+            "secrets": {"a/invalid": entry, "a/valid": entry},
+            "ingresses": {"a/web": "first"},
+        });
+        let mut table: RouteTable = serde_json::from_value(table).expect("a table");
+        let mut cache = CertificateCache::new(BTreeMap::new());
+        cache.read = table.secrets.clone();
+        cache.reported.insert("a/invalid".into(), Some("first".into()));
+        cache.forget_outdated(&table);
+        assert_eq!(cache.read, table.secrets);
+
+        table.ingresses.insert("a/web".into(), "second".into());
+        cache.forget_outdated(&table);
+        assert_eq!(cache.read.keys().collect::<Vec<_>>(), ["a/valid"]);
     }
 }
