@@ -67,12 +67,13 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
     Err(format!("deployment {}/{} wants {wanted}: {status}", meta["namespace"], meta["name"]))
 }
 
-/// Checks that all desired replicas of a ReplicaSet are available.
+/// Checks that a ReplicaSet's status is up to date, and that all desired replicas are available.
 pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     let wanted = set["spec"]["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| set["status"][member].as_u64().unwrap_or(0);
-    if ["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted)
-    {
+    let all = ["replicas", "readyReplicas", "availableReplicas"];
+    let current = set["status"]["observedGeneration"] == set["metadata"]["generation"];
+    if current && all.iter().all(|member| is(member) == wanted) {
         return Ok(());
     }
     Err(format!(
