@@ -22,7 +22,8 @@ pub(super) fn find(
             || inquiry.past.now.since(pod.created) >= WHY_STABLE_RUN
     };
     let mut ready = inquiry.pods_of(workload);
-    ready.retain(|pod| is_tried(pod) && inquiry.is_ready(pod));
+    // A terminating pod stops being ready before it is deleted.
+    ready.retain(|pod| is_tried(pod) && (pod.facet.deleting.is_some() || inquiry.is_ready(pod)));
     ready.sort_by_key(|pod| Reverse((pod.created, pod.revision)));
     ready.truncate(WHY_SIBLINGS_MAX);
     let living = ready.iter().chain(failing).find_map(|pod| last_good_run(inquiry, pod));

@@ -238,6 +238,31 @@ fn a_later_pod_of_a_rollout_leads_to_the_person_and_not_to_a_node() {
 }
 
 #[test]
+fn the_last_good_pod_is_found_while_it_terminates() {
+    let mut shop = Shop::new();
+    let old = shop.pods("web");
+    for pod in &old {
+        shop.cluster.overwrite("alice", "kubectl", &pod.key, |pod| {
+            pod["metadata"]["finalizers"] = json!(["example.com/keep"]);
+        });
+    }
+    let edit = shop.set("cm/settings", "/data/MODE", "fast");
+    shop.restart();
+    for _ in 0..2 {
+        let revision = shop.cluster.start_pod(&shop.newest_pod());
+        shop.settle(revision);
+    }
+    for pod in shop.pods("web") {
+        assert_eq!(pod.facet.deleting.is_some(), old.iter().any(|old| old.uid == pod.uid));
+        shop.cluster.crash_pod(&pod.key, 1);
+    }
+    shop.cluster.settle();
+
+    let answer = shop.why(&format!("pod/{}", shop.newest_pod().name));
+    assert!(answer.last_good.is_some_and(|good| good.revision < edit));
+}
+
+#[test]
 fn the_output_chooses_among_suspects_and_the_first_change_of_a_field_is_undone() {
     let mut shop = Shop::new();
     let first = shop.set("cm/settings", "/data/MODE", "fast");
