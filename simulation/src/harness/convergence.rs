@@ -13,8 +13,8 @@ pub(crate) mod workloads;
 
 use super::Harness;
 use super::convergence::workloads::{
-    check_deployment, check_job, check_replica_set, check_stateful_set, in_deleted_namespace,
-    is_terminated, ready,
+    check_deployment, check_job, check_newest_set, check_replica_set, check_stateful_set,
+    in_deleted_namespace, is_terminated, ready,
 };
 use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
@@ -55,7 +55,9 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     }
     let is_answered = |object: &&std::sync::Arc<Object>| &*object.key.namespace != UNANSWERED;
     let mut deployments = of("deployments.apps").filter(is_answered);
-    deployments.try_for_each(|deployment| check_deployment(&deployment.value()))?;
+    deployments.try_for_each(|deployment| {
+        check_deployment(&deployment.value()).and_then(|()| check_newest_set(&view, deployment))
+    })?;
     let mut sets = of("replicasets.apps").filter(is_answered);
     sets.try_for_each(|set| check_replica_set(&set.value()))?;
     check_unanswered(&view)?;

@@ -21,7 +21,9 @@ pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
     let unconverged = |object: &&Object| match &*object.key.resource {
         "nodes" => !ready(object),
         "namespaces" => object.facet.deleting.is_some(),
-        "deployments.apps" => check_deployment(&object.value()).is_err(),
+        "deployments.apps" => {
+            check_deployment(&object.value()).and(check_newest_set(view, object)).is_err()
+        }
         "replicasets.apps" => check_replica_set(&object.value()).is_err(),
         "jobs.batch" => check_job(&object.value()).is_err(),
         "statefulsets.apps" => check_stateful_set(view, object).is_err(),
@@ -65,6 +67,27 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("deployment {}/{} wants {wanted}: {status}", meta["namespace"], meta["name"]))
+}
+
+/// Checks that a Deployment's newest ReplicaSet has its template. Without replicas, the status is
+/// complete even while a webhook refuses that ReplicaSet.
+pub(crate) fn check_newest_set(view: &View, deployment: &Object) -> Result<(), String> {
+    let version = |mut object: Value| {
+        let revision =
+            object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].take();
+        let template = &mut object["spec"]["template"];
+        if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
+            labels.remove("pod-template-hash");
+        }
+        let metadata = ["labels", "annotations"].map(|field| template["metadata"][field].take());
+        (revision, metadata, template["spec"].take())
+    };
+    let is_paused = deployment.value_at(&["spec", "paused"]) == true;
+    let wanted = version(deployment.value());
+    if is_paused || view.list_by_owner(deployment.uid).any(|set| version(set.value()) == wanted) {
+        return Ok(());
+    }
+    Err(format!("{} has no ReplicaSet with its template and revision", deployment.key))
 }
 
 /// Checks that a ReplicaSet's status is up to date, and that all desired replicas are available.
