@@ -165,7 +165,7 @@ fn main() -> ExitCode {
         // SAFETY: no other thread has started yet.
         unsafe { allocator::delay_purges() };
     }
-    init_logging(matches!(cli.command, Command::Simulate(_)));
+    init_logging(&cli.command);
     raise_open_file_limit();
     // The blocking threads get this stack too.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -291,9 +291,12 @@ pub(crate) async fn stopped() {
 }
 
 /// Logs to standard error with the filter in `RUTTER_LOG`. The default is `info`, or `off` for
-/// simulations, whose injected faults would flood the output.
-fn init_logging(simulating: bool) {
-    let default = if simulating { "off" } else { "info,openraft=error" };
+/// simulations and hollow nodes, which would flood the output.
+fn init_logging(command: &Command) {
+    let default = match command {
+        Command::Simulate(_) | Command::Bench(bench::Bench::Scale(_)) => "off",
+        _ => "info,openraft=error",
+    };
     let filter = tracing_subscriber::EnvFilter::try_from_env("RUTTER_LOG")
         .unwrap_or_else(|_| default.into());
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());

@@ -156,6 +156,48 @@ fn schedule() {
     assert!(case["decisions"]["p99_us"].as_u64() > Some(0), "{case}");
 }
 
+/// Runs `rutter bench scale` with six nodes, and returns the results of the phases after the fill.
+fn scale(arguments: &[&str]) -> (Value, Vec<Value>) {
+    let tiny = ["scale", "--nodes", "6", "--pods-per-node", "2", "--services", "3"];
+    let found = bench(&[&tiny[..], arguments].concat());
+    assert!(found["stopped"].is_null(), "{found}");
+    let phases = found["phases"].as_array().expect("a list").clone();
+    for phase in &phases {
+        assert_numbers(phase, &["seconds", "leader_cpu_seconds", "member_peak_mib", "elections"]);
+    }
+    assert!(phases[0]["received_bytes"].as_u64() > Some(0), "{found}");
+    assert!(phases[1]["pods_started"].as_u64() > Some(0), "{found}");
+    (found, phases[2..].to_vec())
+}
+
+#[test]
+fn scale_under_load() {
+    let (found, phases) = scale(&[
+        "--phases=idle,endpoints,rollout,daemon-set",
+        "--idle-seconds=1",
+        "--endpoint-changes=2",
+        "--rollout-seconds=2",
+        "--rate=6",
+        "--api-port=16943",
+    ]);
+    let [_, endpoints, rollout, daemon_set] = &phases[..] else { panic!("{found}") };
+    assert!(endpoints["readiness_samples"].as_u64() >= Some(2), "{found}");
+    assert_eq!(rollout["rollout_pods"], 12, "{found}");
+    assert_numbers(rollout, &["write_p99_ms", "read_p99_ms", "pod_start_p99_ms"]);
+    assert!(daemon_set["pods_started"].as_u64() >= Some(5), "{found}");
+    assert_numbers(&found["costs"], &["idle_leader_cores", "leader_cpu_ms_per_pod_start"]);
+}
+
+#[test]
+fn scale_with_failures() {
+    let (found, phases) =
+        scale(&["--phases=failover,cut-off", "--no-real-node", "--api-port=16953"]);
+    let [failover, cut_off] = &phases[..] else { panic!("{found}") };
+    assert!(failover["elections"].as_u64() >= Some(1), "{found}");
+    assert!(failover["sessions_lost"].as_u64() >= Some(5), "{found}");
+    assert_eq!(cut_off["cut_off_not_ready"], 1, "{found}");
+}
+
 #[test]
 fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -55,6 +55,7 @@ pub use known_members::KnownMembers;
 pub use node_address::NodeAddress;
 pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
+pub use session::dial::dial;
 pub use session::identity::{IdentityError, IdentityFiles, IdentityStore, NodeIdentity};
 pub use session::known_log::GenerationFile;
 pub use session::renewal::{Renewal, join_cluster};
@@ -86,7 +87,6 @@ use network_sync::NetworkInterfaces;
 use node_address::CurrentAddress;
 use offline::OfflineEvent;
 use pressure::ResourceMeter;
-use session::dial::dial;
 use session::known_log::KnownLog;
 use session::{Seen, SessionEnd, run_session};
 use std::path::PathBuf;
@@ -435,7 +435,8 @@ async fn forward_csi_drivers(
 
 /// Returns a random time between half of `wait` and `wait`, so that the nodes do not all reconnect
 /// at the same moment.
-fn jitter(wait: Duration) -> Duration {
+#[must_use]
+pub fn jitter(wait: Duration) -> Duration {
     let half_ms = wait.as_millis() as u64 / 2;
     Duration::from_millis(half_ms + rt::random() % (half_ms + 1))
 }

@@ -9,6 +9,7 @@ use crate::agent::{Agent, AgentParts, KnownMembers, NodeSettings, PullRecords};
 use crate::dns::NoDns;
 use crate::network::routes::NoRoutes;
 use crate::runtime::RuntimeInfo;
+use crate::service_proxy::ServiceProxy;
 use crate::volume::plugin_volumes::PluginVolumes;
 use api::typed::NodeAddressType;
 use api::typed::core_v1::{Node, Pod};
@@ -22,12 +23,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Returns an agent that reports the name, labels, size and address of `node`. It finds the
-/// containers that the statuses of `pods` describe, so these pods go on without a restart.
+/// containers that the statuses of `pods` describe, so these pods go on without a restart. The
+/// agent's Service table goes to `services`, if that is given.
 pub async fn agent(
     node: Node<'_>,
     pods: &[Value],
     members: Vec<String>,
     sessions: Arc<dyn Sessions>,
+    services: Option<Arc<dyn ServiceProxy>>,
 ) -> Agent {
     let runtime = Arc::new(HollowRuntime::new(runtime_info(node)));
     for pod in pods {
@@ -44,7 +47,7 @@ pub async fn agent(
         network: Some(runtime.clone()),
         volumes: runtime.clone(),
         runtime,
-        services: idle.clone(),
+        services: services.unwrap_or_else(|| idle.clone()),
         routes: Arc::new(NoRoutes),
         names: Arc::new(NoDns),
         policies: Some(idle.clone()),

@@ -1,5 +1,5 @@
 //! `rutter bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover, state
-//! size and history. They report numbers and have no pass or fail result.
+//! size, history and large clusters. They report numbers and have no pass or fail result.
 mod api;
 mod api_suite;
 mod cluster;
@@ -11,6 +11,7 @@ mod log;
 mod measure;
 mod operation;
 mod process;
+mod scale;
 mod schedule;
 mod scratch;
 mod server;
@@ -47,6 +48,8 @@ pub(crate) enum Bench {
     State(State),
     /// Measures reads of the past in a long log, and the size and the CPU time of its index.
     History(history::HistoryBench),
+    /// Measures three members with up to 5,000 hollow nodes, their pods and their Services.
+    Scale(scale::ScaleBench),
 }
 
 #[derive(Debug, clap::Args)]
@@ -90,7 +93,10 @@ pub(crate) async fn run(bench: &Bench, output: Output) -> Result<(), Failure> {
                 "run it again to get a result",
             ));
         }
-        Either::Right((result, _)) => output::print(output, &result?, table),
+        Either::Right((result, _)) => {
+            let text = if matches!(bench, Bench::Scale(_)) { scale::text } else { table };
+            output::print(output, &result?, text);
+        }
     }
     Ok(())
 }
@@ -104,6 +110,7 @@ async fn measure(bench: &Bench) -> Result<Value, Failure> {
         Bench::Failover(failover) => run_failover(failover).await,
         Bench::State(state) => run_state(state).await,
         Bench::History(history) => history::run(history).await,
+        Bench::Scale(scale) => scale::run(scale).await,
     }
 }
 

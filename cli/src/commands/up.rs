@@ -151,6 +151,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         authentication: up.authentication.clone(),
         cloud_socket: up.cloud.is_some().then(|| CloudDir(dir.clone()).socket()),
         load_generator: false,
+        program: None,
     };
     let start_provider = || cloud::start(&dir, up.groups, up.runtime.as_deref(), node_flags(up));
     let provider = up.cloud.is_some().then(start_provider).transpose()?;

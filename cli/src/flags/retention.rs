@@ -33,6 +33,12 @@ pub(crate) struct Limit {
 const KEEP_BYTES_MIN: u64 = 1024 * 1024;
 
 impl RetentionFlags {
+    /// The defaults, but with another `--state-bytes`.
+    pub(crate) fn with_state_gibibytes(gibibytes: u64) -> Self {
+        let limit = Limit { typed: format!("{gibibytes}GiB"), value: Some(gibibytes << 30) };
+        Self { state_bytes: Some(limit), ..Self::default() }
+    }
+
     pub(crate) fn policy(&self) -> RetentionPolicy {
         let default = RetentionPolicy::default();
         let age = self

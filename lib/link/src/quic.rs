@@ -91,6 +91,35 @@ impl Endpoint {
         Self::with_identity(any_socket()?, &tls::provider(), identity, None)
     }
 
+    /// Creates endpoints for nodes that share one socket at `address`, which saves the socket's
+    /// buffers when a process has thousands of nodes. Each has its own certificate and sessions.
+    ///
+    /// # Errors
+    /// If the address cannot be bound or an identity is unusable.
+    pub fn dial_many(address: SocketAddr, identities: &[Identity]) -> Result<Vec<Self>, LinkError> {
+        let Some(first) = identities.first() else { return Ok(Vec::new()) };
+        let socket = datagrams::udp(address).and_then(|udp| QuinnRuntime.wrap_udp_socket(udp));
+        let socket = socket.map_err(|why| LinkError::Bind {
+            address: address.to_string(),
+            why: why.to_string(),
+        })?;
+        let provider = tls::provider();
+        let shared = Self::with_identity(socket, &provider, first, None)?;
+
+        let with_own_trust = |identity: &Identity| {
+            let trust = Trust {
+                client: client(tls::client(identity, &provider)?)?,
+                provider: provider.clone(),
+                serves: false,
+                authorities: pins(&identity.authority_pem),
+                generation: 0,
+                sessions: Vec::new(),
+            };
+            Ok(Self { trust: Arc::new(Mutex::new(trust)), ..shared.clone() })
+        };
+        identities.iter().map(with_own_trust).collect()
+    }
+
     /// Creates an endpoint without a certificate, which trusts the CA with this pin.
     ///
     /// # Errors

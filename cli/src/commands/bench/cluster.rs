@@ -13,7 +13,7 @@ pub(crate) struct Cluster {
     running: Vec<ChildProcess>,
     /// A client for the first member.
     pub(crate) target: ApiClient,
-    layout: Layout,
+    pub(crate) layout: Layout,
 }
 
 /// Interval between readiness checks of a starting member.
@@ -23,7 +23,11 @@ const READY_WAIT: Duration = Duration::from_secs(120);
 
 impl Cluster {
     pub(crate) async fn start(dir: &Path, members: u16, api_port: u16) -> Result<Self, Failure> {
-        let layout = Layout {
+        Self::start_with(Self::default_layout(dir, members, api_port)).await
+    }
+
+    pub(crate) fn default_layout(dir: &Path, members: u16, api_port: u16) -> Layout {
+        Layout {
             dir: dir.to_owned(),
             members,
             api_port,
@@ -34,7 +38,12 @@ impl Cluster {
             authentication: crate::flags::authentication::AuthenticationFlags::default(),
             cloud_socket: None,
             load_generator: true,
-        };
+            program: None,
+        }
+    }
+
+    pub(crate) async fn start_with(layout: Layout) -> Result<Self, Failure> {
+        let dir = &layout.dir;
         std::fs::create_dir_all(dir).map_err(|error| {
             Failure::new(
                 format!("{}: {error}", dir.display()),
@@ -101,11 +110,15 @@ impl Cluster {
         Some(killed)
     }
 
-    /// Kills and restarts all members. Returns the time until the first member is ready.
-    pub(crate) async fn restart_all(&mut self) -> Result<Duration, Failure> {
+    pub(crate) async fn kill_all(&mut self) {
         for running in &mut self.running {
             running.kill().await;
         }
+    }
+
+    /// Kills and restarts all members. Returns the time until the first member is ready.
+    pub(crate) async fn restart_all(&mut self) -> Result<Duration, Failure> {
+        self.kill_all().await;
         let started = rt::now();
         for running in &mut self.running {
             running.restart()?;

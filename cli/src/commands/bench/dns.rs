@@ -148,7 +148,7 @@ async fn client(
 }
 
 /// Type A, class IN (RFC 1035, 4.1).
-fn encode_query(name: &str) -> Vec<u8> {
+pub(super) fn encode_query(name: &str) -> Vec<u8> {
     let mut bytes = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         bytes.push(u8::try_from(label.len()).unwrap_or(0));

@@ -1,5 +1,6 @@
 //! Reads the CPU time, resident memory and disk writes of processes from /proc.
 use std::fs;
+use std::ops::Range;
 use std::path::PathBuf;
 
 /// Counts the CPU time of processes from now on.
@@ -26,7 +27,7 @@ pub(crate) fn thread_cpu_us() -> u64 {
 }
 
 /// CPU time in microseconds that these processes have used so far, all threads, user and system.
-fn cpu_us(pids: &[u32]) -> u64 {
+pub(crate) fn cpu_us(pids: &[u32]) -> u64 {
     pids.iter().map(|pid| cpu_of(*pid)).sum()
 }
 
@@ -35,15 +36,30 @@ fn cpu_of(pid: u32) -> u64 {
     // include them.
     let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let exact: u64 = tasks.filter_map(|task| first_number(task.path().join("schedstat"))).sum();
+    (exact / 1_000).max(stat_sum(pid, OWN_TICKS) * MICROS_PER_TICK)
+}
+
+/// CPU time in microseconds of a process and its children, both running and exited ones.
+pub(crate) fn cpu_with_children_us(pid: u32) -> u64 {
+    cpu_of(pid) + cpu_us(&children(pid)) + stat_sum(pid, EXITED_CHILDREN_TICKS) * MICROS_PER_TICK
+}
+
+pub(crate) fn children(parent: u32) -> Vec<u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| stat_sum(*pid, PARENT) == u64::from(parent)).collect()
+}
+
+/// Fields of /proc/PID/stat, counted from the one after the name.
+const PARENT: Range<usize> = 1..2;
+const OWN_TICKS: Range<usize> = 11..13;
+const EXITED_CHILDREN_TICKS: Range<usize> = 13..15;
+
+fn stat_sum(pid: u32, fields: Range<usize>) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks: u64 = after_name
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .filter_map(|text| text.parse::<u64>().ok())
-        .sum();
-    (exact / 1_000).max(ticks * MICROS_PER_TICK)
+    let texts = after_name.split_whitespace().skip(fields.start).take(fields.len());
+    texts.filter_map(|text| text.parse::<u64>().ok()).sum()
 }
 
 /// USER_HZ is 100 on every Linux that Rust runs on.
@@ -55,9 +71,18 @@ fn first_number(path: PathBuf) -> Option<u64> {
 
 /// Resident memory in bytes.
 pub(crate) fn resident(pid: u32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+    memory_field(&format!("/proc/{pid}/status"), "VmRSS:").unwrap_or(0)
+}
+
+/// The bytes of memory that the machine can still give to processes.
+pub(crate) fn available_memory() -> Option<u64> {
+    memory_field("/proc/meminfo", "MemAvailable:")
+}
+
+fn memory_field(path: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(rest.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }
 
 /// Bytes that the process has caused to be written to disk.

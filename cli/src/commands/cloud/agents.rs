@@ -112,6 +112,7 @@ impl MachineAgent {
         let mut purge = ChildProcess::start(ProcessSpec {
             name: format!("the purge of {}", self.name),
             log: self.log(),
+            program: None,
             arguments: vec!["purge".into(), format!("--dir={}", self.home().display())],
             token: None,
         })?;

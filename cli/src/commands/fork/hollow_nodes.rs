@@ -28,7 +28,8 @@ async fn start_agent(member: &RunningMember, view: &View, node: &Object) -> Resu
     let pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", &node.key.name);
     let pods: Vec<_> = pods.map(|pod| pod.value()).collect();
     let (node, members) = (node.value(), vec![member.link().to_string()]);
-    let agent = node::hollow::agent(Node::new(&node), &pods, members, Arc::new(endpoint)).await;
+    let agent =
+        node::hollow::agent(Node::new(&node), &pods, members, Arc::new(endpoint), None).await;
     rt::spawn("hollow node", agent.run());
     Ok(())
 }

@@ -22,7 +22,13 @@ pub(super) fn start(
     arguments.push("--".into());
     arguments.extend(node_flags);
     let log = dir.join("cloud.log");
-    ChildProcess::start(ProcessSpec { name: "cloud".into(), log, arguments, token: None })
+    ChildProcess::start(ProcessSpec {
+        name: "cloud".into(),
+        log,
+        program: None,
+        arguments,
+        token: None,
+    })
 }
 
 /// Adds the missing ones of the machines `n1` to `n<count>`, in alternating zones. Returns how many

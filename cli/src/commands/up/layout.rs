@@ -38,6 +38,8 @@ pub(crate) struct Layout {
     pub(crate) cloud_socket: Option<PathBuf>,
     /// Whether the members serve the load generator of `rutter bench`.
     pub(crate) load_generator: bool,
+    /// The members' program; `None` for this one.
+    pub(crate) program: Option<PathBuf>,
 }
 
 /// Parses the first port of a local cluster. The cluster's other ports follow it, so they must
@@ -131,7 +133,8 @@ impl Layout {
                 token = Some(join_token.clone());
             }
         }
-        ProcessSpec { log: self.dir.join(format!("{name}.log")), name, arguments, token }
+        let log = self.dir.join(format!("{name}.log"));
+        ProcessSpec { name, log, program: self.program.clone(), arguments, token }
     }
 }
 

@@ -153,6 +153,7 @@ mod tests {
             authentication: crate::flags::authentication::AuthenticationFlags::default(),
             cloud_socket: None,
             load_generator: false,
+            program: None,
         }
     }
 

@@ -23,6 +23,8 @@ const LOG_BYTES_MAX: u64 = 10 * 1024 * 1024;
 pub(crate) struct ProcessSpec {
     pub(crate) name: String,
     pub(crate) log: PathBuf,
+    /// `None` runs this program.
+    pub(crate) program: Option<PathBuf>,
     pub(crate) arguments: Vec<String>,
     /// A join token. Others can read a process's arguments, but not its environment.
     pub(crate) token: Option<String>,
@@ -44,7 +46,7 @@ impl ProcessSpec {
         arguments.extend(["--kubelet-dir".into(), PRIVATE_KUBELET_DIR.into()]);
         arguments.extend_from_slice(flags);
         let log = dir.join(format!("{name}.log"));
-        Self { name: name.into(), log, arguments, token: Some(token) }
+        Self { name: name.into(), log, program: None, arguments, token: Some(token) }
     }
 }
 
@@ -159,7 +161,7 @@ fn spawn(process: &ProcessSpec) -> Result<Child, Failure> {
         .map_err(|error| bad(std::io::Error::new(error.kind(), error.to_string())))?;
     let log =
         std::fs::OpenOptions::new().create(true).append(true).open(&process.log).map_err(bad)?;
-    let mut command = Command::new(binary);
+    let mut command = Command::new(process.program.as_ref().unwrap_or(binary));
     match &process.token {
         Some(token) => command.env(TOKEN_VARIABLE, token),
         None => command.env_remove(TOKEN_VARIABLE),

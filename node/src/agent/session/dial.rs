@@ -11,7 +11,7 @@ type ConnectAttempt<'a> = (usize, BoxFuture<'a, Result<Session, LinkError>>);
 
 /// Returns the index of the first member that answers, and the session. Starts with
 /// `addresses[first]`. If all attempts fail, returns the last index and the first error.
-pub(crate) async fn dial(
+pub async fn dial(
     sessions: &dyn Sessions,
     addresses: &[String],
     first: usize,
