@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. Stops at the first
 benchmark that fails. With SECTIONs it runs only those, and keeps the rest of the page. If PAGE is
--, it prints them instead.
+-, it prints them instead. The section `kubernetes` also writes its chart beside the page.
 
 To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
 prints the section."""
@@ -20,10 +20,14 @@ import tempfile
 import textwrap
 import time
 
+sys.dont_write_bytecode = True
+import chart  # noqa: E402
+
 if len(sys.argv) < 3:
     sys.exit(__doc__)
 RUTTER, PAGE, *CHOSEN = sys.argv[1:]
 PORT = 8443
+CHART = "benchmarks.svg"
 
 
 def run(*arguments):
@@ -492,6 +496,17 @@ def simulation():
     )
 
 
+def scale():
+    command = ["bench", "scale", "--size", "medium"]
+    done = subprocess.run([RUTTER, *command], stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        sys.exit(f"{done.stdout}rutter {' '.join(command)} failed; nothing is written")
+    return (
+        "## A large cluster\n\n"
+        f"The output of `rutter {' '.join(command)}`:\n\n```\n{done.stdout.rstrip()}\n```\n"
+    )
+
+
 def from_script(path):
     done = subprocess.run([path, RUTTER], stdout=subprocess.PIPE, text=True)
     if done.returncode != 0 or not done.stdout.startswith("## "):
@@ -499,18 +514,21 @@ def from_script(path):
     return done.stdout
 
 
-SECTIONS = {
-    section.__name__: section
-    for section in (log, api, failover, state, history, dns, network, simulation)
-}
-for path in sorted(
-    glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-*.py"))
-):
-    SECTIONS.setdefault(
-        os.path.basename(path).removeprefix("bench-").removesuffix(".py"),
-        functools.partial(from_script, path),
-    )
+def script_sections():
+    paths = glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-*.py"))
+    for path in sorted(paths):
+        name = os.path.basename(path).removeprefix("bench-").removesuffix(".py")
+        yield name, functools.partial(from_script, path)
 
+
+SCRIPTS = dict(script_sections())
+SECTIONS = {"kubernetes": SCRIPTS["kubernetes"]} | {
+    section.__name__: section
+    for section in (scale, log, api, failover, state, history, dns, network, simulation)
+}
+SECTIONS |= {name: script for name, script in SCRIPTS.items() if name not in SECTIONS}
+
+TITLE = f"# Benchmarks\n\n![Rutter's speed, CPU time and memory as ratios to Kubernetes]({CHART})"
 INTRODUCTION = (
     "Servers, load generator and disk share these cores, so rates vary between runs. The stable "
     "figure is CPU time per operation, summed over all server processes. Rounds of Rutter and "
@@ -521,7 +539,7 @@ INTRODUCTION = (
 
 
 def wrap(page):
-    """Breaks prose at 100 columns. Headings, table rows, links and code spans stay whole."""
+    """Breaks prose at 100 columns. Headings, table rows, links and code stay whole."""
 
     def fill(paragraph):
         text = " ".join(paragraph[0].split())
@@ -529,7 +547,9 @@ def wrap(page):
         lines = textwrap.wrap(text, 100, break_long_words=False, break_on_hyphens=False)
         return "\n".join(lines).replace("\0", " ") + "\n"
 
-    return re.sub(r"^(?:[^#|\n].*\n)+", fill, page, flags=re.MULTILINE)
+    parts = re.split(r"(^```.*?^```\n)", page, flags=re.MULTILINE | re.DOTALL)
+    parts[::2] = [re.sub(r"(?m)^(?:[^#|\n].*\n)+", fill, prose) for prose in parts[::2]]
+    return "".join(parts)
 
 
 def merge(page, sections):
@@ -546,16 +566,23 @@ def main():
         sys.exit(f"there is no section {unknown[0]}: choose from {', '.join(SECTIONS)}")
     when = time.strftime("%Y-%m-%d") + ": " + machine()
     note = f"\n\nThis section was measured separately on {when}." if CHOSEN else ""
-    sections = [SECTIONS[name]().strip() + note for name in CHOSEN or SECTIONS]
+    sections = {}
+    for name in CHOSEN or SECTIONS:
+        began = time.monotonic()
+        sections[name] = SECTIONS[name]().strip() + note
+        print(f"the section {name} took {time.monotonic() - began:.0f} s", file=sys.stderr)
     if PAGE == "-":
-        return print(merge("", sections), end="")
+        return print(merge("", [*sections.values()]), end="")
     old = (
         open(PAGE).read()
         if CHOSEN
-        else f"# Benchmarks\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
+        else f"{TITLE}\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
     )
     with open(PAGE, "w") as page:
-        page.write(merge(old, sections))
+        page.write(merge(old, [*sections.values()]))
+    if "kubernetes" in sections:
+        with open(os.path.join(os.path.dirname(PAGE), CHART), "w") as file:
+            file.write(chart.draw(sections["kubernetes"]))
     print(f"wrote {PAGE}")
 
 

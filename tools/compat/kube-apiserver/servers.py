@@ -45,6 +45,7 @@ class Server:
     """One connection to an API server."""
 
     def __init__(self, url, context, token):
+        self.context = context
         self.connection = http.client.HTTPSConnection(urlsplit(url).netloc, context=context)
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
 

@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""bench-kubernetes.py RUTTER [trial]: puts the same loads on a control plane of Rutter and on one
+of Kubernetes, and prints a Markdown section. A trial is small, and only tests the benchmark."""
+
+import json
+import os
+import statistics
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True
+import control_planes  # noqa: E402
+import workloads  # noqa: E402
+from measured import servers  # noqa: E402
+
+RUTTER = os.path.abspath(sys.argv[1])
+ROUNDS, SECONDS, IDLE_SECONDS = 3, 3, 5
+CLIENTS, WATCHERS, CHANGES_PER_SECOND = 64, 200, 20
+OBJECTS, NODES, PODS, LARGE_PODS = 10_000, 50, 300, 160
+if sys.argv[2:] == ["trial"]:
+    ROUNDS, SECONDS, IDLE_SECONDS = 1, 1, 1
+    OBJECTS, NODES, PODS, LARGE_PODS = 500, 5, 30, 32
+
+# The name of a figure in the table, its key in the results, and the factor for its unit.
+RATE = ("operations a second", "ops_per_second", 1)
+P99 = ("p99, ms", "p99_us", 1e-3)
+CPU = ("CPU µs an operation", "cpu_us_per_op", 1)
+TIME = ("time, s", "seconds", 1)
+MEMORY = ("MiB", "memory", 1)
+REQUESTS = [RATE, P99, CPU]
+
+METHOD = f"""Rutter has three members. Kubernetes has three each of etcd, kube-apiserver,
+kube-controller-manager and kube-scheduler ({" and ".join(servers.PACKAGES)} from conda-forge).
+On both sides, a write is acknowledged when two of three replicas have synced it to the same disk.
+They run one after the other, and share the cores only with the client. CPU time and memory (PSS)
+are sums over all these processes. Figures of loads are medians of {ROUNDS} rounds.
+
+Both get the same requests over HTTP/1.1 with TLS, at the API server beside the Raft leader, with a
+service account's token. RBAC and flow control are on, and auditing is off. Objects are ConfigMaps
+of 1 KiB in JSON, and {CLIENTS} clients send them, unless the row says otherwise. Rutter stores JSON
+and Kubernetes stores protobuf, which its own components also use: see both rows of lists. One
+failed request or one missing event fails the run.
+
+Kubernetes has its defaults, with these changes in its favour. The controller manager and the
+scheduler may send {control_planes.REQUESTS_PER_SECOND:,} requests a second, and are exempt from
+flow control. Schedulers on standby keep no cache. etcd uses no TLS, while Rutter encrypts the
+traffic between members. Against Kubernetes, this etcd is the newest of conda-forge but older than
+the recommended 3.6. With it, kube-apiserver cannot serve consistent lists from its cache, so the
+lists here have `resourceVersion=0`, which it can.
+
+The start lasts from empty directories until the pod of a first Deployment is bound. In the
+rollout, {NODES} nodes are only objects, and the client reports each bound pod as ready; an
+operation is a replaced pod. In the watch, an operation is a delivered event, at
+{CHANGES_PER_SECOND} changes a second. The status patches follow upstream's
+[test of write throughput](https://github.com/kubernetes/perf-tests/pull/4253), but with
+{LARGE_PODS} pods instead of 10,000, and {workloads.WRITERS} writers without a rate limit.
+
+The client is `rutter bench api`, except for lists, the rollout and the status patches. Their client
+is written in Python, and its own CPU time lowers the rates, most of all on the faster side.
+"""
+
+
+def median_round(measure):
+    rounds = [measure() for _ in range(ROUNDS)]
+    return {key: statistics.median(one[key] for one in rounds) for key in rounds[0]}
+
+
+def bench_api(plane, operation, *flags):
+    """Runs `rutter bench api`, and waits until the namespace that it leaves is deleted."""
+    admin = plane.administrator()
+    line = [RUTTER, "bench", "api", "--kubeconfig", plane.kubeconfig, "--output", "json"]
+    line += ["--operation", operation, "--rounds", ROUNDS, "--seconds", SECONDS, *flags]
+    line += ["--pids", ",".join(map(str, plane.processes.values()))]
+    output = subprocess.run(map(str, line), check=True, stdout=subprocess.PIPE).stdout
+    found = json.loads(output)[operation]
+    if found["errors"]:
+        sys.exit(f"{operation}: {found['errors']} errors, such as: {found['error']}")
+
+    def is_deleted():
+        time.sleep(0.3)
+        namespaces = admin.send("GET", "/api/v1/namespaces")["items"]
+        return all(one["status"]["phase"] == "Active" for one in namespaces)
+
+    control_planes.wait_until("the deletion of a namespace", is_deleted)
+    return found
+
+
+def cases(plane):
+    """Yields the name, the figures and the results of each case. Memory comes before the loads
+    that last a fixed time, in which the faster side writes more."""
+    workloads.create_nodes(plane, [0])
+    workloads.Deployment(plane, "first", 1).wait_until_bound()
+    yield "start", [TIME], {"seconds": time.monotonic() - plane.began}
+
+    token = workloads.authorize(plane)
+    time.sleep(IDLE_SECONDS)
+    yield "memory after the start", [MEMORY], {"memory": plane.memory()}
+
+    lists = workloads.Lists(plane, token, OBJECTS)
+    time.sleep(IDLE_SECONDS)
+    yield f"memory with {OBJECTS:,} objects", [MEMORY], {"memory": plane.memory()}
+
+    for name, accept in (("JSON", workloads.JSON), ("protobuf", workloads.PROTOBUF)):
+        found = median_round(lambda: lists.round(accept, SECONDS))
+        yield f"list {OBJECTS:,} as {name}, 1 client", [RATE, CPU], found
+
+    yield "create, 1 client", REQUESTS, bench_api(plane, "create", "--clients", 1)
+    for name in ("create", "get", "patch"):
+        yield name, REQUESTS, bench_api(plane, name, "--clients", CLIENTS)
+    yield "apply a pod", REQUESTS, bench_api(plane, "apply", "--clients", CLIENTS)
+    found = bench_api(plane, "watch", "--watchers", WATCHERS, "--rate", CHANGES_PER_SECOND)
+    yield f"watch, {WATCHERS} watchers", [P99, CPU], found
+
+    workloads.create_nodes(plane, range(1, NODES))
+    deployment = workloads.Deployment(plane, "rollout", PODS)
+    with deployment.kubelets(token):
+        plane.settle()
+        found = median_round(deployment.round)
+    yield f"roll out {PODS} pods", [TIME, CPU], found
+
+    patches = workloads.StatusPatches(plane, token, LARGE_PODS, watchers=10)
+    plane.settle()
+    found = median_round(lambda: patches.round(SECONDS))
+    if not 29_000 < patches.pod_bytes < 32_000:
+        sys.exit(f"a large pod has {patches.pod_bytes} bytes instead of 30 KB")
+    yield "status patch, 30 KB pods, 10 watchers, protobuf", REQUESTS, found
+
+
+def measure(system, start):
+    results = []
+    with start as plane:
+        for case in cases(plane):
+            results.append(case)
+            plane.settle()
+            seconds = time.monotonic() - plane.began
+            print(f"{system} after {seconds:.0f} s: {case[0]}", file=sys.stderr, flush=True)
+    return results
+
+
+def number(value):
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 1 else 2}f}"
+
+
+def main():
+    theirs = measure("Kubernetes", control_planes.kubernetes())
+    ours = measure("Rutter", control_planes.rutter(RUTTER))
+
+    print("| case | figure | Rutter | Kubernetes | ratio |\n" + "| --- " * 5 + "|")
+    for (case, figures, our), (_, _, their) in zip(ours, theirs, strict=True):
+        for figure in figures:
+            name, key, factor = figure
+            ratio = our[key] / their[key] if figure is RATE else their[key] / our[key]
+            cells = [number(value) for value in (our[key] * factor, their[key] * factor, ratio)]
+            print(f"| {case if figure is figures[0] else ''} | {name} | {' | '.join(cells)} |")
+    print(f"\n{METHOD}")
+
+
+print("## Compared with Kubernetes\n")
+try:
+    main()
+except servers.Unavailable as reason:
+    print(f"Not measured: {reason}.")

@@ -1,0 +1,72 @@
+"""Draws the ratios in the table of the section `kubernetes` as bars on a logarithmic axis."""
+
+import html
+import math
+
+WIDTH, LABEL_WIDTH, MARGIN, TOP, BAR, GAP = 820, 345, 55, 62, 13, 9
+# The background is transparent, so each colour must be readable on white and on black.
+GREY = "#747c86"
+COLOURS = {"speed": "#2f81f7", "CPU time": "#cc6d1a", "memory": "#2a9648"}
+
+
+def read_cases(section):
+    """{case: {series: ratio}}. The speed is the first figure of a case."""
+    cases = {}
+    for row in [line for line in section.splitlines() if line.startswith("|")][2:]:
+        case, figure, _, _, ratio = (cell.strip() for cell in row.split("|")[1:-1])
+        if case:
+            bars = cases[case] = {}
+        series = "CPU time" if "CPU" in figure else "memory" if figure == "MiB" else "speed"
+        bars.setdefault(series, float(ratio.replace(",", "")))
+    return cases
+
+
+def text(x, y, content, anchor="start", colour=GREY, size=13):
+    position = f'x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}"'
+    return f'<text {position} fill="{colour}" font-size="{size}">{html.escape(content)}</text>'
+
+
+def rectangle(x, y, width, height, colour, opacity=1):
+    size = f'width="{width:.1f}" height="{height}"'
+    return f'<rect x="{x:.1f}" y="{y:.0f}" {size} fill="{colour}" opacity="{opacity}"/>'
+
+
+def document(height, shapes):
+    size = f'width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}"'
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif">'
+    return "\n".join([head, *shapes, "</svg>\n"])
+
+
+def draw(section):
+    cases = read_cases(section)
+    if not cases:
+        return document(30, [text(0, 20, "The comparison with Kubernetes was not measured.")])
+
+    ratios = [1, 2, *(ratio for bars in cases.values() for ratio in bars.values())]
+    least, most = min(ratios), max(ratios)
+
+    def x(ratio):
+        share = math.log(ratio / least) / math.log(most / least)
+        return LABEL_WIDTH + share * (WIDTH - LABEL_WIDTH - MARGIN)
+
+    title = "Rutter compared with Kubernetes, three replicas each. Above 1×, Rutter is better."
+    shapes, y = [text(WIDTH / 2, 18, title, "middle", size=15)], TOP
+    for at, (series, colour) in enumerate(COLOURS.items()):
+        left = LABEL_WIDTH + 110 * at
+        shapes += [rectangle(left, 33, 11, 11, colour), text(left + 16, 43, series)]
+
+    for case, bars in cases.items():
+        shapes.append(text(LABEL_WIDTH - 10, y + BAR * len(bars) / 2 + 4, case, "end"))
+        for series, ratio in bars.items():
+            left, right = sorted((x(1), x(ratio)))
+            shapes.append(rectangle(left, y, right - left, BAR - 2, COLOURS[series]))
+            shapes.append(text(right + 5, y + 10, f"{ratio:g}×", colour=COLOURS[series], size=12))
+            y += BAR
+        y += GAP
+
+    grid = []
+    for tick in (step * 10**power for power in range(-2, 4) for step in (1, 2, 5)):
+        if least <= tick <= most:
+            grid.append(rectangle(x(tick) - 0.5, TOP - 6, 1, y - TOP + 4, GREY, 0.25))
+            grid.append(text(x(tick), y + 13, f"{tick:g}×", "middle", size=12))
+    return document(y + 22, grid + shapes)
