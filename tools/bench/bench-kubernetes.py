@@ -15,7 +15,7 @@ import workloads  # noqa: E402
 from measured import servers  # noqa: E402
 
 RUTTER = os.path.abspath(sys.argv[1])
-ROUNDS, SECONDS, IDLE_SECONDS = 3, 3, 5
+ROUNDS, SECONDS, IDLE_SECONDS = 3, 2, 5
 CLIENTS, WATCHERS, CHANGES_PER_SECOND = 64, 200, 20
 OBJECTS, NODES, PODS, LARGE_PODS = 10_000, 50, 300, 160
 if sys.argv[2:] == ["trial"]:
@@ -34,7 +34,8 @@ METHOD = f"""Rutter has three members. Kubernetes has three each of etcd, kube-a
 kube-controller-manager and kube-scheduler ({" and ".join(servers.PACKAGES)} from conda-forge).
 On both sides, a write is acknowledged when two of three replicas have synced it to the same disk.
 They run one after the other, and share the cores only with the client. CPU time and memory (PSS)
-are sums over all these processes. Figures of loads are medians of {ROUNDS} rounds.
+are sums over all these processes, so light loads also bear the cost of their background work.
+Figures of loads are medians of {ROUNDS} rounds.
 
 Both get the same requests over HTTP/1.1 with TLS, at the API server beside the Raft leader, with a
 service account's token. RBAC and flow control are on, and auditing is off. Objects are ConfigMaps

@@ -55,6 +55,8 @@ def draw(section):
         left = LABEL_WIDTH + 110 * at
         shapes += [rectangle(left, 33, 11, 11, colour), text(left + 16, 43, series)]
 
+    shapes.append(text(WIDTH - 5, 43, "logarithmic axis", "end"))
+
     for case, bars in cases.items():
         shapes.append(text(LABEL_WIDTH - 10, y + BAR * len(bars) / 2 + 4, case, "end"))
         for series, ratio in bars.items():
