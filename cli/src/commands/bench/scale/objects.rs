@@ -14,7 +14,7 @@ pub(super) const IMAGE: &str = "registry.example/bench/server:1.0";
 
 const ROLE_LABEL: &str = "bench-role";
 /// The environment variables that bring a running pod to about 6 KB.
-const VARIABLES: usize = 12;
+const VARIABLES: usize = 30;
 
 /// The path of a collection, and an object to create in it.
 pub(super) type NewObject = (String, Value);
@@ -161,13 +161,19 @@ pub(super) fn node(planned: &PlannedNode, ready: ConditionStatus, since: &str) -
     })
 }
 
-/// The states that a pod on a protocol node reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The states that an agent reports for a pod, in the order of its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum PodStage {
     Accepted,
     SandboxReady,
+    ImagePresent,
+    ContainerCreated,
     Ready,
     Unready,
+    /// The agent has seen the deletion, which is a new generation.
+    Terminating,
+    Exited,
+    /// The sandbox is gone too.
     Stopped,
 }
 
@@ -183,20 +189,25 @@ pub(super) struct PodFacts {
 /// The status that an agent reports in this stage.
 pub(super) fn pod_status(facts: &PodFacts, stage: PodStage) -> Value {
     let PodFacts { uid, since, .. } = facts;
+    let generation = if stage < PodStage::Terminating { 1 } else { 2 };
     let condition = |kind: &str, holds: bool| {
         json!({
-            "type": kind, "status": if holds { "True" } else { "False" }, "observedGeneration": 1,
+            "type": kind, "status": if holds { "True" } else { "False" },
+            "observedGeneration": generation,
             "lastProbeTime": null, "lastTransitionTime": since,
         })
     };
     let (phase, state) = match stage {
-        PodStage::Accepted | PodStage::SandboxReady => {
+        PodStage::Accepted
+        | PodStage::SandboxReady
+        | PodStage::ImagePresent
+        | PodStage::ContainerCreated => {
             ("Pending", json!({"waiting": {"reason": "ContainerCreating"}}))
         }
-        PodStage::Ready | PodStage::Unready => {
+        PodStage::Ready | PodStage::Unready | PodStage::Terminating => {
             ("Running", json!({"running": {"startedAt": since}}))
         }
-        PodStage::Stopped => {
+        PodStage::Exited | PodStage::Stopped => {
             let exit = json!({
                 "exitCode": 0, "reason": "Completed",
                 "startedAt": since, "finishedAt": rt::wall().rfc3339(),
@@ -204,7 +215,7 @@ pub(super) fn pod_status(facts: &PodFacts, stage: PodStage) -> Value {
             ("Succeeded", json!({"terminated": exit}))
         }
     };
-    let is_ready = stage == PodStage::Ready;
+    let is_ready = matches!(stage, PodStage::Ready | PodStage::Terminating);
     let has_sandbox = !matches!(stage, PodStage::Accepted | PodStage::Stopped);
 
     let mut container = json!({
@@ -212,16 +223,18 @@ pub(super) fn pod_status(facts: &PodFacts, stage: PodStage) -> Value {
         "ready": is_ready, "started": phase == "Running",
     });
     container["state"] = state;
-    if phase != "Pending" {
-        container["containerID"] = format!("hollow://{uid}-0/{CONTAINER}-0").into();
+    if stage >= PodStage::ImagePresent {
         container["imageID"] = format!("sha256:{:064}", 1).into();
+    }
+    if stage >= PodStage::ContainerCreated {
+        container["containerID"] = format!("hollow://{uid}-0/{CONTAINER}-0").into();
         container["resources"] = json!({"requests": requests()});
         container["allocatedResources"] = requests();
     }
     let host = facts.host.to_string();
     let mut status = json!({
-        "phase": phase, "qosClass": "Burstable", "startTime": since, "observedGeneration": 1,
-        "hostIP": host, "hostIPs": [{"ip": host}],
+        "phase": phase, "qosClass": "Burstable", "startTime": since,
+        "observedGeneration": generation, "hostIP": host, "hostIPs": [{"ip": host}],
     });
     status["containerStatuses"] = vec![container].into();
     status["conditions"] = Value::from(vec![

@@ -184,7 +184,9 @@ impl Reporter {
             }
             (Some(PodStage::Stopped), _) | (Some(_), None) => {}
             (Some(_), Some(_)) => {
+                self.report(&key, PodStage::Terminating);
                 self.record_event(&key, "Killing", &format!("Stopping container {CONTAINER}"));
+                self.report(&key, PodStage::Exited);
                 self.report(&key, PodStage::Stopped);
             }
         }
@@ -212,6 +214,8 @@ impl Reporter {
         self.report(key, PodStage::SandboxReady);
         let present = "already present on machine and can be accessed by the pod";
         self.record_event(key, "Pulled", &format!("Container image \"{IMAGE}\" {present}"));
+        self.report(key, PodStage::ImagePresent);
+        self.report(key, PodStage::ContainerCreated);
         self.record_event(key, "Created", &format!("Created container: {CONTAINER}"));
         self.record_event(key, "Started", &format!("Started container {CONTAINER}"));
         self.report(key, PodStage::Ready);
