@@ -496,17 +496,6 @@ def simulation():
     )
 
 
-def scale():
-    command = ["bench", "scale", "--size", "medium"]
-    done = subprocess.run([RUTTER, *command], stdout=subprocess.PIPE, text=True)
-    if done.returncode != 0:
-        sys.exit(f"{done.stdout}rutter {' '.join(command)} failed; nothing is written")
-    return (
-        "## A large cluster\n\n"
-        f"The output of `rutter {' '.join(command)}`:\n\n```\n{done.stdout.rstrip()}\n```\n"
-    )
-
-
 def from_script(path):
     done = subprocess.run([path, RUTTER], stdout=subprocess.PIPE, text=True)
     if done.returncode != 0 or not done.stdout.startswith("## "):
@@ -524,7 +513,7 @@ def script_sections():
 SCRIPTS = dict(script_sections())
 SECTIONS = {"kubernetes": SCRIPTS["kubernetes"]} | {
     section.__name__: section
-    for section in (scale, log, api, failover, state, history, dns, network, simulation)
+    for section in (log, api, failover, state, history, dns, network, simulation)
 }
 SECTIONS |= {name: script for name, script in SCRIPTS.items() if name not in SECTIONS}
 
@@ -539,7 +528,7 @@ INTRODUCTION = (
 
 
 def wrap(page):
-    """Breaks prose at 100 columns. Headings, table rows, links and code stay whole."""
+    """Breaks prose at 100 columns. Headings, table rows, links and code spans stay whole."""
 
     def fill(paragraph):
         text = " ".join(paragraph[0].split())
@@ -547,9 +536,7 @@ def wrap(page):
         lines = textwrap.wrap(text, 100, break_long_words=False, break_on_hyphens=False)
         return "\n".join(lines).replace("\0", " ") + "\n"
 
-    parts = re.split(r"(^```.*?^```\n)", page, flags=re.MULTILINE | re.DOTALL)
-    parts[::2] = [re.sub(r"(?m)^(?:[^#|\n].*\n)+", fill, prose) for prose in parts[::2]]
-    return "".join(parts)
+    return re.sub(r"^(?:[^#|\n].*\n)+", fill, page, flags=re.MULTILINE)
 
 
 def merge(page, sections):
