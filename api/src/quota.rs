@@ -8,12 +8,14 @@ mod tests;
 mod usage;
 
 use crate::kinds::core::pod::resources::{add, amounts};
+use crate::kinds::strategy::QuotaEvaluator;
+use crate::kinds::strategy_of;
 use crate::quantity::{Amounts, Quantity};
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use scope::Scope;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub const RESOURCE: &str = "resourcequotas";
@@ -86,26 +88,41 @@ impl Quota {
         let mut used: Amounts =
             self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
         for resource in self.resources.iter().filter(|resource| self.counts(resource)) {
-            // Decode the objects only if their content matters.
-            let evaluator = usage::evaluator(resource);
-            let from_facet = evaluator
-                .and_then(|evaluator| evaluator.from_facet)
-                .filter(|_| self.limits_only_count(resource));
-            for object in list(resource) {
-                let value = match from_facet {
-                    Some(from_facet) => from_facet(&object.facet),
-                    None => evaluator.map_or(Value::Null, |_| object.value()),
-                };
-                add(&mut used, &self.usage_of(resource, &value));
+            let objects = list(resource);
+            let reads_content = usage::evaluator(resource).is_some();
+            for (object, count) in self.samples(resource, &objects) {
+                let value = if reads_content { object.value() } else { Value::Null };
+                add(&mut used, &multiply(&self.usage_of(resource, &value), count));
             }
         }
         used
     }
 
+    /// Returns the first of the objects with the same usage, and their number. The order stays,
+    /// because the first amount gives a sum its notation.
+    fn samples<'a>(&self, resource: &str, objects: &'a [Arc<Object>]) -> Vec<(&'a Object, usize)> {
+        let classes = usage::evaluator(resource).and_then(|evaluator| evaluator.classes.as_ref());
+        let Some(classes) = classes.filter(|_| self.scopes.is_empty()) else {
+            return objects.iter().map(|object| (&**object, 1)).collect();
+        };
+
+        let only_count = self.limits_only_count(resource);
+        let (mut samples, mut positions) = (Vec::new(), BTreeMap::new());
+        for object in objects {
+            let amounts = (!only_count).then(|| classes.field.of(object));
+            let class = ((classes.is_finished)(&object.facet), amounts);
+            let position = *positions.entry(class).or_insert(samples.len());
+            if position == samples.len() {
+                samples.push((&**object, 0));
+            }
+            samples[position].1 += 1;
+        }
+        samples
+    }
+
     fn limits_only_count(&self, resource: &str) -> bool {
         let mut names = self.hard.keys().filter(|name| usage::resource(name) == Some(resource));
-        self.scopes.is_empty()
-            && names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
+        names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
     }
 
     /// Whether the quota has the scope `name`, and the object is in all its scopes.
@@ -276,11 +293,21 @@ fn multiply(each: &Amounts, count: usize) -> Amounts {
     each.iter().map(|(name, amount)| (name.clone(), amount.by(count))).collect()
 }
 
-/// Whether the usage of a resource depends on the content of its objects, so that an update can
-/// change it.
+/// Whether no quota counts the objects of a resource.
 #[must_use]
-pub fn depends_on_content(resource: &str) -> bool {
-    usage::evaluator(resource).is_some()
+pub fn is_exempt(resource: &str) -> bool {
+    matches!(strategy_of(resource).quota, QuotaEvaluator::Exempt)
+}
+
+/// Whether an update can have changed the usage or the scopes of an object.
+#[must_use]
+pub fn may_change_usage(old: &Object, new: &Object) -> bool {
+    let Some(evaluator) = usage::evaluator(&new.key.resource) else { return false };
+    evaluator.classes.as_ref().is_none_or(|classes| {
+        old.facet.generation != new.facet.generation
+            || (classes.is_finished)(&old.facet) != (classes.is_finished)(&new.facet)
+            || classes.field.of(old) != classes.field.of(new)
+    })
 }
 
 /// Sets `status.used`, and copies `spec.hard` to `status.hard`.

@@ -4,6 +4,7 @@
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
 mod limit_events;
+mod pacing;
 mod reviews;
 mod slow_lanes;
 pub mod timings;
@@ -27,6 +28,7 @@ use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
+use pacing::Pacing;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
 use std::any::Any;
@@ -149,6 +151,7 @@ struct Decided {
     inputs: Inputs,
     /// `None` if the controller panicked.
     decision: Option<(Decision, Vec<OpenQuestion>)>,
+    took: Duration,
     span: tracing::Span,
 }
 
@@ -166,6 +169,7 @@ struct Manager<'a> {
     reconcilers: Vec<Reconciler>,
     timings: &'a SchedulerTimings,
     queue: WorkQueue,
+    pacing: Pacing,
     reviews: Reviews,
     completions: mpsc::UnboundedSender<Completion>,
 }
@@ -194,8 +198,17 @@ async fn run_term(
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
     let Ok((reconcilers, mut queue, reviews)) = prepared else { return "the member is stopping" };
     queue.metrics = metrics.clone();
-    let mut manager =
-        Manager { member, api, term, reconcilers, timings, queue, reviews, completions };
+    let mut manager = Manager {
+        member,
+        api,
+        term,
+        reconcilers,
+        timings,
+        queue,
+        pacing: Pacing::default(),
+        reviews,
+        completions,
+    };
     let mut leadership = member.leadership();
     let mut before = (member.now(), began);
     loop {
@@ -242,7 +255,7 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
             catch_panic(reconciler.name(), "all", || reconciler.all_keys(view)).unwrap_or_default()
         {
             if !injected(Bug::InitialSyncSkipped) {
-                queue.enqueue((number, key), view.revision());
+                queue.enqueue_initial((number, key), view.revision());
             }
         }
     }
@@ -301,7 +314,8 @@ impl Manager<'_> {
             let view = self.view();
             let inputs = self.reviews.inputs(&item, &view, now);
             let reconciler = &mut self.reconcilers[item.0];
-            let (decided, took) = timed(|| decide(reconciler, item, cause, inputs));
+            let decided = decide(reconciler, item, cause, inputs);
+            let took = decided.took;
             if !reconciler.is_scheduler() {
                 self.queue.slow.record(&decided.item.1, took, self.member.now());
             } else if let Some((decision, _)) = &decided.decision {
@@ -380,7 +394,7 @@ impl Manager<'_> {
         let Some(asking) = self.reviews.ask(self.api, &item, inputs, questions) else {
             return self.queue.finished(&item, None, SubmitResult::Failed, self.member.now());
         };
-        self.queue.suspend();
+        self.queue.suspend(&item);
         let completions = self.completions.clone();
         rt::spawn("questions", async move {
             // The receiving loop may have ended with its term.
@@ -389,7 +403,8 @@ impl Manager<'_> {
     }
 
     /// Submits the commands of a decision in the background, or asks its questions.
-    fn submit(&mut self, Decided { item, cause, inputs, decision, span }: Decided, now: Millis) {
+    fn submit(&mut self, decided: Decided, now: Millis) {
+        let Decided { item, cause, inputs, decision, took, span } = decided;
         let Some((Decision { commands, wake_at }, questions)) = decision else {
             return self.finish(&item, None, SubmitResult::Panicked, now);
         };
@@ -397,6 +412,20 @@ impl Manager<'_> {
         if !questions.is_empty() && commands.is_empty() {
             return self.ask(item, inputs, questions);
         }
+        let writes = || commands.iter().flat_map(|command| &command.writes);
+        let charges = writes().any(|write| {
+            &*write.key.resource == api::quota::RESOURCE && write.key.namespace == item.1.namespace
+        });
+        if charges && !self.queue.take_quota_turn(&item) {
+            return;
+        }
+        if !self.reconcilers[item.0].is_scheduler() {
+            let rest = self.pacing.rest(writes().count(), took, now);
+            if !rest.is_zero() {
+                self.queue.rest(&item, now + rest);
+            }
+        }
+
         if inputs.is_behind || !questions.is_empty() {
             self.queue.enqueue(item.clone(), cause);
         }
@@ -472,13 +501,14 @@ fn decide(
     let (name, read) = (reconciler.name(), inputs.view.revision());
     let span =
         tracing::debug_span!("decision", controller = name, key = %item.1, revision = read.0);
+    let began = rt::now();
     let decision = span.in_scope(|| {
         let deciding = || reconciler.decide_with(&inputs.admission, inputs.context(), &item.1);
         let (decision, questions) = catch_panic(name, &item.1, deciding)?;
         tracing::debug!(commands = decision.commands.len(), cause = cause.0, "decided");
         Some((decision, questions))
     });
-    Decided { item, cause, inputs, decision, span }
+    Decided { item, cause, inputs, decision, took: rt::now().since(began), span }
 }
 
 fn timed<T>(run: impl FnOnce() -> T) -> (T, Duration) {
@@ -560,9 +590,10 @@ async fn submit_all(
     result
 }
 
-/// Returns how long the loop may sleep: until the next timer or the next look at the clock.
+/// Returns how long the loop may sleep: until the next timer, end of a rest or look at the clock.
 fn pause(queue: &WorkQueue, now: Millis) -> Duration {
-    let timer = queue.next_wake().map_or(u64::MAX, |at| at.0.saturating_sub(now.0));
+    let next = queue.next_wake().into_iter().chain(queue.next_rest_end()).min();
+    let timer = next.map_or(u64::MAX, |at| at.0.saturating_sub(now.0));
     CLOCK_POLL.min(Duration::from_millis(timer))
 }
 

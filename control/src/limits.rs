@@ -44,6 +44,16 @@ pub const DECISIONS_PER_SECOND_MAX: u32 = 200;
 /// The pause before each decision above that rate, in milliseconds. It is short, because a stream
 /// of changes also drives a key above the rate.
 pub const THROTTLE_PAUSE_MS: u64 = 20;
+/// Decisions with writes in one second, from which the controllers are busy. Each key then rests
+/// after a decision, one millisecond for each of them, up to `BUSY_REST_MAX`.
+pub(crate) const BUSY_DECISIONS_MIN: u64 = 50;
+pub(crate) const BUSY_REST_MAX: Duration = Duration::from_millis(250);
+/// A key also rests this many times as long as its decision took, from `COUNTED_WORK_MIN` on.
+pub(crate) const REST_PER_WORK: u32 = 10;
+/// The longest rest of a key.
+pub(crate) const REST_MAX: Duration = Duration::from_secs(1);
+/// A decision with this many writes needs no rest: its cost follows them, and more may be left.
+pub(crate) const BATCH_WRITES_MIN: usize = 64;
 /// Decisions of the scheduler whose durations are kept.
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.

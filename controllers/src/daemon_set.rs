@@ -19,7 +19,7 @@ use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
 };
-use crate::framework::pods::{PodSummary, from_template, generate_name};
+use crate::framework::pods::{PodSummary, from_template, generate_name, is_minor_update};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
@@ -55,6 +55,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         states.filter_map(|state| controller_key(state, DaemonSet::KIND, DaemonSet::RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
         DaemonSet::RESOURCE => vec![object.key.clone()],
+        Pod::RESOURCE if is_minor_update(event) => Vec::new(),
         Pod::RESOURCE
             if binds::keeps_controller(event, view, DaemonSet::RESOURCE)
                 && !is_misplaced(object) =>

@@ -16,6 +16,7 @@ use crate::framework::{events, selectors};
 use crate::limits::REVISION_HISTORY;
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
+use api::typed::UpdateStrategyType;
 use api::typed::apps_v1::{Deployment, ReplicaSet, ReplicaSetStatus};
 use api::typed::core_v1::Pod;
 use api::unstructured::{annotation, bump_generation};
@@ -48,7 +49,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Pod::RESOURCE if event.event_type == EventType::Deleted => {
             let set = controller_key(object, ReplicaSet::KIND, ReplicaSet::RESOURCE)
                 .and_then(|key| view.get_key(&key).cloned());
+            let strategy = Deployment::FIELD.spec().strategy().r#type();
+            let recreates = |deployment: &Arc<Object>| {
+                deployment.mentions(&strategy, UpdateStrategyType::Recreate.as_str())
+            };
             set.and_then(|set| controller_key(&set, Deployment::KIND, Deployment::RESOURCE))
+                .filter(|key| view.get_key(key).is_some_and(recreates))
                 .into_iter()
                 .collect()
         }

@@ -6,22 +6,26 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::EncodeError;
-use crate::framework::pods::PodSummary;
+use crate::framework::pods::{PodSummary, is_minor_update};
+use crate::framework::selectors::{has_labels, selected};
 use crate::framework::writes::replace;
 use crate::limits::DISRUPTED_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
+use api::kinds::selectable_fields::SELECTOR;
 use api::selector::LabelSelector;
 use api::typed::core_v1::Pod;
 use api::typed::policy_v1::PodDisruptionBudget;
 use api::typed::{IntOrString, Rounding, meta_v1};
 use model::command::Write;
 use model::decision::Decision;
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, raw};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Map, Value};
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -33,26 +37,48 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "disruption", keys,
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let budgets = || view.list(PodDisruptionBudget::RESOURCE, Some(&object.key.namespace));
+    let namespace = &object.key.namespace;
     match &*object.key.resource {
         PodDisruptionBudget::RESOURCE => vec![object.key.clone()],
+        _ if view.count(PodDisruptionBudget::RESOURCE, Some(namespace)) == 0 => Vec::new(),
+        Pod::RESOURCE if is_minor_update(event) => Vec::new(),
         Pod::RESOURCE => {
-            let selects = |budget: &&Arc<Object>| {
-                let selector =
-                    selector(&PodDisruptionBudget::FIELD.spec().selector().decode(budget));
-                let before = event.before.as_ref().is_some_and(|pod| selector.matches(&pod.facet));
-                let after = selector.matches(&object.facet);
-                if binds::is_bind(event) { before != after } else { before || after }
-            };
-            budgets().filter(selects).map(|budget| budget.key.clone()).collect()
+            let after = selecting(view, namespace, &[object]);
+            let relabeled =
+                event.before.as_ref().filter(|pod| pod.facet.labels != object.facet.labels);
+            match (relabeled.map(|pod| selecting(view, namespace, &[pod])), binds::is_bind(event)) {
+                (Some(before), true) => before.symmetric_difference(&after).cloned().collect(),
+                (Some(before), false) => before.union(&after).cloned().collect(),
+                (None, true) => Vec::new(),
+                (None, false) => after.into_iter().collect(),
+            }
         }
         // These kinds determine the expected pod count. The scale of a custom kind is read when its
         // pods change.
         resource if scale::BUILT_IN.contains(&resource) && resized(event) => {
-            budgets().map(|budget| budget.key.clone()).collect()
+            // The pods of a Deployment belong to its ReplicaSets.
+            let owned = view.list_by_owner(object.uid);
+            let all = owned.flat_map(|owned| view.list_by_owner(owned.uid).chain([owned]));
+            let pods: Vec<_> = all.filter(|one| &*one.key.resource == Pod::RESOURCE).collect();
+            selecting(view, namespace, &pods).into_iter().collect()
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the budgets that select any of the pods.
+fn selecting(view: &View, namespace: &str, pods: &[&Arc<Object>]) -> BTreeSet<Key> {
+    let selects = |budget: &&Arc<Object>| {
+        let json = SELECTOR.of(budget);
+        let labels = raw::get(json.as_bytes(), &meta_v1::LabelSelector::FIELD.match_labels());
+        // Most budgets need no parsing, because the pods lack their labels.
+        let parsed =
+            LazyCell::new(|| selector(&model::json::value(json.as_bytes()).unwrap_or_default()));
+        pods.iter()
+            .any(|pod| has_labels(pod, labels.unwrap_or_default()) && parsed.matches(&pod.facet))
+    };
+    let budgets = view.list(PodDisruptionBudget::RESOURCE, Some(namespace));
+    budgets.filter(selects).map(|budget| budget.key.clone()).collect()
 }
 
 fn resized(event: &WatchEvent) -> bool {
@@ -79,9 +105,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let value = object.value();
     let budget = PodDisruptionBudget::new(&value);
     let selector = selector(budget.spec().selector().json());
-    let selected =
-        view.list(Pod::RESOURCE, Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
-    let pods = selected.map(PodSummary::read).collect();
+    let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
+    let pods = pods.into_iter().map(PodSummary::read).collect();
     BudgetSync { view, object, budget, pods, now, writes: Vec::new() }.decide()
 }
 

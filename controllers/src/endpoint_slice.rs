@@ -4,22 +4,26 @@ use crate::framework::controller::Controller;
 use crate::framework::fields;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
-use crate::framework::pods::generate_name;
-use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::{TargetPorts, hostname, live_ip, ports_json, target_ref};
-use crate::framework::writes::{Writes, create, remove, replace};
+use crate::framework::pods::{generate_name, is_minor_update};
+use crate::framework::selectors::{has_labels, has_selector, of_labels, selected};
+use crate::framework::service_endpoints::{
+    PodEndpoint, TargetPorts, json_array, ports_json, push_json,
+};
+use crate::framework::writes::{Writes, put_with_field, remove};
 use crate::limits::SLICE_ENDPOINTS;
-use api::kinds::conditions::is_true;
-use api::kinds::core::pod::conditions::POD_READY;
+use api::kinds::core::pod::summary::PodNames;
+use api::kinds::selectable_fields::SELECTOR;
+use api::typed::ServiceType;
 use api::typed::core_v1::{Node, Pod, Service};
 use api::typed::discovery_v1::{Endpoint, EndpointSlice};
-use api::typed::{FromJson, List, Map, ServiceType};
+use model::command::Write;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, raw};
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::context::Context;
@@ -28,6 +32,8 @@ use store::view::View;
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
+/// Capacity for an endpoint, so that it is usually allocated once.
+const ENDPOINT_BYTES: usize = 320;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "endpoint_slice", keys, all, decide };
 
@@ -45,16 +51,25 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if states().all(|pod| pod.facet.field("status.podIP").is_none()) {
                 return Vec::new();
             }
+            if is_minor_update(event) && states().all(|pod| has_same_address(pod, object)) {
+                return Vec::new();
+            }
             let services = view.list(Service::RESOURCE, Some(&object.key.namespace));
+            let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
             let selects = |service: &&Arc<Object>| {
-                let labels = Service::FIELD.spec().selector().decode(service);
-                let selector = of_labels(Map::from_json(&labels));
-                selector.is_some_and(|selector| states().any(|pod| selector.matches(&pod.facet)))
+                let selector = SELECTOR.of(service);
+                let mut pods = [object].into_iter().chain(relabeled);
+                pods.any(|pod| has_labels(pod, selector.as_bytes())) && has_selector(service)
             };
             services.filter(selects).map(|service| service.key.clone()).collect()
         }
         _ => Vec::new(),
     }
+}
+
+fn has_same_address(one: &Object, other: &Object) -> bool {
+    one.facet.field("status.podIP") == other.facet.field("status.podIP")
+        && PodNames::of(one) == PodNames::of(other)
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -74,23 +89,19 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(selector) = of_labels(service.spec().selector()) else {
         return Ok(Decision::idle());
     };
-    let pods =
-        view.list(Pod::RESOURCE, Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
+    let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
     // A named target port can differ between pods. Each set of port numbers has its own slices.
     let targets = TargetPorts::of(service);
-    let mut groups: BTreeMap<_, Vec<Value>> = BTreeMap::new();
-    for pod in pods {
-        let pod = pod.value();
-        if let Some(endpoint) = endpoint(view, service, Pod::new(&pod)) {
-            groups.entry(targets.resolve(Pod::new(&pod))).or_default().push(endpoint);
-        }
+    let mut groups: BTreeMap<_, Vec<PodEndpoint<'_>>> = BTreeMap::new();
+    for endpoint in pods.into_iter().filter_map(|pod| PodEndpoint::of(pod)) {
+        groups.entry(targets.resolve(&endpoint)).or_default().push(endpoint);
     }
 
     let mut sync = SliceSync::new(context, object, service);
     if groups.is_empty() {
         // A Service without endpoints has an empty slice, so readers can see that it was
         // reconciled.
-        sync.reconcile(&[], Vec::new())?;
+        sync.reconcile(&[], &[])?;
     }
     for (numbers, endpoints) in groups {
         if sync.writes.is_full() {
@@ -99,7 +110,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         let named = numbers.into_iter().flat_map(|(name, number)| targets.named(name, number));
         let mut ports: Vec<Value> = targets.numbered().chain(named).collect();
         ports.sort_by_cached_key(Value::to_string);
-        sync.reconcile(&ports, endpoints)?;
+        sync.reconcile(&ports, &endpoints)?;
     }
     let mut writes = sync.writes.list;
     writes.extend(sync.spare.into_values().flatten().map(remove));
@@ -131,21 +142,23 @@ impl<'a> SliceSync<'a> {
 
     /// Puts endpoints with the same ports into slices of at most `SLICE_ENDPOINTS`, changing as few
     /// slices as it can: an endpoint stays where it is. It stops when the command is full.
-    fn reconcile(&mut self, ports: &[Value], endpoints: Vec<Value>) -> Result<(), EncodeError> {
-        let (object, service) = (self.object, self.service);
-        let mut left: BTreeMap<String, Value> = endpoints
-            .into_iter()
-            .map(|endpoint| (Endpoint::new(&endpoint).target_ref().uid().to_owned(), endpoint))
+    fn reconcile(&mut self, ports: &[Value], pods: &[PodEndpoint<'_>]) -> Result<(), EncodeError> {
+        // The JSON of each endpoint, by the JSON of its pod's uid.
+        let mut left: BTreeMap<Vec<u8>, Cow<'_, [u8]>> = pods
+            .iter()
+            .map(|pod| (format!("\"{}\"", pod.pod.uid).into_bytes(), self.endpoint(pod).into()))
             .collect();
         let own = self.spare.remove(Value::from(ports).to_string().as_bytes()).unwrap_or_default();
-        let mut kept: Vec<(&Object, Vec<Value>)> = Vec::new();
-        for slice in own {
-            let old = EndpointSlice::FIELD.endpoints().decode(slice);
-            let contents = List::<Endpoint<'_>>::from_json(&old).iter().filter_map(|old| {
-                let stale = injected(Bug::EndpointsNotRemoved).then(|| old.json().clone());
-                left.remove(old.target_ref().uid()).or(stale)
+        let mut kept: Vec<(OldSlice<'_>, Vec<_>)> = Vec::new();
+        for object in own {
+            let endpoints = raw::get(&object.bytes, &EndpointSlice::FIELD.endpoints());
+            let endpoints = endpoints.filter(|json| *json != b"null").unwrap_or(b"[]");
+            let contents = raw::items(endpoints).filter_map(|old| {
+                let stale = injected(Bug::EndpointsNotRemoved).then_some(old.into());
+                let uid = raw::get(old, &Endpoint::FIELD.target_ref().uid());
+                uid.and_then(|uid| left.remove(uid)).or(stale)
             });
-            kept.push((slice, contents.collect()));
+            kept.push((OldSlice { object, endpoints }, contents.collect()));
         }
         let mut new = left.into_values();
         for (_, contents) in &mut kept {
@@ -154,97 +167,101 @@ impl<'a> SliceSync<'a> {
         }
 
         let all_empty = kept.iter().all(|(_, contents)| contents.is_empty());
-        for (at, (slice, contents)) in kept.iter().enumerate() {
+        for (at, (old, contents)) in kept.iter().enumerate() {
             if self.writes.is_full() {
                 return Ok(());
             }
             // Delete empty slices, but keep one if all are empty.
             if contents.is_empty() && !(all_empty && at == 0) {
-                self.writes.put(Some(remove(slice)));
+                self.writes.put(Some(remove(old.object)));
             } else {
-                let (name, old) = (&slice.key.name, slice.value());
-                let old = Some(EndpointSlice::new(&old));
-                let new = slice_value(object, service, name, ports, contents, old);
-                self.writes.put(replace(slice, &new)?);
+                self.writes.put(self.write(&old.object.key.name, ports, contents, Some(old))?);
             }
         }
 
         let mut has_slice = !kept.is_empty();
         while (new.len() > 0 || !has_slice) && !self.writes.is_full() {
-            let contents: Vec<Value> = new.by_ref().take(SLICE_ENDPOINTS).collect();
-            let prefix = format!("{}-", object.key.name);
+            let contents: Vec<_> = new.by_ref().take(SLICE_ENDPOINTS).collect();
             let name = generate_name(
                 self.context,
                 EndpointSlice::RESOURCE,
-                &object.key.namespace,
-                &prefix,
-                object.uid,
+                &self.object.key.namespace,
+                &format!("{}-", self.object.key.name),
+                self.object.uid,
                 &mut self.count,
             );
-            let slice = slice_value(object, service, &name, ports, &contents, None);
-            self.writes.put(Some(create(EndpointSlice::RESOURCE, &slice)?));
+            self.writes.put(self.write(&name, ports, &contents, None)?);
             has_slice = true;
         }
         Ok(())
     }
+
+    /// Returns the write of a slice, or `None` if it equals `old`, which has the same ports.
+    fn write(
+        &self,
+        name: &str,
+        ports: &[Value],
+        endpoints: &[Cow<'_, [u8]>],
+        old: Option<&OldSlice<'_>>,
+    ) -> Result<Option<Write>, EncodeError> {
+        let (object, service) = (self.object, self.service);
+        let mut labels =
+            service.metadata().labels().json().as_object().cloned().unwrap_or_default();
+        labels.insert(SERVICE_LABEL.into(), (*object.key.name).into());
+        labels.insert(MANAGER_LABEL.into(), MANAGER.into());
+        if service.spec().cluster_ip() == "None" {
+            labels.insert("service.kubernetes.io/headless".into(), "".into());
+        }
+
+        let endpoints = json_array(endpoints, |json, out| out.extend_from_slice(json));
+        let generation = old.map_or(1, |old| {
+            old.object.facet.generation.max(1) + u64::from(old.endpoints != endpoints)
+        });
+        let mut slice = json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+            "metadata": {
+                "name": name, "generateName": format!("{}-", object.key.name),
+                "namespace": &*object.key.namespace, "labels": labels, "generation": generation,
+                "ownerReferences":
+                    [controller_reference(Service::API_VERSION, Service::KIND, object)],
+            },
+            "ports": ports,
+        });
+        let old = old.map(|old| old.object);
+        if let Some(old) = old {
+            // Webhooks and other controllers may have added these.
+            let metadata = EndpointSlice::FIELD.metadata();
+            let old = json!({"metadata": metadata.decode(old)});
+            fields::copy(metadata.annotations(), &old, &mut slice);
+            fields::copy(metadata.finalizers(), &old, &mut slice);
+        }
+        put_with_field(EndpointSlice::RESOURCE, old, &slice, ("endpoints", &endpoints))
+    }
+
+    /// Returns the canonical JSON of a pod's endpoint.
+    fn endpoint(&self, pod: &PodEndpoint<'_>) -> Vec<u8> {
+        let publish = self.service.spec().publish_not_ready_addresses();
+        let (serving, terminating) = (pod.ready.is_true(), pod.is_terminating());
+        let mut out = Vec::with_capacity(ENDPOINT_BYTES);
+        push_json(&mut out, r#"{"addresses":"#, [pod.ip]);
+        push_json(&mut out, r#","conditions":{"ready":"#, publish || (serving && !terminating));
+        push_json(&mut out, r#","serving":"#, publish || serving);
+        push_json(&mut out, r#","terminating":"#, terminating);
+        out.extend_from_slice(b"},");
+        pod.push_hostname(&self.object.key.name, &mut out);
+        pod.push_target(&mut out);
+
+        let node = self.context.view.get(Node::RESOURCE, "", pod.node);
+        if let Some(zone) = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone")) {
+            push_json(&mut out, r#","zone":"#, zone);
+        }
+        out.push(b'}');
+        out
+    }
 }
 
-fn slice_value(
-    object: &Object,
-    service: Service<'_>,
-    name: &str,
-    ports: &[Value],
-    endpoints: &[Value],
-    old: Option<EndpointSlice<'_>>,
-) -> Value {
-    let mut labels = service.metadata().labels().json().as_object().cloned().unwrap_or_default();
-    labels.insert(SERVICE_LABEL.into(), (*object.key.name).into());
-    labels.insert(MANAGER_LABEL.into(), MANAGER.into());
-    let headless = service.spec().cluster_ip() == "None";
-    if headless {
-        labels.insert("service.kubernetes.io/headless".into(), "".into());
-    }
-    let generation = old.map_or(1, |old| {
-        let same = old.endpoints().as_slice() == endpoints && old.ports().as_slice() == ports;
-        old.metadata().generation().unwrap_or(1) + i64::from(!same)
-    });
-    let mut slice = json!({
-        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-        "metadata": {
-            "name": name, "generateName": format!("{}-", object.key.name),
-            "namespace": &*object.key.namespace, "labels": labels, "generation": generation,
-            "ownerReferences": [controller_reference(Service::API_VERSION, Service::KIND, object)],
-        },
-        "ports": ports, "endpoints": endpoints,
-    });
-    if let Some(old) = old {
-        // Webhooks and other controllers may have added these.
-        let metadata = EndpointSlice::FIELD.metadata();
-        fields::copy(metadata.annotations(), old.json(), &mut slice);
-        fields::copy(metadata.finalizers(), old.json(), &mut slice);
-    }
-    slice
-}
-
-/// Returns the pod's endpoint, or `None` if the pod has no IP address or has finished.
-fn endpoint(view: &View, service: Service<'_>, pod: Pod<'_>) -> Option<Value> {
-    let address = live_ip(pod)?;
-    let terminating = pod.metadata().deletion_timestamp().is_set();
-    let publish = service.spec().publish_not_ready_addresses();
-    let serving = is_true(pod.json(), POD_READY);
-    let mut endpoint = json!({
-        "addresses": [address],
-        "conditions": {
-            "ready": publish || (serving && !terminating), "serving": serving || publish,
-            "terminating": terminating,
-        },
-        "nodeName": pod.spec().node_name(),
-        "targetRef": target_ref(pod),
-    });
-
-    let node = view.get(Node::RESOURCE, "", pod.spec().node_name());
-    let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
-    Endpoint::FIELD.zone().set_or_remove(&mut endpoint, zone);
-    Endpoint::FIELD.hostname().set_or_remove(&mut endpoint, hostname(service, pod));
-    Some(endpoint)
+/// A stored slice, and the JSON of its endpoints.
+struct OldSlice<'a> {
+    object: &'a Object,
+    endpoints: &'a [u8],
 }

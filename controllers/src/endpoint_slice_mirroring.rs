@@ -6,6 +6,7 @@ use crate::framework::fields;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
+use crate::framework::selectors::has_selector;
 use crate::framework::service_endpoints::ports_json;
 use crate::framework::writes::{Writes, create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
@@ -59,7 +60,10 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
-    let value = object.value();
+    // Most Endpoints belong to a Service with a selector, and need no decoding.
+    let service = view.get(Service::RESOURCE, &key.namespace, &key.name);
+    let is_manual = service.is_some_and(|service| !has_selector(service));
+    let value = if is_manual { object.value() } else { Value::Null };
     let source = Endpoints::new(&value);
     let mut spare: BTreeMap<_, VecDeque<&Object>> = BTreeMap::new();
     for slice in controlled(view, EndpointSlice::RESOURCE, object) {
@@ -69,7 +73,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         }
     }
     let (mut writes, mut count) = (Writes::default(), 0);
-    let wanted = if is_mirrored(view, object, source) { groups(source) } else { BTreeMap::new() };
+    let wanted = if is_mirrored(object, source) { groups(source) } else { BTreeMap::new() };
     for (group, (ports, endpoints)) in wanted {
         if writes.is_full() {
             return Ok(Decision::one(writes.list, ""));
@@ -105,10 +109,8 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     Ok(Decision::one(writes, ""))
 }
 
-fn is_mirrored(view: &View, object: &Object, source: Endpoints<'_>) -> bool {
-    let service = view.get(Service::RESOURCE, &object.key.namespace, &object.key.name);
-    service.is_some_and(|service| Service::new(&service.value()).spec().selector().is_empty())
-        && object.facet.label(SKIP) != Some("true")
+fn is_mirrored(object: &Object, source: Endpoints<'_>) -> bool {
+    object.facet.label(SKIP) != Some("true")
         && source.metadata().annotations().get(LEADER).is_none()
 }
 

@@ -3,21 +3,18 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::controller_key;
-use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::{TargetPorts, hostname, live_ip, target_ref};
-use crate::framework::writes::{create, remove, replace};
+use crate::framework::selectors::{of_labels, selected};
+use crate::framework::service_endpoints::{PodEndpoint, TargetPorts, json_array, push_json};
+use crate::framework::writes::{create, put_with_field, remove, replace};
 use crate::limits::{ENDPOINTS_ADDRESSES, ENDPOINTS_PORTS};
-use api::kinds::conditions::{find, is_true};
-use api::kinds::core::pod::conditions::POD_READY;
+use api::kinds::core::pod::summary::ReadyCondition;
 use api::typed::ServiceType;
-use api::typed::core_v1::{
-    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Namespace, Pod, PodCondition, Service,
-};
+use api::typed::core_v1::{EndpointPort, Endpoints, Namespace, Pod, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use model::command::Write;
 use model::decision::Decision;
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, raw};
 use model::watch_event::WatchEvent;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -87,43 +84,51 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     if known.is_none() && namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
         return Ok(Decision::idle());
     }
-    let pods: Vec<Value> = view
-        .list(Pod::RESOURCE, Some(&key.namespace))
-        .filter(|pod| selector.matches(&pod.facet))
-        .map(|pod| pod.value())
-        .collect();
-    let pods: Vec<Pod<'_>> = pods.iter().map(Pod::new).collect();
-    Ok(Decision::one(reconcile(known, service, &pods)?.into_iter().collect(), ""))
+    let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
+    Ok(Decision::one(
+        reconcile(known.map(AsRef::as_ref), service, &pods)?.into_iter().collect(),
+        "",
+    ))
 }
 
 fn reconcile(
-    known: Option<&Arc<Object>>,
+    known: Option<&Object>,
     service: Service<'_>,
-    pods: &[Pod<'_>],
+    pods: &[&Arc<Object>],
 ) -> Result<Option<Write>, EncodeError> {
     let (subsets, over) = subsets(service, pods);
     let labels = labels(service);
-    let stored = known.map(|known| known.value());
-    let old = stored.as_ref().map(Endpoints::new);
+    let metadata = match known {
+        Some(known) => Endpoints::FIELD.metadata().decode(known),
+        None => {
+            let metadata = service.metadata();
+            json!({"name": metadata.name(), "namespace": metadata.namespace()})
+        }
+    };
+    let mut value = json!({"apiVersion": "v1", "kind": "Endpoints"});
+    Endpoints::FIELD.metadata().set(&mut value, metadata);
+
+    let old = known.map(|_| Endpoints::new(&value));
+    let has_subsets = |known: &Object| {
+        let json = raw::get(&known.bytes, &Endpoints::FIELD.subsets());
+        json.filter(|json| *json != b"null").unwrap_or(b"[]") == subsets
+    };
     if let Some(old) = old
-        && old.subsets().as_slice() == subsets
+        && known.is_some_and(has_subsets)
         && old.metadata().labels().json().as_object() == Some(&labels)
         && old.metadata().annotations().get(OVER_CAPACITY).is_some() == over
     {
         return Ok(None);
     }
-    let mut value = stored.clone().unwrap_or_else(|| {
-        let metadata = service.metadata();
-        json!({
-            "apiVersion": "v1", "kind": "Endpoints",
-            "metadata": {"name": metadata.name(), "namespace": metadata.namespace()},
-        })
-    });
+
+    let triggered = triggered(old, service, pods);
     Endpoints::FIELD.metadata().labels().set(&mut value, labels);
-    set_annotation(&mut value, TRIGGERED, triggered(old, service, pods));
+    set_annotation(&mut value, TRIGGERED, triggered.as_deref());
     set_annotation(&mut value, OVER_CAPACITY, over.then_some("truncated"));
-    Endpoints::FIELD.subsets().set_items(&mut value, subsets);
     match known {
+        _ if subsets != b"[]" => {
+            put_with_field(Endpoints::RESOURCE, known, &value, ("subsets", &subsets))
+        }
         Some(known) => replace(known, &value),
         None => create(Endpoints::RESOURCE, &value).map(Some),
     }
@@ -154,37 +159,34 @@ fn labels(service: Service<'_>) -> Map<String, Value> {
 
 /// Returns the trigger time: the Service's creation time for new Endpoints, otherwise the newest
 /// readiness change after the previous trigger time. Two changes in one update get the later time.
-fn triggered<'a>(
+fn triggered(
     old: Option<Endpoints<'_>>,
-    service: Service<'a>,
-    pods: &[Pod<'a>],
-) -> Option<&'a str> {
+    service: Service<'_>,
+    pods: &[&Arc<Object>],
+) -> Option<String> {
     let Some(old) = old else {
-        return Some(service.metadata().creation_timestamp().as_str().unwrap_or(""));
+        return Some(service.metadata().creation_timestamp().as_str().unwrap_or("").to_owned());
     };
     let previous = old.metadata().annotations().get(TRIGGERED).unwrap_or("");
-    let times = pods
-        .iter()
-        .filter_map(|pod| find(pod.json(), POD_READY))
-        .filter_map(|ready| PodCondition::new(ready).last_transition_time().as_str());
-    times.filter(|time| *time > previous).max()
+    let conditions: Vec<_> = pods.iter().map(|pod| ReadyCondition::of(pod)).collect();
+    let times = conditions.iter().filter_map(ReadyCondition::changed_at);
+    times.filter(|time| *time > previous).max().map(str::to_owned)
 }
 
-/// Groups the pods' addresses by their common ports. It keeps at most `ENDPOINTS_ADDRESSES`
-/// addresses, ready ones first, and also returns whether it left out any.
-fn subsets(service: Service<'_>, pods: &[Pod<'_>]) -> (Vec<Value>, bool) {
+/// Groups the pods' addresses by their common ports, and returns the canonical JSON. It keeps at
+/// most `ENDPOINTS_ADDRESSES` addresses, ready ones first, and also returns whether it left any
+/// out.
+fn subsets(service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>, bool) {
     let publish = service.spec().publish_not_ready_addresses();
-    let mut listed: Vec<(Pod<'_>, Value)> =
-        pods.iter().filter_map(|&pod| Some((pod, address(service, pod, publish)?))).collect();
-    listed.sort_by_key(|(pod, _)| (pod.status().pod_ip(), pod.metadata().uid()));
-    let is_ready: Vec<bool> =
-        listed.iter().map(|(pod, _)| publish || is_true(pod.json(), POD_READY)).collect();
+    let listed = pods.iter().filter_map(|pod| PodEndpoint::of(pod));
+    let mut listed: Vec<_> = listed.filter(|pod| publish || !pod.is_terminating()).collect();
+    listed.sort_by_key(|pod| (pod.ip, pod.pod.uid));
 
     // Ports with the same pods share a subset. A pod is its position in `listed`.
     let targets = TargetPorts::of(service);
     let mut by_target: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (at, (pod, _)) in listed.iter().enumerate() {
-        for target in targets.resolve(*pod) {
+    for (at, pod) in listed.iter().enumerate() {
+        for target in targets.resolve(pod) {
             by_target.entry(target).or_default().push(at);
         }
     }
@@ -197,31 +199,39 @@ fn subsets(service: Service<'_>, pods: &[Pod<'_>]) -> (Vec<Value>, bool) {
         groups.entry((0..listed.len()).collect()).or_default();
     }
 
-    let mut subsets = vec![json!({}); groups.len()];
+    // Each subset is the JSON of its fields, with a comma before each.
+    let mut subsets = vec![Vec::new(); groups.len()];
     let mut capacity = ENDPOINTS_ADDRESSES;
-    let fields = EndpointSubset::FIELD;
-    for (field, ready) in [(fields.addresses(), true), (fields.not_ready_addresses(), false)] {
+    let name = service.metadata().name();
+    for (field, ready) in [(r#","addresses":"#, true), (r#","notReadyAddresses":"#, false)] {
         for (subset, members) in subsets.iter_mut().zip(groups.keys()) {
-            let kept = members.iter().filter(|at| is_ready[**at] == ready).take(capacity);
-            let addresses: Vec<Value> = kept.map(|at| listed[*at].1.clone()).collect();
-            capacity -= addresses.len();
-            field.set_items(subset, addresses);
+            let pods = members.iter().map(|at| &listed[*at]);
+            let pods = pods.filter(|pod| (publish || pod.ready.is_true()) == ready);
+            let kept: Vec<_> = pods.take(capacity).collect();
+            capacity -= kept.len();
+            if !kept.is_empty() {
+                subset.extend_from_slice(field.as_bytes());
+                subset.extend(json_array(kept, |pod, out| push_address(name, pod, out)));
+            }
         }
     }
     let over = groups.keys().map(Vec::len).sum::<usize>() > ENDPOINTS_ADDRESSES;
 
-    let is_used = |subset: &Value| *subset != json!({});
     let mut capacity = ENDPOINTS_PORTS;
-    let used = subsets.iter_mut().zip(groups).filter(|(subset, _)| is_used(subset));
-    for (subset, (members, named)) in used {
+    let used = subsets.into_iter().zip(groups).filter(|(fields, _)| !fields.is_empty());
+    let json = json_array(used, |(fields, (members, named)), out| {
         let numbered = (members.len() == listed.len()).then(|| targets.numbered());
         let named = named.into_iter().flat_map(|(name, number)| targets.named(name, number));
         let ports = sorted_ports(numbered.into_iter().flatten().chain(named).take(capacity));
         capacity -= ports.len();
-        fields.ports().set_items(subset, ports);
-    }
-    subsets.retain(is_used);
-    (subsets, over)
+        out.push(b'{');
+        out.extend_from_slice(&fields[1..]);
+        if !ports.is_empty() {
+            push_json(out, r#","ports":"#, ports);
+        }
+        out.push(b'}');
+    });
+    (json, over)
 }
 
 /// Sorts ports by name. Unlike in a slice, an empty name is omitted.
@@ -236,15 +246,11 @@ fn sorted_ports(ports: impl Iterator<Item = Value>) -> Vec<Value> {
     ports
 }
 
-/// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and
-/// `publish` is false.
-fn address(service: Service<'_>, pod: Pod<'_>, publish: bool) -> Option<Value> {
-    let ip = live_ip(pod)?;
-    if pod.metadata().deletion_timestamp().is_set() && !publish {
-        return None;
-    }
-    let mut address =
-        json!({"ip": ip, "nodeName": pod.spec().node_name(), "targetRef": target_ref(pod)});
-    EndpointAddress::FIELD.hostname().set_or_remove(&mut address, hostname(service, pod));
-    Some(address)
+fn push_address(service: &str, pod: &PodEndpoint<'_>, out: &mut Vec<u8>) {
+    out.push(b'{');
+    pod.push_hostname(service, out);
+    push_json(out, r#""ip":"#, pod.ip);
+    out.push(b',');
+    pod.push_target(out);
+    out.push(b'}');
 }

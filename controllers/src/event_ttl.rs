@@ -2,7 +2,9 @@
 //! `--event-ttl`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
-use crate::limits::{EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, SWEEP_COMMANDS, SWEEP_WRITES};
+use crate::limits::{
+    EVENT_BACKLOG_MILLIS, EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, EVENT_SWEEP_WRITES, SWEEP_WRITES,
+};
 use api::typed::core_v1::Event;
 use model::decision::Decision;
 use model::object::Object;
@@ -39,8 +41,8 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
         } else {
             next = next.min(end);
         }
-        if old.len() >= SWEEP_COMMANDS * SWEEP_WRITES {
-            next = now;
+        if old.len() >= EVENT_SWEEP_WRITES {
+            decision.wake(Millis(now.0.saturating_add(EVENT_BACKLOG_MILLIS)));
             break;
         }
     }

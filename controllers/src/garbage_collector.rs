@@ -67,7 +67,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     let concerned = |object: &&Arc<Object>| {
-        !object.facet.owners.is_empty()
+        let is_live = |owner| owner_lookup::is_live_builtin(view, &object.key.namespace, owner);
+        !object.facet.owners.iter().all(is_live)
             || (object.facet.deleting.is_some() && object.facet.finalizers)
     };
     view.all().filter(concerned).map(|object| object.key.clone()).collect()

@@ -59,6 +59,9 @@ pub const ENDPOINTS_PORTS: usize = model::limits::OBJECT_BYTES_MAX / 28;
 pub const EVENT_KEPT_MILLIS: u64 = 60 * 60 * 1_000;
 /// Milliseconds between two sweeps of Kubernetes Events, so that they are deleted in batches.
 pub const EVENT_SWEEP_MILLIS: u64 = 60 * 1_000;
+/// Events that one sweep deletes, and the milliseconds until the next sweep if more have expired.
+pub const EVENT_SWEEP_WRITES: usize = 4_096;
+pub const EVENT_BACKLOG_MILLIS: u64 = 1_000;
 /// Finished pods kept for their logs and exit codes (Kubernetes' `--terminated-pod-gc-threshold`).
 pub const FINISHED_PODS_KEPT: usize = 12_500;
 /// Seconds a pod without a toleration of its own stays on a node that is not ready or unreachable

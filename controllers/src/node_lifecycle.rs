@@ -15,8 +15,8 @@ use api::typed::core_v1::{Node, NodeCondition, Pod, PodCondition, Taint, Tolerat
 use api::typed::{ConditionStatus, PodPhase};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, raw};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
@@ -209,7 +209,15 @@ fn toleration_seconds(pod: Pod<'_>, taint: Taint<'_>) -> Option<i64> {
 /// in the control plane.
 fn may_evict(view: &View, taints: &[Taint<'_>]) -> bool {
     !taints.iter().copied().all(is_lost)
-        || view.list(Node::RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
+        || view.list(Node::RESOURCE, None).any(|node| is_ready(node))
+}
+
+fn is_ready(node: &Object) -> bool {
+    let conditions = raw::get(&node.bytes, &Node::FIELD.status().conditions());
+    raw::items(conditions.unwrap_or_default()).any(|condition| {
+        raw::get(condition, &NodeCondition::FIELD.r#type()) == Some(br#""Ready""#)
+            && raw::get(condition, &NodeCondition::FIELD.status()) == Some(br#""True""#)
+    })
 }
 
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {

@@ -5,6 +5,7 @@
 //! the taint `out-of-service`.
 use crate::framework::controller::Controller;
 use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::pods::phase;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
 use api::kinds::conditions::is_true;
@@ -35,7 +36,12 @@ fn node(pod: &Object) -> &str {
 }
 
 fn finished(pod: &Object) -> bool {
-    PodPhase::parse(pod.facet.field("status.phase").unwrap_or("")).is_terminal()
+    phase(pod).is_terminal()
+}
+
+/// Whether the pod counts towards `FINISHED_PODS_KEPT`.
+fn is_kept(pod: &Object) -> bool {
+    pod.facet.deleting.is_none() && finished(pod)
 }
 
 /// Whether no agent will ever terminate this pod.
@@ -69,7 +75,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if stranded(view, object) {
                 keys.push(object.key.clone());
             }
-            if finished(object) && view.count(Pod::RESOURCE, None) > FINISHED_PODS_KEPT {
+            if is_kept(object) && view.count(Pod::RESOURCE, None) > FINISHED_PODS_KEPT {
                 keys.push(limit_key());
             }
             keys
@@ -123,8 +129,8 @@ fn delete_oldest_finished(view: &View, now: Millis) -> Decision {
     if view.count(Pod::RESOURCE, None) <= FINISHED_PODS_KEPT {
         return decision;
     }
-    let ended = |pod: &&Arc<Object>| finished(pod) && pod.facet.deleting.is_none();
-    let mut pods: Vec<&Arc<Object>> = view.list(Pod::RESOURCE, None).filter(ended).collect();
+    let mut pods: Vec<&Arc<Object>> =
+        view.list(Pod::RESOURCE, None).filter(|pod| is_kept(pod)).collect();
     let surplus = pods.len().saturating_sub(FINISHED_PODS_KEPT);
     pods.sort_by_key(|pod| pod.created);
     let mut writes = pods[..surplus]
@@ -132,6 +138,9 @@ fn delete_oldest_finished(view: &View, now: Millis) -> Decision {
         .filter_map(|pod| or_warning(view, now, begin_deletion(pod, "", now)));
     for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), "too many finished pods");
+    }
+    if writes.next().is_some() {
+        decision.wake(now);
     }
     decision
 }

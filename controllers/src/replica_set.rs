@@ -8,13 +8,16 @@ use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
 };
-use crate::framework::pods::{PodSummary, Prototype, from_template, generate_name};
+use crate::framework::pods::{
+    PodSummary, Prototype, from_template, generate_name, is_minor_update,
+};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{Writes, begin_deletion, replace};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
 use crate::limits::BURST_PODS;
 use api::event_recorder::KubernetesEvent;
-use api::kinds::conditions::{self, StatusCondition, put};
+use api::kinds::apps::replica_set::{REPLICA_FAILURE, has_failure};
+use api::kinds::conditions::{StatusCondition, put};
 use api::selector::LabelSelector;
 use api::typed::PodPhase;
 use api::typed::apps_v1::ReplicaSet;
@@ -57,9 +60,6 @@ static REPLICATION_CONTROLLERS: SetKind = SetKind {
     selector: selectors::of_label_map,
 };
 
-/// The condition of a set whose pods were rejected.
-const FAILED: &str = "ReplicaFailure";
-
 /// Keys are ReplicaSets, and orphaned pods that one may adopt.
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "replica_set",
@@ -81,6 +81,7 @@ impl SetKind {
         let object = &event.object;
         match &*object.key.resource {
             own if own == self.resource => vec![object.key.clone()],
+            Pod::RESOURCE if is_minor_update(event) => Vec::new(),
             Pod::RESOURCE if binds::keeps_controller(event, view, self.resource) => Vec::new(),
             Pod::RESOURCE => {
                 let states = [Some(object), event.before.as_ref()];
@@ -98,11 +99,11 @@ impl SetKind {
             // Pods that a quota or admission rejected may be accepted now.
             api::quota::RESOURCE => {
                 let sets = view.list(self.resource, Some(&object.key.namespace));
-                sets.filter(|set| failed(set)).map(|set| set.key.clone()).collect()
+                sets.filter(|set| has_failure(set)).map(|set| set.key.clone()).collect()
             }
             _ => {
                 let mut keys = retry_rejected::keys(event, view, self.resource);
-                keys.retain(|key| view.get_key(key).is_some_and(failed));
+                keys.retain(|key| view.get_key(key).is_some_and(|set| has_failure(set)));
                 keys
             }
         }
@@ -164,12 +165,6 @@ impl SetKind {
     fn owner(&self, set: &Object) -> Value {
         controller_reference(self.api_version, self.kind, set)
     }
-}
-
-/// Whether the set has the condition `ReplicaFailure`.
-fn failed(set: &Arc<Object>) -> bool {
-    set.mentions(&ReplicaSet::FIELD.status().conditions(), FAILED)
-        && conditions::is_true(&set.value(), FAILED)
 }
 
 /// One decision about one set.
@@ -320,17 +315,23 @@ impl ReplicaSetSync<'_> {
     fn set_replica_failure(&mut self, value: &mut Value) {
         let conditions = ReplicaSet::new(value).status().conditions();
         let Some(message) = &self.rejection else {
-            let others = conditions.iter().filter(|condition| condition.r#type() != FAILED);
+            let others =
+                conditions.iter().filter(|condition| condition.r#type() != REPLICA_FAILURE);
             let others = others.map(|condition| condition.json().clone()).collect();
             return ReplicaSet::FIELD.status().conditions().set_items(value, others);
         };
         let known = conditions
             .iter()
-            .find(|condition| condition.r#type() == FAILED)
+            .find(|condition| condition.r#type() == REPLICA_FAILURE)
             .is_some_and(|known| known.message() == message);
         put(
             value,
-            StatusCondition { kind: FAILED, status: "True", reason: "FailedCreate", message },
+            StatusCondition {
+                kind: REPLICA_FAILURE,
+                status: "True",
+                reason: "FailedCreate",
+                message,
+            },
             self.now,
             false,
         );
@@ -419,12 +420,12 @@ fn deletion_order(active: &[PodSummary], now: Millis) -> Vec<&PodSummary> {
         let colocated = on_node.get(&*pod.node).copied().unwrap_or(0);
         let ready_for = pod.ready.map_or(0, |since| now.0.saturating_sub(since.0) / 1_000);
         let age = now.0.saturating_sub(pod.object.created.0) / 1_000;
-        let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.cost);
+        let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.deletion_cost());
         (
             progress,
             std::cmp::Reverse(colocated),
             ready_for,
-            -pod.restarts,
+            -pod.restarts(),
             age,
             pod.object.key.clone(),
         )

@@ -3,14 +3,15 @@
 //! Creates are already charged in their own commands. This controller releases the usage of deleted
 //! objects and counts new or changed quotas. Like a charge, its write is conditional on the quota's
 //! revision.
-use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
-use api::quota::{Quota, RESOURCE, set_status};
+use api::quota::{Quota, RESOURCE, is_exempt, may_change_usage, set_status};
 use model::decision::Decision;
+use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
+use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -23,10 +24,11 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
-    if key.namespace.is_empty()
-        || binds::is_bind(event)
+    let keeps_usage = |before: &Arc<Object>| !may_change_usage(before, &event.object);
+    if view.count(RESOURCE, Some(&key.namespace)) == 0
+        || is_exempt(&key.resource)
         || (event.event_type == EventType::Modified
-            && !api::quota::depends_on_content(&key.resource))
+            && event.before.as_ref().is_some_and(keeps_usage))
     {
         return Vec::new();
     }

@@ -86,8 +86,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn load_balancers(view: &View) -> Vec<Key> {
-    view.list(Service::RESOURCE, None)
-        .filter(|service| is_load_balancer(service))
+    view.list_by_field(Service::RESOURCE, "spec.type", ServiceType::LoadBalancer.as_str())
         .map(|service| service.key.clone())
         .collect()
 }

@@ -575,3 +575,19 @@ fn a_bootstrap_token_is_deleted_when_it_expires() {
         ["bootstrap-token-later0", "bootstrap-token-other0"]
     );
 }
+
+#[test]
+fn a_backlog_of_expired_events_is_swept_every_second() {
+    let mut cluster = Cluster::new(0);
+    for number in 0..=controllers::limits::EVENT_SWEEP_WRITES {
+        let metadata = json!({"name": format!("e{number}"), "namespace": "default"});
+        cluster
+            .create("events", json!({"apiVersion": "v1", "kind": "Event", "metadata": metadata}));
+    }
+    cluster.now.0 += 3_600_000;
+    cluster.new_leader();
+    cluster.run_controllers();
+    assert_eq!(cluster.view().count("events", None), 1);
+    cluster.advance(1);
+    assert_eq!(cluster.view().count("events", None), 0);
+}

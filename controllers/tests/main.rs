@@ -14,6 +14,7 @@ mod daemon_sets;
 mod definitions;
 mod disruption;
 mod endpoints;
+mod facets;
 mod flow_schemas;
 mod ingress;
 mod ingress_hosts;

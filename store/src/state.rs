@@ -1,6 +1,6 @@
 //! The state that log entries change: the newest view, and the outcomes that are stored for
 //! retries. One writer owns it, and readers get its views.
-use crate::view::{INDEXED_FIELDS, ResourceObjects, View, map_key};
+use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, map_key};
 use model::command::{CommandId, Refusal};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use model::object::facet::Owner;
@@ -8,6 +8,7 @@ use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The state after some entry. Equal entries give equal states, on every machine and for ever.
@@ -138,6 +139,7 @@ impl State {
         let Some(kind) = view.kinds.get_mut(&*object.key.resource) else { return };
         let at: Arc<str> = map_key(&object.key.namespace, &object.key.name).into();
         index_fields(kind, &at, before, Some(&object));
+        index_labels(kind, &at, before, Some(&object));
         if before.is_none() {
             match kind.counts.get_mut(&*object.key.namespace) {
                 Some(count) => *count += 1,
@@ -152,9 +154,10 @@ impl State {
         self.view.hash = self.view.hash.without(object);
         index_owners(&mut self.view, &object.key, &object.facet.owners, &[]);
         if let Some(kind) = self.view.kinds.get_mut(&*object.key.resource) {
-            let at = map_key(&object.key.namespace, &object.key.name);
+            let at: Arc<str> = map_key(&object.key.namespace, &object.key.name).into();
             index_fields(kind, &at, Some(object), None);
-            kind.objects.remove(at.as_str());
+            index_labels(kind, &at, Some(object), None);
+            kind.objects.remove(&at);
             let count = kind.counts.get(&object.key.namespace).copied().unwrap_or(0);
             if count > 1 {
                 kind.counts.insert(object.key.namespace.clone(), count - 1);
@@ -207,6 +210,30 @@ fn index_fields(kind: &mut ResourceObjects, at: &str, old: Option<&Object>, new:
         if let Some(value) = new.filter(|_| old != new) {
             index.insert(map_key(value, at).into(), ());
         }
+    }
+}
+
+/// Like `index_fields`, for labels.
+fn index_labels(
+    kind: &mut ResourceObjects,
+    at: &Arc<str>,
+    old: Option<&Object>,
+    new: Option<&Object>,
+) {
+    if old.map(|old| &old.facet.labels) == new.map(|new| &new.facet.labels) {
+        return;
+    }
+    let hashes = |object: &Object| -> BTreeSet<u32> {
+        let labels = object.facet.labels.iter();
+        labels.map(|(key, value)| label_hash(&object.key.namespace, key, value)).collect()
+    };
+    let [old, new] = [old, new].map(|object| object.map(hashes).unwrap_or_default());
+
+    for hash in old.difference(&new) {
+        kind.labels.remove(&(*hash, at.clone()));
+    }
+    for hash in new.difference(&old) {
+        kind.labels.insert((*hash, at.clone()), ());
     }
 }
 

@@ -53,13 +53,21 @@ pub(crate) struct ResourceObjects {
     /// One index for each of `INDEXED_FIELDS`. A key is the field's value, NUL, and the object's
     /// map key.
     pub(crate) fields: [OrdMap<Arc<str>, ()>; INDEXED_FIELDS.len()],
+    /// For each label of each object: its `label_hash`, and the object's map key.
+    pub(crate) labels: OrdMap<(u32, Arc<str>), ()>,
     pub(crate) counts: OrdMap<Arc<str>, usize>,
 }
 
 static EMPTY: LazyLock<Objects> = LazyLock::new(OrdMap::new);
 
 /// Facet fields by which a view finds objects in O(matches).
-pub const INDEXED_FIELDS: [&str; 1] = ["spec.nodeName"];
+pub const INDEXED_FIELDS: [&str; 2] = ["spec.nodeName", "spec.type"];
+
+/// Returns the position of a label in the index. Different labels may share one.
+pub(crate) fn label_hash(namespace: &str, key: &str, value: &str) -> u32 {
+    let parts = [namespace, "\0", key, "=", value];
+    parts.iter().fold(0, |hash, part| crc32c::crc32c_append(hash, part.as_bytes()))
+}
 
 /// Returns an object's key in the map of its resource. Names cannot contain NUL, so keys sort by
 /// namespace and then by name.
@@ -190,6 +198,38 @@ impl View {
                 .filter_map(|at| kind.objects.get(at))
         });
         matches.into_iter().flatten()
+    }
+
+    /// The objects of `resource` in a namespace that have all `labels`, ordered by name. The cost
+    /// follows the number of objects with the rarest of these labels.
+    #[must_use]
+    pub fn list_by_labels(
+        &self,
+        resource: &str,
+        namespace: &str,
+        labels: &[(&str, &str)],
+    ) -> Vec<&Arc<Object>> {
+        let Some(kind) = self.kinds.get(resource) else { return Vec::new() };
+        let entries = |(key, value): &(&str, &str)| {
+            let hash = label_hash(namespace, key, value);
+            let from = kind.labels.range((hash, Arc::from(""))..);
+            from.map_while(move |((found, at), ())| (*found == hash).then_some(at))
+        };
+        let mut rarest: Option<Vec<&Arc<str>>> = None;
+        for label in labels {
+            let fewest = rarest.as_ref().map_or(usize::MAX, Vec::len);
+            let found: Vec<_> = entries(label).take(fewest).collect();
+            if found.len() < fewest {
+                rarest = Some(found);
+            }
+        }
+
+        let Some(rarest) = rarest else { return self.list(resource, Some(namespace)).collect() };
+        let matches = |object: &&Arc<Object>| {
+            &*object.key.namespace == namespace
+                && labels.iter().all(|(key, value)| object.facet.label(key) == Some(value))
+        };
+        rarest.into_iter().filter_map(|at| kind.objects.get(at)).filter(matches).collect()
     }
 
     /// Everything that names `owner` in its ownerReferences, of any kind.

@@ -51,7 +51,11 @@ fn pod(name: &str, phase: &str) -> Value {
 fn put(condition: Condition, resource: &str, value: &Value) -> Write {
     let name = value["metadata"]["name"].as_str().expect("a name");
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
-    let body = Body::new(value, api::kinds::facet(resource, value)).expect("a body");
+    // Later versions add fields to a facet, which does not change the format.
+    let mut facet = api::kinds::facet(resource, value);
+    let added = api::kinds::strategy_of(resource).internal_fields;
+    facet.fields.retain(|(path, _)| added.iter().all(|field| field.path != &**path));
+    let body = Body::new(value, facet).expect("a body");
     Write { key: Key::new(resource, namespace, name), condition, change: Change::Put(body) }
 }
 

@@ -62,6 +62,13 @@ fn indexes_equal_rebuild(view: &View) {
                 assert_eq!(page, wanted[skip..], "the page after {object:?}");
             }
         }
+        for labels in [&[][..], &[("node", "1")], &[("node", "2"), ("app", "p")]] {
+            let has = |o: &&Arc<Object>| {
+                labels.iter().all(|(key, value)| o.facet.label(key) == Some(value))
+            };
+            let wanted: Vec<_> = view.list(resource, Some("a")).filter(has).collect();
+            assert_eq!(view.list_by_labels(resource, "a", labels), wanted);
+        }
         for node in ["n0", "n1", "n2", "n3"] {
             let on = |o: &&Arc<Object>| {
                 &*o.key.resource == resource && o.facet.field("spec.nodeName") == Some(node)

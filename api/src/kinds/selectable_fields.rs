@@ -1,7 +1,13 @@
 //! The fields of a built-in kind that field selectors may name. Their values are stored in the
 //! facet. `metadata.name` and `metadata.namespace` are not among them: selectors read those from
 //! the key.
-use serde_json::Value;
+use model::object::Object;
+use serde_json::{Value, json};
+use std::borrow::Cow;
+
+/// The JSON of `spec.selector`, for kinds whose selectors are compared with each changed pod.
+pub const SELECTOR: SelectableField =
+    SelectableField::computed("spec.selector", |object| object["spec"]["selector"].to_string());
 
 pub struct SelectableField {
     /// The name in a selector, such as `spec.nodeName`.
@@ -20,6 +26,20 @@ impl SelectableField {
         Self { path, compute: Some(compute) }
     }
 
+    /// Returns the value for a stored object. If an earlier version wrote the object, the facet
+    /// lacks the field, and it is computed from the top-level part that begins its path. So this
+    /// suits only fields that are never empty and depend on that part alone.
+    #[must_use]
+    pub fn of<'a>(&self, object: &'a Object) -> Cow<'a, str> {
+        if let Some(value) = object.facet.field(self.path) {
+            return value.into();
+        }
+        let part = self.path.split('.').next().unwrap_or_default();
+        let mut value = json!({});
+        value[part] = object.value_at(&[part]);
+        self.read(&value).into()
+    }
+
     fn read(&self, object: &Value) -> String {
         match self.compute {
             Some(compute) => compute(object),
@@ -30,16 +50,20 @@ impl SelectableField {
     }
 }
 
-/// Returns path and value of each field that is not empty.
+/// Returns path and value of each field that is not empty, sorted by path.
 pub(crate) fn values<'a>(
     fields: impl IntoIterator<Item = &'a SelectableField>,
     object: &Value,
 ) -> Vec<(Box<str>, Box<str>)> {
     let values = fields.into_iter().map(|field| (field.path, field.read(object)));
-    values
+    let mut values: Vec<(Box<str>, Box<str>)> = values
         .filter(|(_, value)| !value.is_empty())
         .map(|(path, value)| (path.into(), value.into()))
-        .collect()
+        .collect();
+    values.sort_unstable();
+    // A facet lives as long as its object.
+    values.shrink_to_fit();
+    values
 }
 
 /// Formats a scalar, or returns `missing` for any other value.

@@ -271,9 +271,16 @@ pub struct UsageEvaluator {
     /// Describes the resources in `spec.hard` that a new object must specify but does not. Empty if
     /// there are none.
     pub missing_resources: fn(&Amounts, &Value) -> String,
-    /// Builds enough of an object to count it without decoding, for a quota that limits only the
-    /// number of objects.
-    pub from_facet: Option<fn(&Facet) -> Value>,
+    /// Lets a recount decode only one of the objects that have the same usage.
+    pub classes: Option<UsageClasses>,
+}
+
+/// The parts of a facet that determine an object's usage, apart from scopes.
+pub struct UsageClasses {
+    /// Describes the amounts that the object uses.
+    pub field: SelectableField,
+    /// Whether the object has released these amounts.
+    pub is_finished: fn(&Facet) -> bool,
 }
 
 impl UsageEvaluator {
@@ -282,7 +289,7 @@ impl UsageEvaluator {
         usage: |_, _| {},
         matches_scope: None,
         missing_resources: |_, _| String::new(),
-        from_facet: None,
+        classes: None,
     };
 }
 

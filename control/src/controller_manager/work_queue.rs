@@ -13,6 +13,7 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use rt::monitor::{Metric, Monitor, Series};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The index of a controller in the list, and one of its keys.
@@ -23,8 +24,15 @@ pub(crate) struct WorkQueue {
     /// The controllers' names by index, for log messages.
     names: Vec<&'static str>,
     ready: VecDeque<ControllerKey>,
+    /// The keys of a new leader's first pass, which alternate with those of events.
+    initial: VecDeque<(ControllerKey, Revision)>,
+    is_initial_next: bool,
     items: BTreeMap<ControllerKey, KeyState>,
     timers: BTreeSet<(Millis, ControllerKey)>,
+    /// When each resting key may be decided again. Unlike a timer, this needs no entry in the log.
+    rests: BTreeSet<(Millis, ControllerKey)>,
+    /// By namespace: the key that may write its quotas, then the keys that wait for their turn.
+    quota_turns: BTreeMap<Arc<str>, VecDeque<ControllerKey>>,
     in_flight: usize,
     /// The number of decisions for each key in the second that began at `window`.
     rates: BTreeMap<ControllerKey, u32>,
@@ -58,8 +66,10 @@ struct KeyState {
     /// The key is in `ready`, or in a slow lane.
     queued: bool,
     running: bool,
-    /// The key was queued while its decision was in flight.
+    /// The key was queued while its decision was in flight, or while it rested.
     dirty: bool,
+    /// The key is in `rests`.
+    resting: bool,
     /// The newest revision that queued the key.
     cause: Revision,
     /// The key's entry in `timers`.
@@ -93,12 +103,41 @@ impl WorkQueue {
         state.cause = state.cause.max(cause);
         if state.running {
             state.dirty = !injected(Bug::DirtyKeyNotRequeued);
+        } else if state.resting {
+            state.dirty = true;
         } else if !state.queued && !state.backing_off {
             state.queued = true;
             self.ready.push_back(item);
             self.metrics.adds.add(1);
-            self.metrics.depth.set(self.ready.len() as u64);
+            self.report_depth();
         }
+    }
+
+    /// Adds a key to the first pass, which began at revision `cause`.
+    pub(super) fn enqueue_initial(&mut self, item: ControllerKey, cause: Revision) {
+        self.initial.push_back((item, cause));
+    }
+
+    /// Takes the next queued key. Every second one is of the first pass, while that lasts.
+    fn pop(&mut self) -> Option<ControllerKey> {
+        self.is_initial_next = !self.is_initial_next;
+        while (self.is_initial_next || self.ready.is_empty())
+            && let Some((item, cause)) = self.initial.pop_front()
+        {
+            let queued = self.ready.len();
+            self.enqueue(item, cause);
+            if self.ready.len() > queued {
+                return self.ready.pop_back();
+            }
+        }
+        if self.initial.is_empty() {
+            self.initial.shrink_to_fit();
+        }
+        self.ready.pop_front()
+    }
+
+    fn report_depth(&self) {
+        self.metrics.depth.set((self.ready.len() + self.initial.len()) as u64);
     }
 
     /// Returns the next key and the revision that queued it. The key is in flight until `finished`.
@@ -108,8 +147,8 @@ impl WorkQueue {
             self.window = now;
             self.rates.clear();
         }
-        while let Some(item) = self.ready.pop_front() {
-            self.metrics.depth.set(self.ready.len() as u64);
+        while let Some(item) = self.pop() {
+            self.report_depth();
             let Some(state) = self.items.get_mut(&item) else { continue };
             state.queued = false;
             let rate = self.rates.entry(item.clone()).or_default();
@@ -159,11 +198,47 @@ impl WorkQueue {
     }
 
     /// Lets a key wait for answers. It stays in flight, but does not count.
-    pub(super) fn suspend(&mut self) {
+    pub(super) fn suspend(&mut self, item: &ControllerKey) {
         self.in_flight -= 1;
+        self.pass_quota_turn(item);
     }
 
-    /// Queues a key that has waited for answers.
+    /// Returns whether a key in flight may write a quota of its namespace. Of concurrent writers,
+    /// all but one would be refused after their pods have entered the log. So a key that finds
+    /// another one writing is suspended, and decided again when its turn comes.
+    pub(super) fn take_quota_turn(&mut self, item: &ControllerKey) -> bool {
+        let turns = self.quota_turns.entry(item.1.namespace.clone()).or_default();
+        if turns.front() == Some(item) {
+            return true;
+        }
+        turns.push_back(item.clone());
+        let is_first = turns.len() == 1;
+        self.in_flight -= usize::from(!is_first);
+        is_first
+    }
+
+    /// If it was the key's turn, makes the next waiting key the first to be decided.
+    fn pass_quota_turn(&mut self, item: &ControllerKey) {
+        let turns = self.quota_turns.get_mut(&item.1.namespace);
+        let Some(turns) = turns.filter(|turns| turns.front() == Some(item)) else { return };
+        turns.pop_front();
+        match turns.front().cloned() {
+            Some(next) => {
+                self.resume(next);
+                self.ready.rotate_right(1);
+            }
+            None => drop(self.quota_turns.remove(&item.1.namespace)),
+        }
+    }
+
+    /// Keeps a key in flight from being decided again before `until`.
+    pub(super) fn rest(&mut self, item: &ControllerKey, until: Millis) {
+        let state = self.items.get_mut(item).expect("a key in flight has a state");
+        state.resting = true;
+        self.rests.insert((until, item.clone()));
+    }
+
+    /// Queues a suspended key.
     pub(super) fn resume(&mut self, item: ControllerKey) {
         let state = self.items.get_mut(&item).expect("a key in flight has a state");
         state.running = false;
@@ -185,10 +260,11 @@ impl WorkQueue {
         result: SubmitResult,
         now: Millis,
     ) {
+        self.pass_quota_turn(item);
         let Some(state) = self.items.get_mut(item) else { return };
         state.running = false;
         self.in_flight -= 1;
-        let dirty = std::mem::take(&mut state.dirty);
+        let mut dirty = std::mem::take(&mut state.dirty);
         let mut wake = wake_at;
         let result = if injected(Bug::DecisionNotRetried) { SubmitResult::Applied } else { result };
         if matches!(result, SubmitResult::Failed | SubmitResult::Panicked) {
@@ -196,13 +272,13 @@ impl WorkQueue {
         }
         match result {
             SubmitResult::Applied => state.failures = 0,
+            // The first conflict is an ordinary race, so it is retried without a timer.
+            SubmitResult::Conflict if state.failures == 0 => {
+                state.failures = 1;
+                dirty = true;
+            }
             SubmitResult::Conflict | SubmitResult::Failed => {
-                // The first conflict is an ordinary race, so it is retried without delay.
-                let at = if result == SubmitResult::Conflict && state.failures == 0 {
-                    now
-                } else {
-                    Millis(now.0 + delay(state.failures, RETRY_MIN, RETRY_MAX))
-                };
+                let at = Millis(now.0 + delay(state.failures, RETRY_MIN, RETRY_MAX));
                 state.failures += 1;
                 wake = Some(wake.map_or(at, |wake| wake.min(at)));
             }
@@ -213,16 +289,33 @@ impl WorkQueue {
                 state.failures += 1;
             }
         }
+        let resting = state.resting;
         self.set_timer(item, wake);
         if dirty {
             self.enqueue(item.clone(), Revision(0));
-        } else if wake.is_none() {
+        } else if wake.is_none() && !resting {
             self.items.remove(item);
         }
     }
 
-    /// Queues the keys whose timers are due at `now`.
+    /// Queues the keys whose timers are due at `now`, and those that changed during a rest that is
+    /// over.
     pub(crate) fn wake(&mut self, now: Millis) {
+        while self.next_rest_end().is_some_and(|at| at <= now)
+            && let Some((_, item)) = self.rests.pop_first()
+        {
+            let state = self.items.get_mut(&item).expect("a resting key has a state");
+            state.resting = false;
+            if state.running {
+                continue;
+            }
+            if std::mem::take(&mut state.dirty) {
+                self.enqueue(item, Revision(0));
+            } else if state.wake.is_none() {
+                self.items.remove(&item);
+            }
+        }
+
         while let Some((at, item)) = self.timers.first().cloned() {
             if at > now {
                 return;
@@ -240,12 +333,16 @@ impl WorkQueue {
         self.timers.first().map(|(at, _)| *at)
     }
 
+    pub(super) fn next_rest_end(&self) -> Option<Millis> {
+        self.rests.first().map(|(at, _)| *at)
+    }
+
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight
     }
 
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || !self.initial.is_empty()
     }
 
     fn set_timer(&mut self, item: &ControllerKey, wake: Option<Millis>) {
@@ -317,11 +414,80 @@ mod tests {
             queue.wake(Millis(now));
             assert!(queue.next(Millis(now)).is_some());
             queue.finished(&item("a"), None, SubmitResult::Conflict, Millis(now));
-            let wake = queue.next_wake().expect("a retry is scheduled").0;
+            let wake = queue.next_wake().map_or(now, |at| at.0);
             waits.push(wake - now);
             now = wake;
         }
         assert_eq!(waits, [0, 20, 40, 80, 160, 320]);
+    }
+
+    #[test]
+    fn changes_during_a_rest_are_decided_once_after_it() {
+        let mut queue = WorkQueue::default();
+        for name in ["changed", "unchanged"] {
+            queue.enqueue(item(name), Revision(1));
+            queue.next(Millis(0));
+            queue.rest(&item(name), Millis(100));
+            queue.finished(&item(name), None, SubmitResult::Applied, Millis(10));
+        }
+        queue.enqueue(item("changed"), Revision(2));
+        queue.enqueue(item("changed"), Revision(3));
+        queue.wake(Millis(99));
+        assert_eq!((queue.next(Millis(99)), queue.next_wake()), (None, None));
+
+        queue.wake(Millis(100));
+        assert_eq!(queue.next(Millis(100)), Some((item("changed"), Revision(3))));
+        queue.finished(&item("changed"), None, SubmitResult::Applied, Millis(100));
+        assert!(queue.items.is_empty() && !queue.has_ready());
+    }
+
+    #[test]
+    fn a_rest_that_ends_in_flight_loses_no_change() {
+        let mut queue = WorkQueue::default();
+        queue.enqueue(item("a"), Revision(1));
+        queue.next(Millis(0));
+        queue.rest(&item("a"), Millis(100));
+        queue.enqueue(item("a"), Revision(2));
+        queue.wake(Millis(100));
+        assert_eq!(queue.next(Millis(100)), None);
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(150));
+        assert_eq!(queue.next(Millis(150)), Some((item("a"), Revision(2))));
+    }
+
+    #[test]
+    fn the_first_pass_alternates_with_events() {
+        let mut queue = WorkQueue::default();
+        for name in ["a", "b", "c", "d", "e"] {
+            queue.enqueue_initial(item(name), Revision(1));
+        }
+        for name in ["x", "b"] {
+            queue.enqueue(item(name), Revision(2));
+        }
+        let order = std::iter::from_fn(|| queue.next(Millis(0)));
+        let order: String = order.map(|((_, key), _)| key.name.to_string()).collect();
+        assert_eq!(order, "axcbde");
+    }
+
+    #[test]
+    fn writers_of_a_quota_take_turns_before_other_keys() {
+        let mut queue = WorkQueue::default();
+        let elsewhere = (0, Key::new("pods", "other", "a"));
+        let turns = [item("a"), item("b"), item("c"), elsewhere].map(|item| {
+            queue.enqueue(item.clone(), Revision(1));
+            queue.next(Millis(0));
+            queue.take_quota_turn(&item)
+        });
+        assert_eq!((turns, queue.in_flight()), ([true, false, false, true], 2));
+
+        queue.enqueue(item("later"), Revision(2));
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(0));
+        assert_eq!(queue.next(Millis(0)), Some((item("b"), Revision(1))));
+        assert!(queue.take_quota_turn(&item("b")));
+        // A key that waits for a webhook does not keep the turn.
+        queue.suspend(&item("b"));
+        assert_eq!(queue.next(Millis(0)), Some((item("c"), Revision(1))));
+        queue.finished(&item("c"), None, SubmitResult::Applied, Millis(0));
+        assert_eq!((queue.quota_turns.len(), queue.in_flight()), (1, 1));
     }
 
     #[test]

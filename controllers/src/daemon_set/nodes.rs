@@ -6,6 +6,7 @@ use api::typed::TaintEffect;
 use api::typed::core_v1::{Node, PodSpec};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use store::view::View;
 
@@ -79,10 +80,11 @@ fn fit(spec: PodSpec<'_>, node: &Object) -> Eligibility {
     Eligibility { run: stay && tolerates(TaintEffect::NoSchedule), stay }
 }
 
-/// A node's taints; it is decoded only if it has any.
 fn taints_of(node: &Object) -> Vec<Taint> {
-    let mentions = std::str::from_utf8(&node.bytes).is_ok_and(|text| text.contains("\"taints\":"));
-    if mentions { taints(&node.value()) } else { Vec::new() }
+    match Node::FIELD.spec().taints().decode(node) {
+        Value::Null => Vec::new(),
+        list => taints(&json!({"spec": {"taints": list}})),
+    }
 }
 
 /// Whether this Node event can change which daemon pods the node should run.

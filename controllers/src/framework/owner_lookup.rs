@@ -6,6 +6,7 @@ use api::kinds::apiregistration::api_service;
 use api::typed::apiregistration_v1::APIService;
 use api::typed::meta_v1::OwnerReference;
 use model::object::Object;
+use model::object::facet::Owner;
 use model::object::key::Key;
 use std::sync::Arc;
 use store::view::View;
@@ -38,6 +39,16 @@ pub(crate) fn find<'a>(
         None if is_aggregated(view, reference) => OwnerLookup::Unknown,
         None => OwnerLookup::NotFound,
     }
+}
+
+/// Whether the owner is an object of a built-in kind that exists and is not being deleted. It needs
+/// only the dependent's facet.
+pub(crate) fn is_live_builtin(view: &View, namespace: &str, owner: &Owner) -> bool {
+    let kinds = api::kinds::builtin().iter().filter(|known| *known.kind == *owner.kind);
+    let mut found = kinds.filter_map(|kind| {
+        view.get(&kind.resource, if kind.namespaced { namespace } else { "" }, &owner.name)
+    });
+    found.any(|object| object.uid.0 == owner.uid && object.facet.deleting.is_none())
 }
 
 /// Whether an aggregated API server has the owner's group version, in place of a definition.

@@ -1,4 +1,5 @@
 //! Builds and edits owner references, and finds the objects that a controller owns or may adopt.
+use crate::framework::selectors::selected;
 use api::selector::LabelSelector;
 use api::typed::AnyObject;
 use api::typed::meta_v1::OwnerReference;
@@ -39,9 +40,9 @@ pub(crate) fn orphans<'a>(
     namespace: &str,
     selector: &LabelSelector,
 ) -> Vec<&'a Arc<Object>> {
-    view.list(resource, Some(namespace))
-        .filter(|object| adoptable(object) && selector.matches(&object.facet))
-        .collect()
+    let mut objects = selected(view, resource, namespace, selector);
+    objects.retain(|object| adoptable(object));
+    objects
 }
 
 pub(crate) fn adoptable(object: &Object) -> bool {

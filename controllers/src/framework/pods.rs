@@ -2,20 +2,20 @@
 use crate::framework::fields;
 use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::create;
-use api::kinds::core::pod::conditions::POD_READY;
+use api::kinds::core::pod::summary::ready_since;
 use api::typed::PodPhase;
-use api::typed::core_v1::{Pod, PodTemplateSpec};
+use api::typed::core_v1::{ContainerStatus, Pod, PodTemplateSpec};
 use model::command::{Change, Write};
 use model::object::key::Key;
-use model::object::{Body, Object, Uid};
+use model::object::{Body, Object, Uid, raw};
 use model::revision::{Millis, Revision};
-use serde::Deserialize;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-/// The fields of a pod that controllers use. The rest is not decoded.
+/// The fields of a pod that controllers use. They come from its facet.
 #[derive(Clone, Debug)]
 pub(crate) struct PodSummary {
     pub(crate) object: Arc<Object>,
@@ -23,99 +23,55 @@ pub(crate) struct PodSummary {
     pub(crate) phase: PodPhase,
     /// Since when it is ready; `None` if it is not.
     pub(crate) ready: Option<Millis>,
-    pub(crate) restarts: i64,
-    /// `controller.kubernetes.io/pod-deletion-cost`.
-    pub(crate) cost: i64,
 }
 
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct PodFields<'a> {
-    #[serde(borrow)]
-    metadata: MetadataFields<'a>,
-    #[serde(borrow)]
-    spec: SpecFields<'a>,
-    #[serde(borrow)]
-    status: StatusFields<'a>,
+pub(crate) fn phase(pod: &Object) -> PodPhase {
+    PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default())
 }
 
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct MetadataFields<'a> {
-    #[serde(borrow)]
-    annotations: AnnotationFields<'a>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct AnnotationFields<'a> {
-    #[serde(borrow, rename = "controller.kubernetes.io/pod-deletion-cost")]
-    cost: std::borrow::Cow<'a, str>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "camelCase")]
-struct SpecFields<'a> {
-    #[serde(borrow)]
-    node_name: std::borrow::Cow<'a, str>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "camelCase")]
-struct StatusFields<'a> {
-    #[serde(borrow)]
-    phase: std::borrow::Cow<'a, str>,
-    #[serde(borrow)]
-    conditions: Vec<ConditionFields<'a>>,
-    container_statuses: Vec<ContainerFields>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "camelCase")]
-struct ConditionFields<'a> {
-    #[serde(borrow, rename = "type")]
-    kind: std::borrow::Cow<'a, str>,
-    #[serde(borrow)]
-    status: std::borrow::Cow<'a, str>,
-    last_transition_time: Option<std::borrow::Cow<'a, str>>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "camelCase")]
-struct ContainerFields {
-    restart_count: i64,
+/// Whether the event updates a pod, but neither its spec, labels, owners, node or readiness, nor
+/// whether it is terminating or has finished. Most statuses of a starting pod are such updates.
+pub(crate) fn is_minor_update(event: &WatchEvent) -> bool {
+    let (Some(old), new, EventType::Modified) = (&event.before, &event.object, event.event_type)
+    else {
+        return false;
+    };
+    let end = |pod| Some(phase(pod)).filter(|phase| phase.is_terminal());
+    let (before, after) = (&old.facet, &new.facet);
+    before.generation == after.generation
+        && before.deleting.is_some() == after.deleting.is_some()
+        && before.labels == after.labels
+        && before.owners == after.owners
+        && before.field("spec.nodeName") == after.field("spec.nodeName")
+        && end(old) == end(new)
+        && ready_since(old) == ready_since(new)
 }
 
 impl PodSummary {
     /// A pod with malformed fields reads as unbound, unfinished and not ready.
     pub(crate) fn read(object: &Arc<Object>) -> Self {
-        let fields: PodFields<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
-        let ready = fields
-            .status
-            .conditions
-            .iter()
-            .find(|condition| condition.kind == POD_READY && condition.status == "True");
-        let ready = ready.map(|condition| {
-            condition
-                .last_transition_time
-                .as_deref()
-                .and_then(Millis::parse)
-                .unwrap_or(object.created)
-        });
         Self {
             object: object.clone(),
-            node: fields.spec.node_name.into_owned(),
-            phase: PodPhase::parse(&fields.status.phase),
-            ready,
-            restarts: fields
-                .status
-                .container_statuses
-                .iter()
-                .map(|container| container.restart_count)
-                .max()
-                .unwrap_or(0),
-            cost: fields.metadata.annotations.cost.parse().unwrap_or(0),
+            node: object.facet.field("spec.nodeName").unwrap_or_default().to_owned(),
+            phase: phase(object),
+            ready: ready_since(object),
         }
+    }
+
+    /// Returns the highest restart count of its containers. It searches the pod's JSON.
+    pub(crate) fn restarts(&self) -> i64 {
+        let statuses = raw::get(&self.object.bytes, &Pod::FIELD.status().container_statuses());
+        let counts = raw::items(statuses.unwrap_or_default()).filter_map(|status| {
+            let count = raw::get(status, &ContainerStatus::FIELD.restart_count())?;
+            str::from_utf8(count).ok()?.parse().ok()
+        });
+        counts.max().unwrap_or(0)
+    }
+
+    /// Returns the annotation `pod-deletion-cost`, or 0. It searches the pod's JSON.
+    pub(crate) fn deletion_cost(&self) -> i64 {
+        let path = ["metadata", "annotations", "controller.kubernetes.io/pod-deletion-cost"];
+        self.object.value_at(&path).as_str().and_then(|cost| cost.parse().ok()).unwrap_or(0)
     }
 
     /// Whether it still counts as a replica: not finished, not being deleted.

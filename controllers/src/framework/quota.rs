@@ -125,12 +125,22 @@ fn charges<'a>(view: &View, writes: impl Iterator<Item = &'a Write>) -> Result<V
         if quotas.is_empty() {
             continue;
         }
-        let values: Vec<Value> =
-            writes.iter().filter_map(|write| created_body(write)).map(value).collect();
-        let created = writes.iter().zip(&values);
-        let created: Vec<ChargedObject<'_>> = created
-            .map(|(write, new)| ChargedObject { resource: &write.key.resource, old: None, new })
+        // The replicas of a prototype share its facet, and differ only in names.
+        let bodies =
+            writes.iter().filter_map(|write| Some((&*write.key.resource, created_body(write)?)));
+        let bodies: Vec<(&str, &Body)> = bodies.collect();
+        let replicas: Vec<_> = bodies
+            .chunk_by(|(_, one), (_, next)| Arc::ptr_eq(&one.facet, &next.facet))
+            .map(|replicas| (replicas, value(replicas[0].1)))
             .collect();
+        let mut created = Vec::new();
+        for (replicas, new) in &replicas {
+            created.extend(replicas.iter().map(|(resource, _)| ChargedObject {
+                resource,
+                old: None,
+                new,
+            }));
+        }
         let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
         all.extend(charge(&quotas, &created, &list)?);
     }

@@ -1,11 +1,14 @@
 //! Parses selectors for controllers. An empty selector is rejected, because it would match every
 //! pod.
-use api::selector::LabelSelector;
+use api::kinds::selectable_fields::SELECTOR;
+use api::selector::{LabelSelector, Operator};
 use api::typed::FromJson;
 use api::typed::apps_v1::ReplicaSet;
 use api::typed::core_v1::ReplicationController;
 use api::typed::{Map, meta_v1};
-use model::object::Object;
+use model::object::{Object, raw};
+use std::sync::Arc;
+use store::view::View;
 
 /// A `LabelSelector`; `None` if it is malformed, null or empty.
 pub(crate) fn read(selector: meta_v1::LabelSelector<'_>) -> Option<LabelSelector> {
@@ -31,6 +34,37 @@ pub(crate) fn selects(workload: &Object, dependent: &Object) -> bool {
 /// A plain map of labels, as a Service has it; `None` if it is empty.
 pub(crate) fn of_labels(labels: Map<'_, &str>) -> Option<LabelSelector> {
     Some(LabelSelector::of_map(labels.json())).filter(LabelSelector::has_requirements)
+}
+
+/// Returns the objects of `resource` in the namespace that match, ordered by name. It uses the
+/// view's index for the requirements that name one value.
+pub(crate) fn selected<'a>(
+    view: &'a View,
+    resource: &str,
+    namespace: &str,
+    selector: &LabelSelector,
+) -> Vec<&'a Arc<Object>> {
+    let exact = selector.requirements().filter_map(|one| match (one.operator, &one.values[..]) {
+        (Operator::In, [value]) => Some((&*one.key, &**value)),
+        _ => None,
+    });
+    let mut objects = view.list_by_labels(resource, namespace, &exact.collect::<Vec<_>>());
+    objects.retain(|object| selector.matches(&object.facet));
+    objects
+}
+
+/// Whether a stored Service has a selector with at least one label.
+pub(crate) fn has_selector(service: &Object) -> bool {
+    SELECTOR.of(service).starts_with("{\"")
+}
+
+/// Whether the object has all labels of `json`, which is a map in canonical JSON. Valid labels need
+/// no escapes.
+pub(crate) fn has_labels(object: &Object, json: &[u8]) -> bool {
+    raw::fields(json).all(|(key, quoted)| {
+        let label = str::from_utf8(key).ok().and_then(|key| object.facet.label(key));
+        label.is_some_and(|label| quoted.get(1..quoted.len() - 1) == Some(label.as_bytes()))
+    })
 }
 
 #[cfg(test)]

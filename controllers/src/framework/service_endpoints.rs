@@ -1,6 +1,8 @@
 //! The parts of a pod's endpoint that EndpointSlices and Endpoints have in common.
 use crate::framework::fields;
-use api::typed::core_v1::{Pod, Service, ServicePort};
+use crate::framework::pods::phase;
+use api::kinds::core::pod::summary::{PodNames, ReadyCondition};
+use api::typed::core_v1::{Service, ServicePort};
 use api::typed::discovery_v1::EndpointSlice;
 use model::object::{Object, raw};
 use serde_json::{Value, json};
@@ -35,14 +37,13 @@ impl<'a> TargetPorts<'a> {
     }
 
     /// Returns the number of each named target that the pod has.
-    pub(crate) fn resolve(&self, pod: Pod<'_>) -> BTreeMap<PortName<'a>, i64> {
+    pub(crate) fn resolve(&self, pod: &PodEndpoint<'_>) -> BTreeMap<PortName<'a>, i64> {
         let mut numbers = BTreeMap::new();
-        let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
-        for port in containers.flat_map(|container| container.ports()) {
-            let name = (port.name(), protocol_or_tcp(port.protocol()));
-            if let Some(known) = self.find(name)
-                && let Some(number) = port.container_port()
-            {
+        if self.named.is_empty() {
+            return numbers;
+        }
+        for (name, protocol, number) in pod.names.ports() {
+            if let Some(known) = self.find((name, protocol_or_tcp(protocol))) {
                 numbers.entry(known).or_insert(number);
             }
         }
@@ -83,23 +84,71 @@ pub(crate) fn protocol_or_tcp(protocol: &str) -> &str {
     if protocol.is_empty() { "TCP" } else { protocol }
 }
 
-/// Returns the pod's IP address, unless it has none or has finished.
-pub(crate) fn live_ip(pod: Pod<'_>) -> Option<&str> {
-    let ip = pod.status().pod_ip();
-    (!ip.is_empty() && !pod.status().phase().is_terminal()).then_some(ip)
+/// A pod that has an IP address and has not finished. All parts come from its facet, and are
+/// written as canonical JSON: a tree for each pod of a Service would take most of a decision.
+pub(crate) struct PodEndpoint<'a> {
+    pub(crate) pod: &'a Object,
+    pub(crate) ip: &'a str,
+    pub(crate) node: &'a str,
+    pub(crate) ready: ReadyCondition<'a>,
+    names: PodNames<'a>,
 }
 
-/// Returns the pod's host name, if the Service is its subdomain.
-pub(crate) fn hostname<'a>(service: Service<'_>, pod: Pod<'a>) -> Option<&'a str> {
-    let hostname = pod.spec().hostname();
-    (!hostname.is_empty() && pod.spec().subdomain() == service.metadata().name())
-        .then_some(hostname)
+impl<'a> PodEndpoint<'a> {
+    pub(crate) fn of(pod: &'a Object) -> Option<Self> {
+        if phase(pod).is_terminal() {
+            return None;
+        }
+        Some(Self {
+            pod,
+            ip: pod.facet.field("status.podIP")?,
+            node: pod.facet.field("spec.nodeName").unwrap_or_default(),
+            ready: ReadyCondition::of(pod),
+            names: PodNames::of(pod),
+        })
+    }
+
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.pod.facet.deleting.is_some()
+    }
+
+    /// Appends the field `hostname` and a comma, if the Service is the pod's subdomain.
+    pub(crate) fn push_hostname(&self, service: &str, out: &mut Vec<u8>) {
+        if let Some(hostname) = self.names.hostname_in(service) {
+            push_json(out, r#""hostname":"#, hostname);
+            out.push(b',');
+        }
+    }
+
+    /// Appends the fields `nodeName` and `targetRef`.
+    pub(crate) fn push_target(&self, out: &mut Vec<u8>) {
+        push_json(out, r#""nodeName":"#, self.node);
+        push_json(out, r#","targetRef":{"kind":"Pod","name":"#, &*self.pod.key.name);
+        push_json(out, r#","namespace":"#, &*self.pod.key.namespace);
+        push_json(out, r#","uid":"#, format_args!("{}", self.pod.uid));
+        out.push(b'}');
+    }
 }
 
-pub(crate) fn target_ref(pod: Pod<'_>) -> Value {
-    let metadata = pod.metadata();
-    json!({
-        "kind": Pod::KIND, "namespace": metadata.namespace(), "name": metadata.name(),
-        "uid": metadata.uid(),
-    })
+/// Appends `prefix` and the JSON of `value`.
+pub(crate) fn push_json(out: &mut Vec<u8>, prefix: &str, value: impl serde::Serialize) {
+    out.extend_from_slice(prefix.as_bytes());
+    // Writing JSON values to memory cannot fail.
+    let _ = serde_json::to_writer(out, &value);
+}
+
+/// Returns a JSON array whose items `push` appends.
+pub(crate) fn json_array<T>(
+    items: impl IntoIterator<Item = T>,
+    mut push: impl FnMut(T, &mut Vec<u8>),
+) -> Vec<u8> {
+    let mut out = vec![b'['];
+    for item in items {
+        if out.len() > 1 {
+            out.push(b',');
+        }
+        push(item, &mut out);
+    }
+    out.push(b']');
+    out
 }

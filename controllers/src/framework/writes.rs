@@ -10,8 +10,10 @@ use api::typed::core_v1::Event;
 use api::typed::{AnyObject, FromJson, List};
 use model::command::{Change, Condition, Write};
 use model::decision::{Decision, ProposedCommand};
-use model::object::Object;
+use model::limits::OBJECT_BYTES_MAX;
+use model::object::edit::{self, Edit};
 use model::object::key::Key;
+use model::object::{BodyError, Object};
 use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
@@ -40,6 +42,35 @@ pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeEr
     }
     let condition = Condition::Revision(object.revision);
     Ok(Some(Write { key: object.key.clone(), condition, change: Change::Put(body) }))
+}
+
+/// Creates an object or replaces `old`, like `create` and `replace`. The object is `value` with one
+/// more top-level field, which is already canonical JSON and has no part in the facet.
+pub(crate) fn put_with_field(
+    resource: &str,
+    old: Option<&Object>,
+    value: &Value,
+    (name, json): (&str, &[u8]),
+) -> Result<Option<Write>, EncodeError> {
+    let new = AnyObject::new(value);
+    let failed = |error| match old {
+        Some(old) => EncodeError::of_update(old, new, error),
+        None => EncodeError::of_create(new, error),
+    };
+    let mut body = api::kinds::body(resource, value).map_err(failed)?;
+    let append = |_: &[u8], out: &mut Vec<u8>| out.extend_from_slice(json);
+    let text = edit::apply(&body.text, &[(name, Edit::With(&append))]);
+    body.text = text.expect("a body is canonical JSON").into();
+    if body.text.len() > OBJECT_BYTES_MAX {
+        return Err(failed(BodyError::TooLarge(body.text.len())));
+    }
+    if old.is_some_and(|old| old.has_text(&body.text)) {
+        return Ok(None);
+    }
+
+    let key = Key::new(resource, new.metadata().namespace(), new.metadata().name());
+    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+    Ok(Some(Write { key, condition, change: Change::Put(body) }))
 }
 
 /// Takes as many writes as one command of a sweep may hold.

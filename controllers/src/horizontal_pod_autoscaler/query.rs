@@ -5,10 +5,11 @@ use super::metric::{Metric, describe};
 use super::metrics_api::{self, MetricsRequest};
 use super::reconcile;
 use super::target::Target;
+use crate::framework::pods::phase;
+use crate::framework::selectors::selected;
 use crate::framework::writes::replace;
 use crate::limits::METRICS_REQUESTS_MAX;
 use api::selector::LabelSelector;
-use api::typed::PodPhase;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use api::typed::core_v1::Pod;
 use model::decision::ProposedCommand;
@@ -47,13 +48,9 @@ impl Query {
         let value = object.value();
         let target = Target::find(view, HorizontalPodAutoscaler::new(&value)).ok()?;
         let selector = target.selector()?;
-        let counts = |pod: &&Arc<Object>| {
-            selector.matches(&pod.facet)
-                && pod.facet.deleting.is_none()
-                && !PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default())
-                    .is_terminal()
-        };
-        let pods = view.list(Pod::RESOURCE, Some(&key.namespace)).filter(counts).cloned().collect();
+        let counts = |pod: &&Arc<Object>| pod.facet.deleting.is_none() && !phase(pod).is_terminal();
+        let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
+        let pods = pods.into_iter().filter(counts).cloned().collect();
         let replicas = target.replicas;
         Some(Self { view: view.clone(), object: object.clone(), value, replicas, selector, pods })
     }

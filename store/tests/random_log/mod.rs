@@ -49,7 +49,7 @@ fn body(resource: &str, name: &str, value: u8, node: usize) -> Body {
         name: "o".into(),
     };
     let facet = Facet {
-        labels: vec![("app".into(), name.into())],
+        labels: vec![("app".into(), name.into()), ("node".into(), node.to_string().into())],
         owners: if node == 0 { vec![] } else { vec![owner(node as u128), owner(9)] },
         fields: if node == 3 {
             vec![]

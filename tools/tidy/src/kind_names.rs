@@ -249,6 +249,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         sends again"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),
+    ("control/src/controller_manager.rs", "ResourceQuota", "the writers of a quota take turns"),
     ("control/src/controller_manager/reviews.rs", "Namespace", "a namespace is its own tenant"),
     ("control/src/cloud.rs", "Node", "admits the Nodes that are added for waiting pods"),
     ("controllers/src/framework/admission/accounts.rs", "Endpoints", "the name of a controller"),

@@ -1,13 +1,28 @@
 //! ReplicaSet: keeps a number of identical pods running.
 use crate::kinds::apps::workload;
+use crate::kinds::conditions::is_true;
 use crate::kinds::core::pod;
 use crate::kinds::field_setters::{object_mut, set};
+use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::column::Column;
 use crate::validation::checks::{not_negative, number};
 use crate::validation::errors::FieldErrors;
 use crate::validation::labels;
+use model::object::Object;
 use serde_json::{Value, json};
+
+/// The condition of a set whose pods were rejected.
+pub const REPLICA_FAILURE: &str = "ReplicaFailure";
+
+const FAILURE: SelectableField =
+    SelectableField::computed("status.failure", |set| is_true(set, REPLICA_FAILURE).to_string());
+
+/// Whether a stored ReplicaSet or ReplicationController has the condition `ReplicaFailure`.
+#[must_use]
+pub fn has_failure(set: &Object) -> bool {
+    FAILURE.of(set) == "true"
+}
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "replicasets.apps",
@@ -24,6 +39,7 @@ pub const STRATEGY: Strategy = Strategy {
         ..SubresourceStrategy::STATUS
     }],
     selectable_fields: &[workload::REPLICAS_FIELD],
+    internal_fields: &[FAILURE],
     columns: COLUMNS,
     pod_template: Some("spec.template"),
     generation: true,

@@ -17,6 +17,7 @@ mod resize;
 pub mod resources;
 mod security_context;
 mod status;
+pub mod summary;
 mod update;
 pub(crate) mod validation;
 pub(crate) mod volumes;
@@ -82,6 +83,7 @@ pub const STRATEGY: Strategy = Strategy {
         SelectableField::at("status.phase"),
         SelectableField::at("status.podIP"),
     ],
+    internal_fields: &[summary::NAMES, quota::USAGE, summary::READY],
     amounts: resources::scheduling_requests,
     columns: columns::COLUMNS,
     quota: QuotaEvaluator::Usage(&quota::EVALUATOR),

@@ -5,7 +5,7 @@ pub(crate) mod validation;
 
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
-use crate::kinds::selectable_fields::SelectableField;
+use crate::kinds::selectable_fields::{SELECTOR, SelectableField};
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity};
 use crate::status::Status;
@@ -32,6 +32,7 @@ pub const STRATEGY: Strategy = Strategy {
         ..SubresourceStrategy::STATUS
     }],
     selectable_fields: &[SelectableField::at("spec.clusterIP"), SelectableField::at("spec.type")],
+    internal_fields: &[SELECTOR],
     columns: COLUMNS,
     quota: QuotaEvaluator::Usage(&UsageEvaluator {
         tracks: |name| matches!(name, "services" | "services.loadbalancers" | "services.nodeports"),

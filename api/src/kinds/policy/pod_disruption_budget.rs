@@ -1,4 +1,5 @@
 //! PodDisruptionBudget: limits how many pods of a set may be evicted at a time.
+use crate::kinds::selectable_fields::SELECTOR;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
@@ -20,6 +21,7 @@ pub const STRATEGY: Strategy = Strategy {
         validate_update: |_, _, new, errors| validate_status(&new["status"], errors),
         ..SubresourceStrategy::STATUS
     }],
+    internal_fields: &[SELECTOR],
     columns: COLUMNS,
     generation: true,
     ..Strategy::NONE

@@ -14,7 +14,7 @@ pub struct Facet {
     /// `metadata.ownerReferences` in their order, without those whose uid is not a UUID.
     pub owners: Vec<Owner>,
     /// Values that field selectors may name, as declared by the kind: `spec.nodeName`,
-    /// `status.phase`.
+    /// `status.phase`. A kind may add values for its controllers.
     pub fields: Vec<(Box<str>, Box<str>)>,
     /// Amounts by resource name, in thousandths: a pod's effective requests, a node's allocatable.
     pub amounts: Vec<(Box<str>, i64)>,

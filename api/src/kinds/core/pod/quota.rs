@@ -1,10 +1,11 @@
 //! The usage of a pod under a ResourceQuota (Kubernetes: `pkg/quota/v1/evaluator/core/pods.go`).
 use crate::kinds::core::pod::resources;
 use crate::kinds::core::pod::resources::{amounts, container_limits, container_requests};
-use crate::kinds::strategy::UsageEvaluator;
+use crate::kinds::selectable_fields::SelectableField;
+use crate::kinds::strategy::{UsageClasses, UsageEvaluator};
 use crate::quantity::{Amounts, Quantity};
 use crate::quota::scope::Scope;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const EVALUATOR: UsageEvaluator = UsageEvaluator {
@@ -12,8 +13,24 @@ pub(super) const EVALUATOR: UsageEvaluator = UsageEvaluator {
     usage,
     matches_scope: Some(matches_scope),
     missing_resources,
-    from_facet: Some(|facet| json!({"status": {"phase": facet.field("status.phase")}})),
+    classes: Some(UsageClasses {
+        field: USAGE,
+        is_finished: |facet| matches!(facet.field("status.phase"), Some("Succeeded" | "Failed")),
+    }),
 };
+
+/// The requests, limits and overhead of a pod, which determine its usage until it finishes.
+pub(super) const USAGE: SelectableField = SelectableField::computed("spec.usage", |pod| {
+    let spec = &pod["spec"];
+    let mut text = String::new();
+    for list in [resources::requests(spec), resources::limits(spec), amounts(&spec["overhead"])] {
+        for (name, amount) in list {
+            text.extend([&name, "=", &amount.canonical(), ","]);
+        }
+        text.push(';');
+    }
+    text
+});
 
 /// If a quota limits one of these resources, every container must specify it.
 const REQUIRED_RESOURCES: [&str; 6] =
