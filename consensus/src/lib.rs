@@ -37,7 +37,7 @@ pub use state::sizes::priority::NOTICE_ACTOR;
 pub use backup::recovery::{Damage, Extent, Moment, Recovery, RecoveryError};
 pub use read_index::Unavailable;
 pub use rpc::server::wrong_member_response;
-pub use rpc::transport::{NoTransport, Transport, TransportError};
+pub use rpc::transport::{NoTransport, RequestClass, Transport, TransportError};
 pub use snapshot::LogEnd;
 pub use snapshot::checkpoint::{Checkpoint, CheckpointStore};
 pub use state::{Health, Leadership};

@@ -51,6 +51,14 @@ pub const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
 /// Appends in flight to one follower.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 8;
+/// How long a new commit index waits for the next append to carry it.
+pub(crate) const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
+/// How long a follower gets each commit index at once, after it has forwarded commands.
+pub(crate) const FORWARDER_DURATION: Duration = Duration::from_millis(100);
+/// Bytes of entries that Raft's thread applies at once. More would delay heartbeats.
+pub(crate) const INLINE_APPLY_BYTES_MAX: usize = 64 * 1024;
+/// The newest entries, which Raft's thread reads itself. Older ones may have to come from the disk.
+pub(crate) const INLINE_READ_ENTRIES_MAX: u64 = 8;
 /// Append streams that a member tracks, over all senders.
 pub(crate) const APPEND_STREAMS_MAX: usize = 1_024;
 /// How long an append waits for one that it has overtaken.

@@ -2,6 +2,7 @@
 pub(crate) mod append_order;
 pub(crate) mod append_timeout;
 pub(crate) mod codec;
+pub(crate) mod commit_notices;
 mod lost_entries;
 pub(crate) mod server;
 pub(crate) mod transport;

@@ -12,6 +12,10 @@ pub const CLOCK_POLL: Duration = Duration::from_secs(1);
 pub const CLOCK_READ_INTERVAL: Duration = Duration::from_secs(5);
 /// A reading of a clock that takes longer is not used.
 pub const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Requests that wait to be written to a standing stream. With more, their callers wait.
+pub(crate) const STANDING_QUEUE_MAX: usize = 16;
+/// Requests of a standing stream that a member serves at once.
+pub(crate) const STANDING_REQUESTS_MAX: usize = 256;
 /// The pause before a task that needs a leader starts again.
 pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 /// Decisions whose commands are in flight at once.

@@ -10,12 +10,13 @@ use crate::nodes::{Nodes, admit_machine};
 use crate::operator::join_tokens;
 use crate::peers::addresses;
 use crate::peers::format;
-use crate::peers::{CONSENSUS, Peers};
+use crate::peers::{CONSENSUS, CONSENSUS_STANDING, Peers, standing_stream};
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use api::typed::core_v1::Node;
 use apiserver::authentication::agent::AgentCertificate;
+use bytes::Bytes;
 use consensus::{ChangeError, Health, Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
@@ -40,6 +41,8 @@ pub struct LinkServer {
     pub encryption: Encryption,
     peers: Peers,
     pid: u32,
+    /// The runtime of all work but Raft's, wherever its session was accepted.
+    general_tasks: rt::Spawner,
     node_services: Arc<OnceLock<NodeServices>>,
     /// The sessions of peers without a certificate, by address.
     joins: Slots<Option<IpAddr>>,
@@ -121,6 +124,7 @@ impl LinkServer {
             cluster: cluster.into(),
             pid,
             peers,
+            general_tasks: rt::Spawner::current(),
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
         }
@@ -142,13 +146,19 @@ impl LinkServer {
         self.node_services.get().ok_or_else(closed)
     }
 
-    /// Accepts sessions until `stop`.
+    /// Accepts sessions until `stop`. Raft's requests are served on the caller's runtime.
     pub async fn run(self, sessions: Arc<dyn Sessions>, stop: Stop) {
         while let Some(Some(incoming)) = stop.unless(sessions.accept()).await {
             let link_server = self.clone();
             rt::spawn("session", async move {
                 match incoming.await {
-                    Ok(session) => link_server.serve(session).await,
+                    Ok(session) if matches!(session.peer(), Peer::Member(_)) => {
+                        link_server.serve(session).await;
+                    }
+                    Ok(session) => {
+                        let tasks = link_server.general_tasks.clone();
+                        tasks.spawn("session", async move { link_server.serve(session).await });
+                    }
                     Err(error) => tracing::info!(%error, "session handshake failed"),
                 }
             });
@@ -203,24 +213,48 @@ impl LinkServer {
         mut receiver: Receiver,
     ) -> Result<(), LinkError> {
         let Some(first) = receiver.frame().await? else { return Ok(()) };
-        if let [CONSENSUS, ids @ ..] = &*first {
-            let ids: [u8; 16] = ids.try_into().map_err(|_| {
-                FrameError::Malformed("the two member IDs must have 16 bytes together".into())
-            })?;
-            let ids = u128::from_be_bytes(ids);
-            let (from, to) = ((ids >> 64) as u64, ids as u64);
-            let Some(request) = receiver.frame().await? else { return Ok(()) };
-            // A member from before a recovery learns here that it is removed.
-            let answer = if to == self.member.id() || self.member.was_removed(from) {
-                self.member.serve(from, request).await
-            } else {
-                consensus::wrong_member_response(to)
-            };
-            sender.frame(&answer).await?;
-            return sender.finish().await;
+        let [kind @ (CONSENSUS | CONSENSUS_STANDING), ids @ ..] = &*first else {
+            let (server, from, session) = (self.clone(), from.to_owned(), session.clone());
+            let serving = self.general_tasks.spawn("member request", async move {
+                server.serve_member_request(&from, &session, &first, (sender, receiver)).await
+            });
+            return serving
+                .await
+                .map_err(|_| LinkError::Closed("the member is stopping".into()))?;
+        };
+
+        let ids: [u8; 16] = ids.try_into().map_err(|_| {
+            FrameError::Malformed("the two member IDs must have 16 bytes together".into())
+        })?;
+        let ids = u128::from_be_bytes(ids);
+        let answer = |request| self.answer_raft((ids >> 64) as u64, ids as u64, request);
+        if *kind == CONSENSUS_STANDING {
+            return standing_stream::serve(sender, receiver, answer).await;
         }
+        let Some(request) = receiver.frame().await? else { return Ok(()) };
+        sender.frame(&answer(request).await).await?;
+        sender.finish().await
+    }
+
+    async fn answer_raft(&self, from: u64, to: u64, request: Bytes) -> Bytes {
+        // A member from before a recovery learns here that it is removed.
+        if to == self.member.id() || self.member.was_removed(from) {
+            self.member.serve(from, request).await
+        } else {
+            consensus::wrong_member_response(to)
+        }
+    }
+
+    /// Serves a stream whose `first` frame is a `MemberRequest`.
+    async fn serve_member_request(
+        &self,
+        from: &str,
+        session: &Session,
+        first: &[u8],
+        (mut sender, receiver): (Sender, Receiver),
+    ) -> Result<(), LinkError> {
         let request: MemberRequest =
-            serde_json::from_slice(&first).map_err(|why| FrameError::Malformed(why.to_string()))?;
+            serde_json::from_slice(first).map_err(|why| FrameError::Malformed(why.to_string()))?;
         let is_member = self.member.members().iter().any(|entry| entry.info.name == from);
         let response = match request {
             _ if !is_member && !is_open_to_all(&request) => MemberResponse::Refused {

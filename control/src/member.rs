@@ -46,6 +46,7 @@ pub struct RunningMember {
     link: SocketAddr,
     directory: Directory,
     identity: MemberIdentity,
+    raft: rt::PriorityThread,
 }
 
 /// Starts a member: founds a cluster, joins one, or resumes from the directory.
@@ -68,12 +69,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         };
         let others = crate::authentication::others(config)?;
         let cluster: Arc<str> = identity.cluster.as_str().into();
-        let (own, secret) = link_identity(&identity.name, &credentials, rt::wall())?;
-        let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
-        let endpoint = wait_for_release::retry_while_in_use(taken, || {
-            Endpoint::serve(config.link, &own, secret)
-        })
-        .await?;
+        let raft = rt::PriorityThread::start("raft", api::expressions::STACK_BYTES);
+        let (endpoint, for_members) = open_link(config, &identity, &credentials, &raft).await?;
         let link = endpoint.local_address()?;
         let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
         let disk =
@@ -100,6 +97,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
             index: Some(Arc::new(RocksDbIndex::new(directory.index()))),
             sessions: Arc::new(endpoint.clone()),
+            member_sessions: for_members.map(|endpoint| Arc::new(endpoint) as _),
+            raft_tasks: raft.spawner(),
             tuning: tuning(config),
             addresses: config.addresses.clone(),
             cloud: open_cloud(config)?,
@@ -133,7 +132,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             cluster = &*cluster, member = identity.name, api = %server.address(), %link,
             "member started"
         );
-        Ok(RunningMember { wired, cluster, endpoint, server, link, directory, identity })
+        Ok(RunningMember { wired, cluster, endpoint, server, link, directory, identity, raft })
     })
 }
 
@@ -237,6 +236,7 @@ impl RunningMember {
         }
         member.stop().await;
         self.endpoint.close("the member is shutting down").await;
+        drop(self.raft);
     }
 }
 
@@ -281,6 +281,19 @@ fn check_start_mode(
         }
         StartMode::Found | StartMode::Join { .. } | StartMode::Resume => Ok(()),
     }
+}
+
+/// Binds the link port. Returns its general endpoint and, if there is one, that for other members.
+async fn open_link(
+    config: &Config,
+    identity: &MemberIdentity,
+    credentials: &Credentials,
+    raft: &rt::PriorityThread,
+) -> Result<(Endpoint, Option<Endpoint>), ControlError> {
+    let (own, secret) = link_identity(&identity.name, credentials, rt::wall())?;
+    let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
+    let bind = || Endpoint::serve_members_apart(config.link, &own, secret, raft.spawner());
+    Ok(wait_for_release::retry_while_in_use(taken, bind).await?)
 }
 
 /// The member's link certificate and its secret for QUIC stateless resets.

@@ -4,18 +4,20 @@ pub(crate) mod addresses;
 mod announcements;
 pub(crate) mod clocks;
 pub(crate) mod format;
+pub(crate) mod standing_stream;
 
 use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use announcements::Announcements;
 use bytes::Bytes;
-use consensus::{MemberInfo, Transport, TransportError};
+use consensus::{MemberInfo, RequestClass, Transport, TransportError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
+use standing_stream::StandingStream;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::Notify;
@@ -24,6 +26,8 @@ use tokio::sync::Notify;
 /// big endian), because an address may have been reused by another member. Other streams start with
 /// a `MemberRequest` as JSON.
 pub(crate) const CONSENSUS: u8 = 0;
+/// Replaces `CONSENSUS` in the first frame of a standing stream.
+pub(crate) const CONSENSUS_STANDING: u8 = 1;
 
 /// The pool of sessions. Clones share their state.
 #[derive(Clone)]
@@ -33,13 +37,25 @@ pub struct Peers {
 
 struct SessionPool {
     sessions: Arc<dyn Sessions>,
+    /// Runs the tasks that Raft's messages depend on.
+    raft_tasks: rt::Spawner,
     /// This member's id.
     id: u64,
     slots: Mutex<BTreeMap<String, ConnectionState>>,
     changed: Notify,
+    /// `None` while a stream opens, or if the member's version does not accept it.
+    standing: Mutex<BTreeMap<StreamPurpose, Option<StandingStream>>>,
     /// This member's link address, which it announces on each session that it opens.
     link: OnceLock<String>,
     announcements: Announcements,
+}
+
+/// The requests that share a standing stream.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct StreamPurpose {
+    to: u64,
+    class: RequestClass,
+    address: String,
 }
 
 enum ConnectionState {
@@ -50,13 +66,15 @@ enum ConnectionState {
 
 impl Peers {
     #[must_use]
-    pub fn new(sessions: Arc<dyn Sessions>, id: u64) -> Self {
+    pub fn new(sessions: Arc<dyn Sessions>, raft_tasks: rt::Spawner, id: u64) -> Self {
         Self {
             shared: Arc::new(SessionPool {
                 sessions,
+                raft_tasks,
                 id,
                 slots: Mutex::default(),
                 changed: Notify::new(),
+                standing: Mutex::default(),
                 link: OnceLock::new(),
                 announcements: Announcements::default(),
             }),
@@ -109,6 +127,39 @@ impl Peers {
         Ok((sender, receiver))
     }
 
+    /// Returns the stream for `purpose` if it is open. Otherwise starts to open it, if necessary.
+    fn standing_stream(&self, purpose: &StreamPurpose) -> Option<StandingStream> {
+        let mut streams = self.shared.standing();
+        if let Some(stream) = streams.get(purpose) {
+            return stream.clone();
+        }
+        streams.insert(purpose.clone(), None);
+        drop(streams);
+
+        let (peers, purpose) = (self.clone(), purpose.clone());
+        self.shared.raft_tasks.spawn("standing stream", async move {
+            if let Err(error) = peers.run_standing_stream(&purpose).await {
+                tracing::debug!(address = purpose.address, %error, "a stream to a member failed");
+            }
+            peers.shared.standing().remove(&purpose);
+        });
+        None
+    }
+
+    async fn run_standing_stream(&self, purpose: &StreamPurpose) -> Result<(), LinkError> {
+        let session = self.session(&purpose.address).await?;
+        let (mut sender, mut receiver) = session.open().await?;
+        sender.frame(&self.shared.first_frame(CONSENSUS_STANDING, purpose.to)).await?;
+        if receiver.frame().await?.is_none() {
+            // The member has an earlier version, and a restart ends the session.
+            return Err(session.closed().await);
+        }
+
+        let (stream, driver) = StandingStream::new(sender, receiver);
+        self.shared.standing().insert(purpose.clone(), Some(stream));
+        driver.await
+    }
+
     /// Asks the member at `address` and reads its answer.
     ///
     /// # Errors
@@ -157,6 +208,17 @@ impl SessionPool {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn standing(&self) -> MutexGuard<'_, BTreeMap<StreamPurpose, Option<StandingStream>>> {
+        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn first_frame(&self, kind: u8, to: u64) -> [u8; 17] {
+        let mut first = [kind; 17];
+        first[1..9].copy_from_slice(&self.id.to_be_bytes());
+        first[9..].copy_from_slice(&to.to_be_bytes());
+        first
+    }
+
     /// Returns the session or a recent error. Otherwise starts connecting if necessary, and returns
     /// `None`.
     fn get_or_connect(self: &Arc<Self>, address: &str) -> Option<Result<Session, LinkError>> {
@@ -171,7 +233,7 @@ impl SessionPool {
         }
         slots.insert(address.to_owned(), ConnectionState::Connecting);
         drop(slots);
-        rt::spawn("connect", self.clone().maintain(address.to_owned()));
+        self.raft_tasks.spawn("connect", self.clone().maintain(address.to_owned()));
         None
     }
 
@@ -224,18 +286,24 @@ impl Transport for Peers {
     fn call(
         &self,
         to: &MemberInfo,
+        class: RequestClass,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let address = self.shared.announcements.get(to).unwrap_or_else(|| to.link.clone());
-        let (peers, to) = (self.clone(), to.id);
+        let purpose = StreamPurpose { to: to.id, class, address };
+        if class != RequestClass::Rare
+            && let Some(stream) = self.standing_stream(&purpose)
+        {
+            return async move { stream.call(request).await }.boxed();
+        }
+
+        let peers = self.clone();
         async move {
-            let mut first = [CONSENSUS; 17];
-            first[1..9].copy_from_slice(&peers.shared.id.to_be_bytes());
-            first[9..].copy_from_slice(&to.to_be_bytes());
+            let first = peers.shared.first_frame(CONSENSUS, purpose.to);
             let unreachable = |error: LinkError| TransportError::Unreachable(error.to_string());
             let broken = |error: LinkError| TransportError::Broken(error.to_string());
             let (mut sender, mut receiver) =
-                peers.stream(&address, &first).await.map_err(unreachable)?;
+                peers.stream(&purpose.address, &first).await.map_err(unreachable)?;
             sender.frame(&request).await.map_err(broken)?;
             sender.finish().await.map_err(broken)?;
             let answer = receiver.frame().await.map_err(broken)?;

@@ -58,6 +58,10 @@ pub struct MemberParts {
     /// `None`: each read of the past folds the log.
     pub index: Option<Arc<dyn IndexStore>>,
     pub sessions: Arc<dyn Sessions>,
+    /// The sessions with other members. `None`: `sessions` carries them too.
+    pub member_sessions: Option<Arc<dyn Sessions>>,
+    /// Runs Raft, and accepts `member_sessions`.
+    pub raft_tasks: rt::Spawner,
     pub tuning: Tuning,
     pub addresses: AddressSettings,
     /// `None` disables the audit log.
@@ -102,12 +106,21 @@ pub struct WiredMember {
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
-        let MemberParts { tuning, addresses, pid, index, .. } = parts;
+        let MemberParts { tuning, addresses, pid, index, member_sessions, raft_tasks, .. } = parts;
         let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
-        let peers = Peers::new(sessions.clone(), identity.id);
+        let dialling = member_sessions.as_ref().unwrap_or(&sessions).clone();
+        let peers = Peers::new(dialling, raft_tasks.clone(), identity.id);
         let transport = Arc::new(peers.clone());
-        let options =
-            Options { info: info.clone(), log, disk, checkpoints, index, transport, tuning };
+        let options = Options {
+            info: info.clone(),
+            log,
+            disk,
+            checkpoints,
+            index,
+            transport,
+            raft_tasks: raft_tasks.clone(),
+            tuning,
+        };
         let member = Member::start(options).await?;
         let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
         let keys = parts.keys.keys.clone();
@@ -121,28 +134,16 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             link_server.open(&nodes, authority);
         }
         let stop = Stop::default();
-        let mut tasks =
-            vec![rt::spawn("link server", link_server.clone().run(sessions.clone(), stop.clone()))];
-        let authority = match authority {
-            Some(authority) if identity.founder => {
-                found_cluster(&member, &identity, &addresses).await?;
-                authority
-            }
-            authority => {
-                join_cluster(&member, &peers, &identity, &info, &addresses, authority).await?
-            }
-        };
+        let accept = |sessions| link_server.clone().run(sessions, stop.clone());
+        let mut tasks = vec![rt::spawn("link server", accept(sessions.clone()))];
+        tasks.extend(member_sessions.map(|apart| raft_tasks.spawn("link server", accept(apart))));
+        let authority =
+            enter_cluster(&member, &peers, &identity, &info, &addresses, authority).await?;
         tasks.push(crate::peers::clocks::start(&member, &peers, &stop));
         tasks.push(rt::spawn("addresses", own.run(stop.clone())));
         let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
-        let operator = Operator {
-            link_server,
-            peers,
-            timings: Default::default(),
-            serves_load_generator: parts.load_generator,
-            backups: crate::backup::source::BackupSource::new(member.clone(), cluster),
-        };
+        let operator = operator(link_server, peers, parts.load_generator);
         let (node_streams, operations) =
             (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
         let cluster_keys = authentication::cluster_keys(&authority.get())?;
@@ -249,6 +250,30 @@ impl WiredMember {
             authority: self.authority.clone(),
         };
         self.tasks.push(rt::spawn("bootstrap", founding.run(stop.clone())));
+    }
+}
+
+fn operator(link_server: LinkServer, peers: Peers, serves_load_generator: bool) -> Operator {
+    let backups =
+        crate::backup::source::BackupSource::new(link_server.member.clone(), &link_server.cluster);
+    Operator { link_server, peers, timings: Default::default(), serves_load_generator, backups }
+}
+
+/// Founds or joins the cluster, and returns its CA.
+async fn enter_cluster(
+    member: &Member,
+    peers: &Peers,
+    identity: &MemberIdentity,
+    info: &MemberInfo,
+    addresses: &AddressSettings,
+    authority: Option<Arc<Authority>>,
+) -> Result<Arc<Authority>, ControlError> {
+    match authority {
+        Some(authority) if identity.founder => {
+            found_cluster(member, identity, addresses).await?;
+            Ok(authority)
+        }
+        authority => join_cluster(member, peers, identity, info, addresses, authority).await,
     }
 }
 

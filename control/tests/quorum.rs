@@ -74,6 +74,31 @@ async fn within<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_main_runtime_is_blocked_causes_no_election() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let main_runtime = rt::PriorityThread::start("leader", api::expressions::STACK_BYTES);
+    let founding = config("m1", dir.path(), StartMode::Found);
+    let first = main_runtime.spawner().spawn("start", async move { start(&founding).await });
+    let first = first.await.expect("no panic").expect("founds");
+    within("the first leads", async || first.member().leading()).await;
+    let second = join("m2", dir.path(), &first).await;
+    let third = join("m3", dir.path(), &first).await;
+    let term = second.member().status().term;
+
+    let blocking = main_runtime.spawner().spawn("block", async {
+        let (_sender, receiver) = std::sync::mpsc::channel::<()>();
+        receiver.recv_timeout(Duration::from_secs(2)).expect_err("nothing is sent");
+    });
+    blocking.await.expect("no panic");
+    third.member().linearizable().await.expect("reads");
+    assert_eq!((first.member().leading(), third.member().status().term), (Some(term), term));
+
+    for member in [third, second, first] {
+        member.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");

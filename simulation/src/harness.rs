@@ -392,6 +392,8 @@ impl Harness {
             checkpoints: None,
             index: None,
             sessions,
+            member_sessions: None,
+            raft_tasks: rt::Spawner::default(),
             tuning: self.with_verification(self.tuning(node)),
             addresses: self.address_settings(),
             audit: None,

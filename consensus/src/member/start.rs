@@ -45,6 +45,8 @@ pub struct Options {
     pub index: Option<Arc<dyn IndexStore>>,
     /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
+    /// Runs Raft and its heartbeats, and no work that takes long.
+    pub raft_tasks: rt::Spawner,
     /// Only simulations and tests change these values, except for the retention policy and the
     /// election timeout.
     pub tuning: Tuning,
@@ -97,7 +99,8 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
 
 impl RaftNode {
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
-        let Options { info, log, disk, checkpoints, index, transport, tuning } = options;
+        let Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning } =
+            options;
         if let Some(error) =
             marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))?
         {
@@ -122,7 +125,10 @@ impl RaftNode {
         let config =
             config(&tuning).validate().map_err(|error| StartError::Raft(error.to_string()))?;
         let peers = Peers::new(transport, shared.clone(), tuning.snapshot_part_bytes);
-        let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine).await;
+        let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine);
+        // openraft starts its tasks on the runtime of this call.
+        let raft = raft_tasks.spawn("raft start", raft).await;
+        let raft = raft.map_err(|_| StartError::Raft("Raft's thread has stopped".into()))?;
         let raft = raft.map_err(|error| match shared.health() {
             Health::Damaged(error) => StartError::Lost(error),
             Health::Outdated(error) => StartError::Outdated(error),
@@ -138,7 +144,7 @@ impl RaftNode {
             track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()),
         );
         let tick_pause = timers::TickPause::new(tuning.election_ms());
-        rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
+        raft_tasks.spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         rt::spawn(
             "compare states",
@@ -154,6 +160,7 @@ impl RaftNode {
         let server = RpcServer {
             shared: shared.clone(),
             raft: raft.clone(),
+            peers: peers.clone(),
             submitter: submitter.clone(),
             reader: reader.clone(),
             streams: Arc::default(),

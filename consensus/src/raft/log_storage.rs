@@ -2,13 +2,14 @@
 //! makes them durable in the background.
 
 use crate::config::Tuning;
-use crate::limits::{APPEND_BYTES_MAX, READ_BYTES_MAX};
+use crate::limits::{APPEND_BYTES_MAX, INLINE_READ_ENTRIES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
 use crate::raft::flush;
 use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
 use crate::raft::state_machine::SnapshotStore;
 use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use crate::raft::vote;
+use crate::snapshot::rebuild::blocking;
 use crate::state::MemberState;
 use futures::Stream;
 use model::injected_bugs::Bug;
@@ -84,6 +85,36 @@ impl LogStorage {
         let found = found.map_err(io_error)?;
         found.into_iter().map(|(frame, _)| entry_of(frame)).collect()
     }
+
+    /// Reads the entries of one append to a follower.
+    fn read_for_append(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
+        match self.inner.reader().entries(start, end, APPEND_BYTES_MAX) {
+            Ok(found) => found.into_iter().map(|(frame, _)| entry_of(frame)).collect(),
+            // This member no longer needs these entries. The follower gets heartbeats until they
+            // are purged, and then a snapshot.
+            Err(error) if error.damaged() && start <= self.shared.applied.reached() => {
+                Ok(Vec::new())
+            }
+            Err(error) => {
+                self.shared.check_damage(&error);
+                Err(io_error(error))
+            }
+        }
+    }
+
+    /// Calls `read`, on another thread unless the entry at `start` is one of the newest.
+    async fn read_from(
+        &self,
+        start: u64,
+        read: impl FnOnce(&Self) -> io::Result<Vec<Entry>> + Send + 'static,
+    ) -> io::Result<Vec<Entry>> {
+        if self.inner.reader().next().saturating_sub(start) <= INLINE_READ_ENTRIES_MAX {
+            return read(self);
+        }
+        let log = self.clone();
+        blocking("read entries", move || read(&log)).await
+    }
 }
 
 fn io_error(error: LogError) -> io::Error {
@@ -152,19 +183,7 @@ impl RaftLogReader<Types> for LogStorage {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
-        match self.inner.reader().entries(start, end, APPEND_BYTES_MAX) {
-            Ok(found) => found.into_iter().map(|(frame, _)| entry_of(frame)).collect(),
-            // This member no longer needs these entries. The follower gets heartbeats until they
-            // are purged, and then a snapshot.
-            Err(error) if error.damaged() && start <= self.shared.applied.reached() => {
-                Ok(Vec::new())
-            }
-            Err(error) => {
-                self.shared.check_damage(&error);
-                Err(io_error(error))
-            }
-        }
+        self.read_from(start, move |log| log.read_for_append(start, end)).await
     }
 
     /// Reads in batches, because after a restart the range is the whole log since the checkpoint.
@@ -181,7 +200,8 @@ impl RaftLogReader<Types> for LogStorage {
             (self.clone(), start, part),
             move |(log, mut start, mut part)| async move {
                 if part.len() == 0 && start < end {
-                    match log.read(start, end, READ_BYTES_MAX) {
+                    let read = move |log: &Self| log.read(start, end, READ_BYTES_MAX);
+                    match log.read_from(start, read).await {
                         Ok(entries) => part = entries.into_iter(),
                         Err(error) => return Some((Err(error), (log, end, part))),
                     }

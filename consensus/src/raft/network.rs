@@ -1,11 +1,14 @@
 //! The client side of requests to other members. Implements openraft's network over `Transport`.
-use crate::limits::{APPEND_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, SNAPSHOT_CHUNK_WAIT_MAX};
+use crate::limits::{
+    APPEND_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, FORWARDER_DURATION, SNAPSHOT_CHUNK_WAIT_MAX,
+};
 use crate::raft::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
 use crate::rpc::codec::{
     AppendRequest, Malformed, Request, Response, VoteRequest, decode_response, encode_request,
 };
+use crate::rpc::commit_notices;
 use crate::rpc::transport::{Transport, TransportError};
 use crate::snapshot::StateSnapshot;
 use crate::state::{Health, MemberState};
@@ -56,6 +59,8 @@ pub(crate) struct Peers {
     part_bytes: usize,
     /// How many clients were made.
     clients: Arc<AtomicU64>,
+    /// When each member last forwarded commands to this one.
+    forwarded: Arc<Mutex<BTreeMap<u64, rt::Instant>>>,
 }
 
 impl Peers {
@@ -64,7 +69,24 @@ impl Peers {
         shared: Arc<MemberState>,
         part_bytes: usize,
     ) -> Self {
-        Self { transport, shared, known: Arc::default(), part_bytes, clients: Arc::default() }
+        Self {
+            transport,
+            shared,
+            known: Arc::default(),
+            part_bytes,
+            clients: Arc::default(),
+            forwarded: Arc::default(),
+        }
+    }
+
+    /// Records that the callers of member `from` wait until it has applied their commands.
+    pub(crate) fn note_forward(&self, from: u64) {
+        self.forwarded.lock().unwrap_or_else(PoisonError::into_inner).insert(from, rt::now());
+    }
+
+    fn has_forwarded_recently(&self, id: u64) -> bool {
+        let forwarded = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        forwarded.get(&id).is_some_and(|at| rt::now().since(*at) < FORWARDER_DURATION)
     }
 
     /// Replaces the known members.
@@ -80,8 +102,10 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
-        let (call, shared) =
-            (self.transport.call(to, encode_request(request)), self.shared.clone());
+        let (call, shared) = (
+            self.transport.call(to, request.class(), encode_request(request)),
+            self.shared.clone(),
+        );
         async move {
             let bytes = match rt::timeout(limit, call).await {
                 None => return Err(PeerError::Timeout(limit)),
@@ -288,6 +312,10 @@ impl RaftNetworkV2<Types> for Peer {
         self.streams += 1;
         let stream = append_order::stream_number(self.client, self.streams);
         let (mut sequence, in_flight) = (0, InFlightAppends::default());
+        let input = commit_notices::merge(input, {
+            let (peers, id) = (peers.clone(), info.id);
+            move || peers.has_forwarded_recently(id)
+        });
         let answers = input.map(move |rpc| {
             let previous = rpc.prev_log_id;
             let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);

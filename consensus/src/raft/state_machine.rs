@@ -3,13 +3,14 @@
 //! every member.
 use crate::config::Tuning;
 use crate::limits::{
-    APPLY_BATCH_ENTRIES_MAX, MEMBERSHIP_WAIT_MAX, NO_SPACE_PAUSE, SEAL_WAIT_MAX,
-    SNAPSHOT_SPACE_PAUSE_MAX,
+    APPLY_BATCH_ENTRIES_MAX, INLINE_APPLY_BYTES_MAX, MEMBERSHIP_WAIT_MAX, NO_SPACE_PAUSE,
+    READ_BYTES_MAX, SEAL_WAIT_MAX, SNAPSHOT_SPACE_PAUSE_MAX,
 };
 use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::{
     Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
 };
+use crate::rpc::codec::payload_size;
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
 use crate::snapshot::rebuild::{blocking, rebuild, save_base, skip_damage};
@@ -177,7 +178,9 @@ impl SnapshotStore {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id)
         {
-            *newest = Some(snapshot);
+            let replaced = newest.replace(snapshot);
+            // It may be the last owner of most objects, and freeing those would delay heartbeats.
+            rt::blocking("free snapshot", move || drop(replaced));
         }
         Ok(())
     }
@@ -276,7 +279,7 @@ impl StateMachine {
             machine.restore(&snapshot);
             *machine.snapshots.newest.lock().unwrap_or_else(PoisonError::into_inner) =
                 Some(snapshot);
-            machine.publish(&mut AppliedBatch::default());
+            machine.publish(AppliedBatch::default());
         }
         Ok(machine)
     }
@@ -322,6 +325,35 @@ impl StateMachine {
             history.note(&self.state, entry.map_or(&[], |(_, applied)| &applied.events));
             history.queue_for_index(&self.state, entry);
         }
+    }
+
+    /// Runs long work on another thread, so that Raft's thread continues to send heartbeats.
+    async fn run_blocking(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let mut machine = Self {
+            shared: self.shared.clone(),
+            state: std::mem::take(&mut self.state),
+            applied: self.applied,
+            membership: self.membership.clone(),
+            snapshots: self.snapshots.clone(),
+        };
+        let result;
+        (result, *self) = blocking("apply", move || Ok((work(&mut machine), machine))).await?;
+        result
+    }
+
+    /// Applies entries and publishes their results. After an error the member stops, and
+    /// acknowledges none of them.
+    fn apply_batch(&mut self, entries: Vec<EntryResponder<Types>>) -> io::Result<()> {
+        let mut batch = AppliedBatch::default();
+        for (entry, responder) in entries {
+            self.apply_committed(entry, &mut batch)?;
+            batch.responders.extend(responder);
+        }
+        self.publish(batch);
+        Ok(())
     }
 
     fn apply_committed(&mut self, entry: Entry, batch: &mut AppliedBatch) -> Result<(), io::Error> {
@@ -380,8 +412,7 @@ impl StateMachine {
 
     /// Publishes the view first, so that every watcher, reader and caller who is woken afterwards
     /// can see the change.
-    fn publish(&self, batch: &mut AppliedBatch) {
-        let batch = std::mem::take(batch);
+    fn publish(&self, batch: AppliedBatch) {
         assert!(batch.responders.len() <= batch.entries, "only applied entries are acknowledged");
         let Some(applied) = self.applied else { return };
         let view = self.state.view();
@@ -431,32 +462,31 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut batch = AppliedBatch::default();
-        loop {
-            let next = match entries.next().now_or_never() {
-                Some(next) => next,
-                None => {
-                    self.publish(&mut batch);
-                    entries.next().await
+        let mut entries = entries.fuse();
+        let mut total_bytes = 0;
+        while let Some(first) = entries.next().await {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
+            for next in std::iter::once(first).chain(ready).take(APPLY_BATCH_ENTRIES_MAX) {
+                let (entry, responder) = next?;
+                bytes += payload_size(&entry.payload);
+                batch.push((entry, responder));
+                if bytes >= READ_BYTES_MAX {
+                    break;
                 }
-            };
-            let Some(next) = next else { break };
-            let (entry, responder) = next?;
-            if let Err(error) = self.apply_committed(entry, &mut batch) {
-                // The member stops, and acknowledges nothing of this batch.
-                batch.responders.clear();
-                return Err(error);
             }
-            batch.responders.extend(responder);
-            if batch.entries >= APPLY_BATCH_ENTRIES_MAX {
-                self.publish(&mut batch);
+
+            total_bytes += bytes;
+            if total_bytes <= INLINE_APPLY_BYTES_MAX {
+                self.apply_batch(batch)?;
+            } else {
+                self.run_blocking(|machine| machine.apply_batch(batch)).await?;
             }
         }
-        self.publish(&mut batch);
         Ok(())
     }
 
@@ -488,13 +518,17 @@ impl RaftStateMachine<Types> for StateMachine {
                 "saving the snapshot from the leader failed: {error}"
             )));
         })?;
-        self.restore(&snapshot);
+        let restore = move |machine: &mut Self| {
+            machine.restore(&snapshot);
+            Ok(())
+        };
+        self.run_blocking(restore).await?;
         // The snapshot skipped entries. Callers that wait for their commands get the outcomes that
         // the state has stored.
         let known = self.shared.pending.ids().into_iter();
         let outcomes =
             known.filter_map(|id| outcome(&self.state, id).map(|outcome| (id, outcome))).collect();
-        self.publish(&mut AppliedBatch { outcomes, ..AppliedBatch::default() });
+        self.publish(AppliedBatch { outcomes, ..AppliedBatch::default() });
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 use crate::raft::types::{
     Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of,
 };
+use crate::rpc::transport::RequestClass;
 use crate::state::disk_alarms::DiskLevel;
 use bytes::{BufMut, Bytes, BytesMut};
 use model::revision::Millis;
@@ -95,6 +96,20 @@ pub(crate) enum Request {
         index: u64,
         hash: u128,
     },
+}
+
+impl Request {
+    pub(crate) fn class(&self) -> RequestClass {
+        match self {
+            Self::Append(append) if append.sequence == 0 && append.entries.is_empty() => {
+                RequestClass::Heartbeat
+            }
+            Self::Append(_) => RequestClass::Append,
+            Self::Forward { .. } => RequestClass::Forward,
+            Self::ReadIndex => RequestClass::ReadIndex,
+            _ => RequestClass::Rare,
+        }
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -403,7 +418,8 @@ pub(crate) fn encode_request(request: &Request) -> Bytes {
     }
 }
 
-fn payload_size(payload: &Payload) -> usize {
+/// Returns the bytes of an entry's record.
+pub(crate) fn payload_size(payload: &Payload) -> usize {
     match payload {
         Payload::Normal(record) => record.bytes.len(),
         Payload::Blank | Payload::Membership(_) => 0,

@@ -2,6 +2,7 @@
 use crate::history::fetch::{serve_base, serve_entries};
 use crate::limits::{READ_ROUND_MAX, SNAPSHOT_BYTES_MAX};
 use crate::membership::{ChangeError, change};
+use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::raft::timers::TickPause;
 use crate::raft::types::{Snapshot, Types, Vote};
@@ -30,6 +31,7 @@ use store::view::StateHash;
 pub(crate) struct RpcServer {
     pub(crate) shared: Arc<MemberState>,
     pub(crate) raft: Raft,
+    pub(crate) peers: Peers,
     pub(crate) submitter: Submitter,
     pub(crate) reader: ReadIndexClient,
     pub(crate) streams: Arc<AppendOrder>,
@@ -106,7 +108,10 @@ impl RpcServer {
             Request::Snapshot { vote, offset, total, part } => {
                 self.snapshot(from, vote, (offset, total), part).await
             }
-            Request::Forward { epoch, record } => self.forward(epoch, &record).await,
+            Request::Forward { epoch, record } => {
+                self.peers.note_forward(from);
+                self.forward(epoch, &record).await
+            }
             Request::ReadIndex if !self.shared.leadership().here => {
                 Response::NotAccepted("this member is not the leader".into())
             }
@@ -217,10 +222,13 @@ impl RpcServer {
         {
             return refused(error);
         }
-        let snapshot = match self.incoming.take(from, offset, total, &part).await {
-            Ok(None) => return Response::Acknowledged,
-            Ok(Some(snapshot)) => snapshot,
-            Err(error) => return refused(error),
+        let incoming = self.incoming.clone();
+        let taken = rt::blocking("snapshot", move || incoming.take(from, offset, total, &part));
+        let snapshot = match taken.await {
+            Ok(Ok(None)) => return Response::Acknowledged,
+            Ok(Ok(Some(snapshot))) => snapshot,
+            Ok(Err(error)) => return refused(error),
+            Err(_) => return refused("the task that decodes the snapshot was stopped"),
         };
         let snapshot = Snapshot { meta: snapshot.meta.clone(), snapshot };
         match self.raft.install_full_snapshot(vote, snapshot).await {

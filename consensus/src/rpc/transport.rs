@@ -12,8 +12,25 @@ pub trait Transport: Send + Sync + 'static {
     fn call(
         &self,
         to: &MemberInfo,
+        class: RequestClass,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>>;
+}
+
+/// Groups the frequent requests. Those of one class may share a stream, but a request must not wait
+/// for the bytes of another class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestClass {
+    /// Entries and commit indexes for a follower.
+    Append,
+    /// Shows that the leader runs, and confirms reads.
+    Heartbeat,
+    /// Commands for the leader.
+    Forward,
+    /// Asks the leader for a read index.
+    ReadIndex,
+    /// Any other request. It shares no stream.
+    Rare,
 }
 
 /// The reason why a request has no response.
@@ -31,7 +48,12 @@ pub enum TransportError {
 pub struct NoTransport;
 
 impl Transport for NoTransport {
-    fn call(&self, to: &MemberInfo, _: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+    fn call(
+        &self,
+        to: &MemberInfo,
+        _: RequestClass,
+        _: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let error = format!("this member has no transport to {}", to.name);
         Box::pin(async { Err(TransportError::Unreachable(error)) })
     }

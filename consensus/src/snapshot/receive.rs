@@ -47,11 +47,11 @@ impl SnapshotReceiver {
         Err(format!("its disk is too full for a snapshot of {bytes} bytes: free space on it"))
     }
 
-    /// Stores one chunk. Returns the snapshot after its last chunk.
+    /// Stores one chunk. Returns the snapshot after its last chunk. The call blocks.
     ///
     /// # Errors
     /// If a chunk is missing, or the snapshot is too large or damaged.
-    pub(crate) async fn take(
+    pub(crate) fn take(
         &self,
         from: u64,
         offset: u64,
@@ -80,11 +80,6 @@ impl SnapshotReceiver {
             }
             incoming.remove(&from).unwrap_or_default()
         };
-        let read = rt::blocking("snapshot", move || StateSnapshot::read(&mut &*whole));
-        match read.await {
-            Ok(Ok(snapshot)) => Ok(Some(snapshot)),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("the task that decodes the snapshot was stopped".into()),
-        }
+        StateSnapshot::read(&mut &*whole).map(Some).map_err(|error| error.to_string())
     }
 }

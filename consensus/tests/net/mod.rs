@@ -3,7 +3,8 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 use bytes::Bytes;
 use consensus::{
-    CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning,
+    CheckpointStore, Member, MemberInfo, Options, RequestClass, StartError, Transport,
+    TransportError, Tuning,
 };
 use futures::future::BoxFuture;
 use model::command::{Change, Command, Condition, Outcome, Write};
@@ -40,6 +41,7 @@ impl Transport for MemoryTransport {
     fn call(
         &self,
         to: &MemberInfo,
+        _: RequestClass,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (from, to, network) = (self.from, to.id, self.network.clone());
@@ -109,9 +111,10 @@ impl Network {
         let log = Log::open(disk.clone(), setup.log).expect("opens");
         let index = Some(Arc::new(store::history::index::MemoryIndex::default()) as _);
         let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
-        let member =
-            Member::start(Options { info, log, disk, checkpoints, index, transport, tuning })
-                .await?;
+        let raft_tasks = rt::Spawner::default();
+        let options =
+            Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning };
+        let member = Member::start(options).await?;
         self.inner.lock().expect("no panic").members.insert(id, member.clone());
         Ok(member)
     }

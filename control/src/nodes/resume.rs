@@ -56,6 +56,7 @@ mod tests {
             checkpoints: None,
             index: None,
             transport: Arc::new(NoTransport),
+            raft_tasks: Default::default(),
             tuning: Default::default(),
         };
         let member = Member::start(options).await.expect("starts");

@@ -69,9 +69,13 @@ impl UdpPoller for Writable {
 /// Binds a UDP socket to `address`.
 pub(crate) fn udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = std::net::UdpSocket::bind(address)?;
-    // A smaller buffer only costs retransmissions.
-    let _ = socket2::SockRef::from(&socket).set_recv_buffer_size(crate::limits::UDP_RECEIVE_BYTES);
+    enlarge_receive_buffer(&socket);
     Ok(socket)
+}
+
+pub(crate) fn enlarge_receive_buffer(socket: &std::net::UdpSocket) {
+    // A smaller buffer only costs retransmissions.
+    let _ = socket2::SockRef::from(socket).set_recv_buffer_size(crate::limits::UDP_RECEIVE_BYTES);
 }
 
 /// Binds a UDP socket to an ephemeral port: dual-stack if the machine has IPv6, otherwise IPv4.

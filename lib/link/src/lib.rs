@@ -20,6 +20,7 @@ pub mod sealing;
 pub mod session;
 pub mod sessions;
 pub mod stateless_reset;
+mod steering;
 mod tls;
 pub mod token;
 mod x509_name;

@@ -1,4 +1,4 @@
-//! Implements `Sessions` and `SessionTransport` with QUIC. One UDP socket both accepts and opens
+//! Implements `Sessions` and `SessionTransport` with QUIC. One UDP port both accepts and opens
 //! connections.
 use crate::address_validation;
 use crate::authority::{AuthorityPin, Identity, pins, random_seed};
@@ -13,6 +13,7 @@ use crate::quinn_runtime::QuinnRuntime;
 use crate::session::{BoxFuture, Reader, Session, SessionTransport, Writer};
 use crate::sessions::{IncomingSession, Sessions};
 use crate::stateless_reset::{self, ResetSecret};
+use crate::steering::{self, SocketRole};
 use crate::tls;
 use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
@@ -36,6 +37,8 @@ pub struct Endpoint {
     quinn: quinn::Endpoint,
     trust: Arc<Mutex<Trust>>,
     handshakes: Slots,
+    /// The endpoint of the other socket on this port.
+    sibling: Option<quinn::Endpoint>,
 }
 
 /// An endpoint's TLS settings, and the sessions that depend on them.
@@ -72,15 +75,42 @@ impl Endpoint {
         identity: &Identity,
         secret: ResetSecret,
     ) -> Result<Self, LinkError> {
-        let bind = |why: std::io::Error| match why.kind() {
-            std::io::ErrorKind::AddrInUse => {
-                LinkError::AddressInUse { address: address.to_string() }
-            }
-            _ => LinkError::Bind { address: address.to_string(), why: why.to_string() },
-        };
-        let socket =
-            QuinnRuntime.wrap_udp_socket(datagrams::udp(address).map_err(bind)?).map_err(bind)?;
+        let socket = datagrams::udp(address).and_then(register);
+        let socket = socket.map_err(|why| bind_error(address, &why))?;
         Self::with_identity(socket, &tls::provider(), identity, Some(secret))
+    }
+
+    /// Like `serve`, and returns a second endpoint on the same port for the sessions with other
+    /// members, unless the kernel cannot steer packets. It has its own socket, and its tasks run on
+    /// `spawner`. Both endpoints must accept sessions. Renewing or closing one affects both.
+    ///
+    /// # Errors
+    /// If the address cannot be bound or the identity is unusable.
+    pub fn serve_members_apart(
+        address: SocketAddr,
+        identity: &Identity,
+        secret: ResetSecret,
+        spawner: rt::Spawner,
+    ) -> Result<(Self, Option<Self>), LinkError> {
+        let bind = |why| bind_error(address, &why);
+        let socket = datagrams::udp(address).map_err(bind)?;
+        let members_socket = steering::bind_for_members(&socket);
+        let provider = tls::provider();
+        let socket = register(socket).map_err(bind)?;
+        let mut general = Self::with_identity(socket, &provider, identity, Some(secret))?;
+        let Ok(socket) = members_socket else { return Ok((general, None)) };
+
+        let runtime = QuinnRuntime(spawner);
+        let socket = runtime.wrap_udp_socket(socket).map_err(bind)?;
+        let serving = Some((server(identity, &provider)?, secret));
+        let members = Self {
+            quinn: quinn_endpoint(socket, serving, SocketRole::Members, runtime)?,
+            trust: general.trust.clone(),
+            handshakes: Slots::new(HANDSHAKES_MAX),
+            sibling: Some(general.quinn.clone()),
+        };
+        general.sibling = Some(members.quinn.clone());
+        Ok((general, Some(members)))
     }
 
     /// Creates a node's endpoint, which only connects and needs no open port.
@@ -98,7 +128,7 @@ impl Endpoint {
     /// If the address cannot be bound or an identity is unusable.
     pub fn dial_many(address: SocketAddr, identities: &[Identity]) -> Result<Vec<Self>, LinkError> {
         let Some(first) = identities.first() else { return Ok(Vec::new()) };
-        let socket = datagrams::udp(address).and_then(|udp| QuinnRuntime.wrap_udp_socket(udp));
+        let socket = datagrams::udp(address).and_then(register);
         let socket = socket.map_err(|why| LinkError::Bind {
             address: address.to_string(),
             why: why.to_string(),
@@ -108,7 +138,7 @@ impl Endpoint {
 
         let with_own_trust = |identity: &Identity| {
             let trust = Trust {
-                client: client(tls::client(identity, &provider)?)?,
+                client: client(tls::client(identity, &provider)?, false)?,
                 provider: provider.clone(),
                 serves: false,
                 authorities: pins(&identity.authority_pem),
@@ -167,29 +197,9 @@ impl Endpoint {
         serving: Option<(ServerConfig, ResetSecret)>,
     ) -> Result<Self, LinkError> {
         let serves = serving.is_some();
-        let (server, mut config) = match serving {
-            Some((server, secret)) => {
-                let mut config = stateless_reset::endpoint(secret);
-                let size = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
-                let _ = size.map_err(|why| {
-                    LinkError::Certificate(format!("invalid maximum datagram size: {why}"))
-                })?;
-                (Some(server), config)
-            }
-            None => (None, stateless_reset::endpoint(ResetSecret(random_seed()))),
-        };
-        let _: &mut EndpointConfig = config.rng_seed(Some(random_seed()));
-        let bind =
-            |why: std::io::Error| LinkError::Bind { address: "UDP".into(), why: why.to_string() };
-        let quinn = quinn::Endpoint::new_with_abstract_socket(
-            config,
-            server,
-            socket,
-            Arc::new(QuinnRuntime),
-        )
-        .map_err(bind)?;
+        let quinn = quinn_endpoint(socket, serving, SocketRole::General, QuinnRuntime::default())?;
         let trust = Trust {
-            client: client(crypto)?,
+            client: client(crypto, serves)?,
             provider: tls::provider(),
             serves,
             authorities: Vec::new(),
@@ -197,7 +207,11 @@ impl Endpoint {
             sessions: Vec::new(),
         };
         let handshakes = Slots::new(HANDSHAKES_MAX);
-        Ok(Self { quinn, trust: Arc::new(Mutex::new(trust)), handshakes })
+        Ok(Self { quinn, trust: Arc::new(Mutex::new(trust)), handshakes, sibling: None })
+    }
+
+    fn with_sibling(&self) -> impl Iterator<Item = &quinn::Endpoint> {
+        std::iter::once(&self.quinn).chain(&self.sibling)
     }
 
     fn attempt(&self) -> Attempt {
@@ -284,9 +298,16 @@ impl Endpoint {
 
     /// Closes all sessions with a reason, and waits until the peers have been notified.
     pub async fn close(&self, why: &str) {
-        self.quinn.close(VarInt::from_u32(0), why.as_bytes());
+        for endpoint in self.with_sibling() {
+            endpoint.close(VarInt::from_u32(0), why.as_bytes());
+        }
+        let idle = async {
+            for endpoint in self.with_sibling() {
+                endpoint.wait_idle().await;
+            }
+        };
         // Limit the wait, because a peer may be unreachable.
-        let _ = rt::timeout(CONNECT_MAX, self.quinn.wait_idle()).await;
+        let _ = rt::timeout(CONNECT_MAX, idle).await;
     }
 }
 
@@ -322,9 +343,12 @@ impl Sessions for Endpoint {
 
     fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
         let mut trust = lock(&self.trust);
-        let client = client(tls::client(identity, &trust.provider)?)?;
+        let client = client(tls::client(identity, &trust.provider)?, trust.serves)?;
         if trust.serves {
-            self.quinn.set_server_config(Some(server(identity, &trust.provider)?));
+            let server = server(identity, &trust.provider)?;
+            for endpoint in self.with_sibling() {
+                endpoint.set_server_config(Some(server.clone()));
+            }
         }
         trust.client = client;
 
@@ -471,7 +495,42 @@ fn reason(why: &ConnectionError) -> String {
 fn any_socket() -> Result<Arc<dyn AsyncUdpSocket>, LinkError> {
     let bind =
         |why: std::io::Error| LinkError::Bind { address: "port 0".into(), why: why.to_string() };
-    QuinnRuntime.wrap_udp_socket(datagrams::any_udp().map_err(bind)?).map_err(bind)
+    datagrams::any_udp().and_then(register).map_err(bind)
+}
+
+/// Registers a socket with the caller's runtime.
+fn register(socket: std::net::UdpSocket) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
+    QuinnRuntime::default().wrap_udp_socket(socket)
+}
+
+fn bind_error(address: SocketAddr, why: &std::io::Error) -> LinkError {
+    let address = address.to_string();
+    match why.kind() {
+        std::io::ErrorKind::AddrInUse => LinkError::AddressInUse { address },
+        _ => LinkError::Bind { address, why: why.to_string() },
+    }
+}
+
+fn quinn_endpoint(
+    socket: Arc<dyn AsyncUdpSocket>,
+    serving: Option<(ServerConfig, ResetSecret)>,
+    role: SocketRole,
+    runtime: QuinnRuntime,
+) -> Result<quinn::Endpoint, LinkError> {
+    let (server, mut config) = match serving {
+        Some((server, secret)) => {
+            let mut config = stateless_reset::endpoint(secret, role);
+            let size = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
+            let _ = size.map_err(|why| {
+                LinkError::Certificate(format!("invalid maximum datagram size: {why}"))
+            })?;
+            (Some(server), config)
+        }
+        None => (None, stateless_reset::endpoint(ResetSecret(random_seed()), role)),
+    };
+    let _: &mut EndpointConfig = config.rng_seed(Some(random_seed()));
+    quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(runtime))
+        .map_err(|why| LinkError::Bind { address: "UDP".into(), why: why.to_string() })
 }
 
 fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<ServerConfig, LinkError> {
@@ -484,10 +543,20 @@ fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<ServerC
     Ok(config)
 }
 
-fn client(crypto: quinn::crypto::rustls::QuicClientConfig) -> Result<ClientConfig, LinkError> {
+fn client(
+    crypto: quinn::crypto::rustls::QuicClientConfig,
+    is_member: bool,
+) -> Result<ClientConfig, LinkError> {
+    let mut transport = transport(MEMBER_STREAMS_MAX, true)?;
+    if !is_member {
+        // A node sends little, and the probes of thousands would fill a new leader's socket.
+        transport.mtu_discovery_config(None);
+    }
+    let role = if is_member { SocketRole::Members } else { SocketRole::General };
+
     let mut config = ClientConfig::new(Arc::new(crypto));
-    config.initial_dst_cid_provider(Arc::new(stateless_reset::initial_connection_id));
-    config.transport_config(Arc::new(transport(MEMBER_STREAMS_MAX, true)?));
+    config.initial_dst_cid_provider(Arc::new(move || role.initial_connection_id()));
+    config.transport_config(Arc::new(transport));
     Ok(config)
 }
 

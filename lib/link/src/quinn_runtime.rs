@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-#[derive(Debug)]
-pub(crate) struct QuinnRuntime;
+#[derive(Debug, Default)]
+pub(crate) struct QuinnRuntime(pub(crate) rt::Spawner);
 
 #[derive(Debug)]
 struct Timer(rt::Sleep);
@@ -18,15 +18,17 @@ impl Runtime for QuinnRuntime {
     }
 
     fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        rt::spawn("quic", future);
+        self.0.spawn("quic", future);
     }
 
     fn wrap_udp_socket(
         &self,
         socket: std::net::UdpSocket,
     ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
-        let _ = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
-        TokioRuntime.wrap_udp_socket(socket)
+        self.0.enter(|| {
+            let _ = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
+            TokioRuntime.wrap_udp_socket(socket)
+        })
     }
 
     fn now(&self) -> Instant {

@@ -1,9 +1,9 @@
 //! QUIC stateless reset (RFC 9000, section 10.3), with a secret that survives restarts. A restarted
 //! member uses it to end its old sessions at once; otherwise peers would wait for the idle timeout.
+use crate::steering::SocketRole;
+use quinn::EndpointConfig;
 use quinn::crypto::{CryptoError, HmacKey};
-use quinn::{ConnectionId, ConnectionIdGenerator, EndpointConfig};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Bytes of a signature; QUIC takes the first sixteen.
 const SIGNATURE_BYTES: usize = 32;
@@ -47,38 +47,8 @@ impl HmacKey for ResetKey {
 }
 
 /// Returns an endpoint configuration that can reset connections from before a restart.
-pub(crate) fn endpoint(secret: ResetSecret) -> EndpointConfig {
+pub(crate) fn endpoint(secret: ResetSecret, role: SocketRole) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(ResetKey(secret.0)));
-    config.cid_generator(|| Box::new(RandomConnectionIds));
+    config.cid_generator(move || Box::new(role));
     config
-}
-
-/// Generates purely random connection ids. quinn's default ids are checked with a per-process key,
-/// so packets from before a restart would be dropped without a reset.
-struct RandomConnectionIds;
-
-/// Bytes of a connection id.
-const ID_BYTES: usize = 8;
-
-/// Returns a client's initial destination connection id, which must be unpredictable (RFC 9000,
-/// section 7.2).
-pub(crate) fn initial_connection_id() -> ConnectionId {
-    let mut id = [0; 2 * ID_BYTES];
-    id.chunks_exact_mut(ID_BYTES)
-        .for_each(|half| half.copy_from_slice(&rt::random().to_le_bytes()));
-    ConnectionId::new(&id)
-}
-
-impl ConnectionIdGenerator for RandomConnectionIds {
-    fn generate_cid(&mut self) -> ConnectionId {
-        ConnectionId::new(&rt::random().to_le_bytes())
-    }
-
-    fn cid_len(&self) -> usize {
-        ID_BYTES
-    }
-
-    fn cid_lifetime(&self) -> Option<Duration> {
-        None
-    }
 }

@@ -375,6 +375,42 @@ async fn sessions_from_before_a_restart_end_at_the_first_packet() {
 }
 
 #[tokio::test]
+async fn members_and_nodes_reach_different_endpoints_of_one_port() {
+    let authority = Authority::generate("c1", now()).expect("founds");
+    let thread = rt::PriorityThread::start("members", 2 << 20);
+    let serve = |name| {
+        let address = "127.0.0.1:0".parse().expect("an address");
+        let (identity, secret) = (member(&authority, name), authority.reset_secret(name));
+        let (general, members) =
+            Endpoint::serve_members_apart(address, &identity, secret, thread.spawner())
+                .expect("serves");
+        (general, members.expect("the kernel steers packets"))
+    };
+    let ((general, members), (_, other)) = (serve("m1"), serve("m2"));
+    let address = general.local_address().expect("an address").to_string();
+    let node = Endpoint::dial(&node(&authority, "n1")).expect("dials");
+
+    let mut sessions = Vec::new();
+    for (serving, dialling, peer) in
+        [(&general, &node, Peer::Node("n1".into())), (&members, &other, Peer::Member("m2".into()))]
+    {
+        let pair = rt::timeout(IDLE_MAX, connect_pair(serving, dialling, &address)).await;
+        let (accepted, dialled) = pair.expect("this endpoint gets the session");
+        let accepted = accepted.expect("accepts");
+        assert_eq!(accepted.peer(), &peer);
+        sessions.push((accepted, dialled.expect("connects")));
+    }
+
+    general.close("stopping").await;
+    for (_, dialled) in sessions {
+        assert_eq!(
+            dialled.closed().await.to_string(),
+            LinkError::Closed("stopping".into()).to_string()
+        );
+    }
+}
+
+#[tokio::test]
 async fn unreachable_and_invalid_addresses_are_errors() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");

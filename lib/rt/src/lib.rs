@@ -8,9 +8,11 @@ pub mod monitor;
 pub mod process;
 mod race;
 mod runtime;
+mod spawner;
 pub mod turns;
 pub use race::race;
 pub use runtime::{
     Instant, JoinError, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep,
     sleep_until, spawn, spawn_may_block, spawn_thread, timeout, to_std, unique, wall,
 };
+pub use spawner::{PriorityThread, Spawner};

@@ -71,6 +71,7 @@ async fn one(full: &Arc<AtomicBool>) -> RaftNode {
         checkpoints: None,
         index: None,
         transport: Arc::new(NoTransport),
+        raft_tasks: rt::Spawner::default(),
         tuning: Tuning::default(),
     })
     .await
@@ -140,6 +141,7 @@ impl Transport for DirectTransport {
     fn call(
         &self,
         to: &MemberInfo,
+        _: crate::RequestClass,
         request: Bytes,
     ) -> futures::future::BoxFuture<'static, Result<Bytes, crate::rpc::transport::TransportError>>
     {
@@ -164,6 +166,7 @@ async fn join(members: &Arc<Members>, id: u64, disk: MemoryDisk) -> Arc<RaftNode
         checkpoints: None,
         index: None,
         transport: Arc::new(DirectTransport(id, members.clone())),
+        raft_tasks: rt::Spawner::default(),
         tuning: Tuning::default(),
     })
     .await;
