@@ -8,6 +8,7 @@ pub mod conditions;
 pub mod conversion_review;
 pub mod custom;
 pub mod deletion;
+pub mod excerpt;
 pub(crate) mod field_setters;
 mod names;
 pub mod registry;

@@ -27,13 +27,15 @@ use crate::limits::{DRAW_ATTEMPTS, WRITE_ATTEMPTS};
 use crate::request::metadata;
 use crate::request::options::{DeleteOptions, WriteOptions, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
+use api::admission::request::Operation;
+use api::kinds::excerpt::{self, Ownership, PodRemainder};
 use api::status::Status;
 use api::{kinds, unimplemented};
 use commit::{UpdateAttempt, Written};
 use deletion::DeleteOutcome;
 use model::command::Refusal;
 use model::object::Object;
-use patch::PatchRequest;
+use patch::{PatchRequest, Reads};
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -146,7 +148,8 @@ pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
         metadata::check_preconditions(request, current, &object)?;
         Ok((object.clone(), Vec::new()))
     };
-    match guaranteed_update(request, &options, conditional, change).await {
+    match guaranteed_update(request, &options, conditional, Reads::StatusAndMetadata, change).await
+    {
         Ok((written, warnings)) => {
             return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
         }
@@ -173,6 +176,7 @@ pub async fn guaranteed_update(
     request: &ResourceRequest,
     options: &WriteOptions,
     conditional: bool,
+    reads: Reads,
     change: impl Fn(&Object, &Value) -> Result<(Value, Warnings), Status>,
 ) -> Result<(Written, Warnings), Status> {
     let mut number = 0;
@@ -183,7 +187,10 @@ pub async fn guaranteed_update(
         request.check_definition(&view)?;
         let current =
             conversion::object(request, request.state.config.keys.open(&current)?).await?;
-        let mut old = crate::encoding::object::value(request, &current);
+        let (mut old, remainder) = match read_excerpt(request, &view, options, reads, &current) {
+            Some((excerpt, remainder)) => (excerpt, Some(remainder)),
+            None => (crate::encoding::object::value(request, &current), None),
+        };
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change.
         kinds::default(&request.kind, &mut old);
@@ -200,13 +207,32 @@ pub async fn guaranteed_update(
             conditional,
             dry_run: options.dry_run,
             view: &view,
-            current,
+            current: current.clone(),
             old: &old,
+            remainder,
         };
         if let Some(written) = commit::update(request, attempt, new).await? {
             return Ok((written, warnings));
         }
     }
+}
+
+/// Decodes only an excerpt of `current`, if that suffices for every step of this update.
+fn read_excerpt<'a>(
+    request: &ResourceRequest,
+    view: &View,
+    options: &WriteOptions,
+    reads: Reads,
+    current: &'a Object,
+) -> Option<(Value, PodRemainder<'a>)> {
+    // A dry run and an update that removes the object respond with the decoded object.
+    let suffices = reads == Reads::StatusAndMetadata
+        && request.target.subresource == "status"
+        && !options.dry_run
+        && current.facet.deleting.is_none()
+        && request.draft.is_none()
+        && !AdmissionChain::of(request, view, Operation::Update, false, None).is_dynamic();
+    suffices.then(|| excerpt::read(current, Ownership::Recorded))?
 }
 
 /// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both
@@ -269,8 +295,9 @@ pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
         return apply(request, patch).await;
     }
     let change = |current: &Object, old: &Value| patch.patch_object(request, current, old);
+    let (options, conditional) = (&patch.options, patch.is_conditional());
     let (written, warnings) =
-        guaranteed_update(request, &patch.options, patch.is_conditional(), change).await?;
+        guaranteed_update(request, options, conditional, patch.reads(), change).await?;
     Ok(written.respond(request, 200)?.warn(&warnings))
 }
 
@@ -285,7 +312,7 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
     };
     for attempt in 1..=WRITE_ATTEMPTS {
         admission::check_attempt(request, attempt)?;
-        match guaranteed_update(request, options, conditional, change).await {
+        match guaranteed_update(request, options, conditional, Reads::WholeObject, change).await {
             Ok((written, warnings)) => {
                 return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
             }

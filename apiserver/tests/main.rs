@@ -11,6 +11,7 @@ mod corpus;
 mod custom_resources;
 mod discovery;
 mod evictions;
+mod excerpts;
 mod external_authenticators;
 mod fairness;
 mod flow_control;

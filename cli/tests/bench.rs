@@ -173,15 +173,18 @@ fn scale(arguments: &[&str]) -> (Value, Vec<Value>) {
 #[test]
 fn scale_under_load() {
     let (found, phases) = scale(&[
-        "--phases=idle,endpoints,rollout,daemon-set",
+        "--phases=idle,endpoints,reports,rollout,daemon-set",
+        "--report-seconds=1",
         "--idle-seconds=1",
         "--endpoint-changes=2",
         "--rollout-seconds=2",
         "--rate=6",
         "--api-port=16943",
     ]);
-    let [_, endpoints, rollout, daemon_set] = &phases[..] else { panic!("{found}") };
+    let [_, endpoints, reports, rollout, daemon_set] = &phases[..] else { panic!("{found}") };
     assert!(endpoints["readiness_samples"].as_u64() >= Some(2), "{found}");
+    assert!(reports["reports"].as_u64() > Some(4), "{found}");
+    assert!(reports["report_cpu_us"].as_f64() > Some(0.0), "{found}");
     assert_eq!(rollout["rollout_pods"], 12, "{found}");
     assert_numbers(rollout, &["write_p99_ms", "read_p99_ms", "pod_start_p99_ms"]);
     assert!(daemon_set["pods_started"].as_u64() >= Some(5), "{found}");

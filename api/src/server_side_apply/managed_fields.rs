@@ -4,7 +4,7 @@ use crate::status::{Cause, Status};
 use serde_json::{Map, Value, json};
 
 /// The maximum number of `Update` entries. Older ones are merged into `ancient-changes`.
-const UPDATERS_MAX: usize = 10;
+pub(crate) const UPDATERS_MAX: usize = 10;
 const ANCIENT: &str = "ancient-changes";
 
 /// The author of one write, with its options.

@@ -3,6 +3,7 @@ use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::signer::Signer;
 use crate::request::metadata;
 use api::cluster_network::ClusterNetwork;
+use api::kinds::core::service_account;
 use api::status::{Cause, Status};
 use model::object::{Object, Uid};
 use model::revision::Millis;
@@ -120,8 +121,11 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
     let object = match (api_version.contains('/'), kind.as_str()) {
         (false, "Pod") => {
             let pod = find("pods", &claims.namespace)?;
-            let value = pod.value();
-            if api::kinds::core::service_account::of_pod(&value) != claims.account.name {
+            let has_account = match pod.facet.field("spec.serviceAccountName") {
+                Some(account) => account == claims.account.name,
+                None => service_account::of_pod(&pod.value()) == claims.account.name,
+            };
+            if !has_account {
                 return Err(Status::bad_request(format!(
                     "cannot bind token for serviceaccount {:?} to pod running with different \
                      serviceaccount name.",
@@ -129,8 +133,7 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
                 )));
             }
             claims.pod = Some(name_and_uid(&pod));
-            let node = value["spec"]["nodeName"].as_str().filter(|node| !node.is_empty());
-            claims.node = node.map(|node| {
+            claims.node = pod.facet.field("spec.nodeName").map(|node| {
                 let uid = view.get("nodes", "", node).map(|found| found.uid.to_string());
                 NameAndUid { name: node.to_owned(), uid: uid.unwrap_or_default() }
             });

@@ -9,6 +9,7 @@ use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::write::commit::Written;
+use crate::write::patch::Reads;
 use crate::write::{self, Warnings, patch};
 use api::status::Status;
 use api::table::cells;
@@ -60,8 +61,14 @@ async fn update_scale(request: &ResourceRequest) -> Result<(Written, Warnings), 
         metadata::check_preconditions(request, current, &scale)?;
         Ok((with_replicas(request, old, &scale)?, warnings.clone()))
     };
-    write::guaranteed_update(request, &options, metadata::has_resource_version(&scale), change)
-        .await
+    write::guaranteed_update(
+        request,
+        &options,
+        metadata::has_resource_version(&scale),
+        Reads::WholeObject,
+        change,
+    )
+    .await
 }
 
 async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {
@@ -87,7 +94,8 @@ async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), S
         };
         Ok((new, warnings))
     };
-    write::guaranteed_update(request, options, patch.is_conditional(), change).await
+    write::guaranteed_update(request, options, patch.is_conditional(), Reads::WholeObject, change)
+        .await
 }
 
 /// Encodes a Scale in the negotiated format.

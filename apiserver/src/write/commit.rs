@@ -10,6 +10,7 @@ use crate::request::resource::{MODIFIED, ResourceRequest};
 use crate::write::quota;
 use crate::write::submit::submit;
 use api::kinds;
+use api::kinds::excerpt::PodRemainder;
 use api::kinds::strategy::Allocation;
 use api::status::Status;
 use api::validation::invalid::invalid;
@@ -154,6 +155,8 @@ pub(super) struct UpdateAttempt<'a> {
     pub current: Arc<Object>,
     /// `current`, decoded and defaulted.
     pub old: &'a Value,
+    /// Set if `old` and the new object are excerpts.
+    pub remainder: Option<PodRemainder<'a>>,
 }
 
 /// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last
@@ -164,7 +167,7 @@ pub(super) async fn update(
     attempt: UpdateAttempt<'_>,
     mut new: Value,
 ) -> Result<Option<Written>, Status> {
-    let UpdateAttempt { number, conditional, dry_run, view, current, old } = attempt;
+    let UpdateAttempt { number, conditional, dry_run, view, current, old, remainder } = attempt;
     let charges = match quota::charges(request, view, Some(old), &new) {
         // The first view may be stale: check the quota again on a linearizable read.
         Err(_) if number == 1 => return Ok(None),
@@ -184,6 +187,9 @@ pub(super) async fn update(
     };
     let mut writes = if removes {
         remove(request, view, key, condition, old)
+    } else if let Some(remainder) = remainder {
+        let body = remainder.body(new.take()).map_err(body_error)?;
+        vec![Write { key, condition, change: Change::Put(body) }]
     } else {
         replace(request, view, key, condition, old, storable.as_mut().unwrap_or(&mut new))?
     };
@@ -253,12 +259,14 @@ pub(super) fn put(
     condition: Condition,
     value: &Value,
 ) -> Result<Write, Status> {
-    match kinds::body(&request.kind.resource, &kinds::to_storage(&request.kind, value)) {
-        Ok(body) => Ok(Write { key, condition, change: Change::Put(body) }),
-        Err(error @ BodyError::TooLarge(_)) => {
-            Err(Status::new(413, "RequestEntityTooLarge", error.to_string()))
-        }
-        Err(error) => Err(Status::bad_request(error.to_string())),
+    let body = kinds::body(&request.kind.resource, &kinds::to_storage(&request.kind, value));
+    Ok(Write { key, condition, change: Change::Put(body.map_err(body_error)?) })
+}
+
+fn body_error(error: BodyError) -> Status {
+    match error {
+        BodyError::TooLarge(_) => Status::new(413, "RequestEntityTooLarge", error.to_string()),
+        _ => Status::bad_request(error.to_string()),
     }
 }
 

@@ -19,6 +19,13 @@ use serde_json::Value;
 const CUSTOM_KIND_TYPES: &str =
     "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
 
+/// The parts of the stored object that the change of an update reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reads {
+    WholeObject,
+    StatusAndMetadata,
+}
+
 /// The body and the options of a PATCH.
 pub struct PatchRequest {
     pub patch_type: PatchType,
@@ -40,6 +47,15 @@ impl PatchRequest {
         }
     }
 
+    /// A JSON patch is a list, and its operations may read any field.
+    pub(super) fn reads(&self) -> Reads {
+        let is_part = |name: &String| matches!(name.as_str(), "metadata" | "status");
+        match self.document.as_object() {
+            Some(fields) if fields.keys().all(is_part) => Reads::StatusAndMetadata,
+            _ => Reads::WholeObject,
+        }
+    }
+
     /// Patches `old`, the decoded form of `current`, and checks that the result is still the same
     /// object and fits the schema. Also returns the warnings about unknown and duplicate fields.
     pub(super) fn patch_object(
@@ -54,13 +70,32 @@ impl PatchRequest {
         metadata::check_name(request, &new)?;
         metadata::check_uid_unchanged(request, current, &new)?;
         let unknown = schema::read_fields(&request.kind, &mut new)
-            .map_err(|error| invalid_patch(self.patch_type, &self.document, &new, &error))?;
+            .map_err(|error| self.invalid_result(request, current, &error))?;
         let mut field_errors = self.duplicates.clone();
         field_errors.extend(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")));
         Ok((
             new,
             decode::apply_field_validation(&request.kind, self.options.validation, field_errors)?,
         ))
+    }
+
+    /// The 422 for a patch whose result is not an object of its kind. It patches `current` again,
+    /// because the message quotes the whole object, of which the caller may have only an excerpt.
+    fn invalid_result(&self, request: &ResourceRequest, current: &Object, reason: &str) -> Status {
+        let shown = if self.patch_type == PatchType::Strategic {
+            go::format_value(&self.document)
+        } else {
+            let old = crate::encoding::object::value(request, current);
+            match apply(&request.kind, self.patch_type, &old, &self.document) {
+                Ok(patched) => patched.to_string(),
+                Err(status) => return status,
+            }
+        };
+        let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
+        let mut status =
+            Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
+        status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
+        status
     }
 
     /// Checks the configuration of a server-side apply and completes its name and namespace.
@@ -192,20 +227,6 @@ fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<Strin
     }
     let duplicates = parsed.strict_errors();
     Ok((parsed.value, duplicates))
-}
-
-/// The 422 for a patch whose result is not an object of its kind.
-fn invalid_patch(patch_type: PatchType, patch: &Value, patched: &Value, reason: &str) -> Status {
-    let shown = if patch_type == PatchType::Strategic {
-        go::format_value(patch)
-    } else {
-        patched.to_string()
-    };
-    let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
-    let mut status =
-        Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
-    status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
-    status
 }
 
 /// Apply rejects unknown fields whatever `fieldValidation` says, because no manager could own them.

@@ -8,6 +8,7 @@ use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
 use api::kinds::core::pod::conditions::{
     CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING,
 };
+use api::kinds::excerpt::{self, Ownership};
 use api::typed::core_v1::{
     ContainerStatus, Event, Namespace, Node, NodeStatus, PersistentVolume, Pod, PodCondition,
     PodStatus,
@@ -19,7 +20,7 @@ use apiserver::admission::node_restriction::{
 };
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
-use model::object::{Object, Uid};
+use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use store::view::View;
@@ -62,7 +63,8 @@ pub(crate) fn register(
         return put(key, Condition::Absent, &reported).map(Some);
     };
 
-    let (before, mut new) = (old.value(), old.value());
+    let before = old.value();
+    let mut new = before.clone();
     for map in [metadata.labels(), metadata.annotations()] {
         for (name, value) in map.get(&reported).iter() {
             map.insert(&mut new, name, value);
@@ -121,12 +123,33 @@ pub(crate) fn update_status(
     if !reported.is_object() {
         return Err(format!("the status of {key} is not a JSON object"));
     }
-    let mut reported = json!({"status": reported});
-    validation::check_types(&key.resource, &mut reported)?;
+    let mut object = json!({});
+    Pod::FIELD.status().set(&mut object, reported);
+    validation::check_types(&key.resource, &mut object)?;
+    let reported = take_status(&mut object);
 
-    let (before, mut new) = (old.value(), old.value());
+    let Some((excerpt, remainder)) = excerpt::read(old, Ownership::Unchanged) else {
+        return put_if_changed(old, &with_status(view, node, key, old.value(), reported)?);
+    };
+    let body = remainder.body(with_status(view, node, key, excerpt, reported)?);
+    Ok(replace(old, body.map_err(|error| format!("{key}: {error}"))?))
+}
+
+/// Merges the reported status into a Node, a pod or its excerpt, and validates the result.
+fn with_status(
+    view: &View,
+    node: &str,
+    key: &Key,
+    mut new: Value,
+    reported: Value,
+) -> Result<Value, Rejection> {
+    // The rules of a status read no other part of the old object.
+    let mut before = json!({});
+    copy(Pod::FIELD.metadata(), &new, &mut before);
+    Pod::FIELD.status().set(&mut before, take_status(&mut new));
+
     let old_status = Pod::new(&before).status();
-    let mut status = merge_status(old_status.json(), Pod::FIELD.status().json(&reported).clone());
+    let mut status = merge_status(old_status.json(), reported);
     if old_status.phase().is_terminal() {
         // A terminal phase never changes, and neither do its reason and message.
         copy(PodStatus::FIELD.phase(), old_status.json(), &mut status);
@@ -137,9 +160,13 @@ pub(crate) fn update_status(
     if &*key.resource == Node::RESOURCE {
         api::cloud::set_external_addresses(&mut new);
     }
+
     validation::updated(&key.resource, &before, &mut new)?;
-    addresses::check_pod(view, node, &before, &new).map_or(Ok(()), Err)?;
-    put_if_changed(old, &new)
+    addresses::check_pod(view, node, &before, &new).map_or(Ok(new), Err)
+}
+
+fn take_status(object: &mut Value) -> Value {
+    Pod::FIELD.status().json_mut(object).map(Value::take).unwrap_or_default()
 }
 
 /// Deletes a terminating pod whose containers are removed. A pod with finalizers stays until they
@@ -336,9 +363,14 @@ pub(super) fn put(key: Key, condition: Condition, value: &Value) -> Result<Write
 }
 
 pub(super) fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
-    let write = put(old.key.clone(), Condition::Revision(old.revision), new)?;
-    let same = matches!(&write.change, Change::Put(body) if body.text == old.body().text);
-    Ok((!same).then_some(write))
+    let body = api::kinds::body(&old.key.resource, new);
+    Ok(replace(old, body.map_err(|error| format!("{}: {error}", old.key))?))
+}
+
+/// The write that gives `old` this body; `None` if it has it.
+fn replace(old: &Object, body: Body) -> Option<Write> {
+    let (key, condition) = (old.key.clone(), Condition::Revision(old.revision));
+    (!old.has_text(&body.text)).then_some(Write { key, condition, change: Change::Put(body) })
 }
 
 /// Whether this Node's agent connects over link.

@@ -89,10 +89,11 @@ impl ReportWriter {
             }
             FromNode::Status { id, resource, namespace, name, uid, status } => {
                 let key = Key::new(&resource, &namespace, &name);
-                let status = parsed(&status)
-                    .and_then(|status| self.check_addresses(&status).map(|()| status));
-                let update =
-                    |view: &View| report::update_status(view, node, &key, &uid, status.clone()?);
+                let update = |view: &View| {
+                    let status = parsed(&status)?;
+                    self.check_addresses(&status)?;
+                    report::update_status(view, node, &key, &uid, status)
+                };
                 return Some(reported(id, self.write(update).await));
             }
             FromNode::Removed { id, namespace, name, uid } => {

@@ -1,5 +1,6 @@
 //! A stored object: its canonical JSON, encoded once, and its facet. The JSON is decoded only on
 //! demand.
+pub mod cursor;
 pub mod edit;
 pub mod facet;
 pub mod key;

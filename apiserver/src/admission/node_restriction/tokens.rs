@@ -6,7 +6,7 @@ use api::authorization::AuthorizationAttributes;
 use api::kinds::core::pod::references::{is_mirror, volume_claims};
 use api::status::Status;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, ServiceAccount};
-use serde_json::Value;
+use serde_json::{Value, json};
 use store::view::View;
 
 /// The verb that allows a node any token of an audience, which is the rule's resource.
@@ -57,7 +57,8 @@ fn forbidden(spec: &TokenSpec, reason: &str) -> Status {
     Status::forbidden("", ServiceAccount::RESOURCE, &spec.account, reason)
 }
 
-/// The pod to which the token is bound, if it is on `node` and the node has not created it.
+/// The name, annotations and volumes of the pod to which the token is bound, if it is on `node` and
+/// the node has not created it.
 fn bound_pod(view: &View, node: &str, spec: &TokenSpec) -> Result<Value, Status> {
     let refuse = |reason: &str| Err(forbidden(spec, reason));
     let bound = spec.bound.as_ref().filter(|bound| {
@@ -80,11 +81,15 @@ fn bound_pod(view: &View, node: &str, spec: &TokenSpec) -> Result<Value, Status>
     if pod.facet.field("spec.nodeName") != Some(node) {
         return refuse("node requested token bound to a pod scheduled on a different node");
     }
-    let pod = pod.value();
-    if is_mirror(&pod) {
+
+    let (annotations, volumes) = (Pod::FIELD.metadata().annotations(), Pod::FIELD.spec().volumes());
+    let mut parts = json!({"metadata": {"namespace": spec.namespace, "name": bound.name}});
+    annotations.set(&mut parts, annotations.decode(pod));
+    if is_mirror(&parts) {
         return refuse("node requested token bound to a mirror pod");
     }
-    Ok(pod)
+    volumes.set(&mut parts, volumes.decode(pod));
+    Ok(parts)
 }
 
 /// The longest lifetime in seconds that a projected volume or a CSI driver of the pod requests for

@@ -28,7 +28,7 @@ pub(crate) struct ApiBench {
     /// Connections that the clients share with --http 2.
     #[arg(long, alias = "conns", default_value_t = 8, value_parser = parse_clients)]
     connections: usize,
-    /// Size of a ConfigMap's JSON in bytes.
+    /// Size of an object's JSON in bytes. A pod has at least about 3,500.
     #[arg(long, default_value_t = 1024)]
     size: usize,
     /// Duration of each round.

@@ -164,7 +164,7 @@ fn apply(iteration: &Iteration<'_>) -> BenchRequest {
     with_body(
         Method::PATCH,
         path,
-        pod(&own_name(iteration), &stamp(iteration)).to_string().into(),
+        pod(&own_name(iteration), &stamp(iteration), iteration.size).to_string().into(),
         APPLY_PATCH,
     )
 }
@@ -225,16 +225,28 @@ pub(crate) fn config_map(name: &str, size: usize, iteration: u64) -> Bytes {
     .into()
 }
 
-/// A pod of typical size, with a scheduling gate so that it never runs.
-fn pod(name: &str, stamp: &str) -> Value {
+/// The bytes that one of `variables` adds to a stored pod, with its managed fields.
+pub(crate) const VARIABLE_BYTES: usize = 162;
+/// The stored size of the smallest `pod`.
+const POD_BYTES_MIN: usize = 3_500;
+
+/// Environment variables that make a pod larger.
+pub(crate) fn variables(count: usize) -> impl Iterator<Item = Value> {
+    (0..count).map(|number| json!({"name": format!("SETTING_{number}"), "value": "x".repeat(64)}))
+}
+
+/// A typical pod, enlarged to about `size` bytes. A scheduling gate keeps it from running.
+fn pod(name: &str, stamp: &str, size: usize) -> Value {
+    let mut environment = vec![
+        json!({"name": "ONE", "value": "1"}),
+        json!({"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}),
+    ];
+    environment.extend(variables(size.saturating_sub(POD_BYTES_MIN) / VARIABLE_BYTES));
     let http = json!({"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 10});
     let container = json!({
         "name": "main", "image": "registry.example/bench/main:1.0",
         "args": ["--listen", ":8080"],
-        "env": [
-            {"name": "ONE", "value": "1"},
-            {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
-        ],
+        "env": environment,
         "ports": [{"name": "http", "containerPort": 8080}],
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
         "readinessProbe": http, "livenessProbe": http,

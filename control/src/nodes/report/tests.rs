@@ -164,6 +164,41 @@ fn a_report_keeps_what_others_wrote_into_the_status() {
 }
 
 #[test]
+fn a_report_through_an_excerpt_equals_that_through_the_whole_pod() {
+    let container = |name: &str, state: &str| json!([{"name": name, "state": {state: {}}}]);
+    let status = |state| {
+        json!({
+            "phase": "Running", "podIP": "10.244.0.2", "containerStatuses": container("c", state),
+            "initContainerStatuses": container("sidecar", "running"),
+        })
+    };
+    let mut pod = pod("n1");
+    pod["metadata"]["managedFields"] = json!([{"manager": "m", "fieldsV1": {"f:spec": {}}}]);
+    pod["spec"] = json!({
+        "nodeName": "n1", "restartPolicy": "Never", "volumes": [{"name": "v", "emptyDir": {}}],
+        "containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}}}],
+        "initContainers": [{"name": "sidecar", "image": "i", "restartPolicy": "Always"}],
+    });
+    pod["status"] = status("terminated");
+    pod["status"]["initContainerStatuses"] = container("sidecar", "terminated");
+    let (view, objects) = view(&[("pods", pod)]);
+    let (old, uid) = (&objects[0], objects[0].uid.to_string());
+
+    let report = |status| update_status(&view, "n1", &old.key, &uid, status);
+    assert!(report(status("running")).is_err(), "the container does not restart");
+    assert!(report(status("terminated")).is_ok(), "the sidecar restarts");
+    for status in mutations(&status("terminated")).into_iter().filter(Value::is_object) {
+        let mut checked = json!({"status": status});
+        let whole = validation::check_types("pods", &mut checked)
+            .and_then(|()| {
+                with_status(&view, "n1", &old.key, old.value(), checked["status"].take())
+            })
+            .and_then(|new| put_if_changed(old, &new));
+        assert_eq!(report(status.clone()), whole, "{status}");
+    }
+}
+
+#[test]
 fn a_pod_is_removed_only_when_its_deletion_has_begun() {
     let mut deleting = pod("n1");
     deleting["metadata"]["name"] = "d".into();

@@ -65,6 +65,13 @@ pub(super) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 /// Returns the position of the quote that ends a string, or the length of `text` if there is none.
 fn closing_quote(text: &[u8], mut at: usize) -> usize {
     while at < text.len() {
+        if let Some(word) = text[at..].first_chunk() {
+            let plain = plain_bytes(*word);
+            at += plain;
+            if plain == word.len() {
+                continue;
+            }
+        }
         match text[at] {
             b'"' => return at,
             b'\\' => at += 2,
@@ -72,4 +79,36 @@ fn closing_quote(text: &[u8], mut at: usize) -> usize {
         }
     }
     text.len()
+}
+
+/// Counts the bytes before the first quote or backslash.
+#[inline]
+const fn plain_bytes(word: [u8; 8]) -> usize {
+    const ONES: u64 = u64::MAX / 0xff;
+    let word = u64::from_le_bytes(word);
+    let (quotes, backslashes) = (word ^ (ONES * b'"' as u64), word ^ (ONES * b'\\' as u64));
+    // The lowest zero byte is the first whose highest bit the subtraction turns on.
+    let zeros =
+        (quotes.wrapping_sub(ONES) & !quotes) | (backslashes.wrapping_sub(ONES) & !backslashes);
+    (zeros & (ONES << 7)).trailing_zeros() as usize / 8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_string_ends_at_its_quote_wherever_its_escapes_are() {
+        for special in ["", "\"", "\\", "\\\"", "#]", "\u{a2}\u{71c}"] {
+            for (before, after) in
+                (0..20).flat_map(|before| (0..10).map(move |after| (before, after)))
+            {
+                let text = json!(format!("{}{special}{}", "x".repeat(before), "}".repeat(after)));
+                let json = json!({"a": text, "b": 1}).to_string();
+                assert_eq!(get(json.as_bytes(), &["a"]), Some(text.to_string().as_bytes()));
+                assert_eq!(get(json.as_bytes(), &["b"]), Some(&b"1"[..]));
+            }
+        }
+    }
 }

@@ -23,6 +23,8 @@ pub(super) const WELCOME_MAX: Duration = Duration::from_secs(10);
 pub(super) const STARTING_PODS_MAX: usize = 1_000;
 /// Clients that create the workload. Each waits until its Deployment is complete.
 pub(super) const FILL_CLIENTS: usize = 100;
+/// Nodes that send statuses in the phase reports, one at a time each.
+pub(super) const REPORTING_NODES_MAX: usize = 64;
 /// A request is repeated at the next member after this time, or after an error and this pause.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(60);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -1,11 +1,14 @@
 //! The objects that the benchmark creates, and those that its protocol nodes report.
 use super::plan::{NodeRole, PlannedDeployment, PlannedNode};
+use crate::commands::bench::operation::{VARIABLE_BYTES, variables};
 use api::typed::ConditionStatus;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 
 /// The namespace of the probes' objects.
 pub(super) const PROBE_NAMESPACE: &str = "bench-probe";
+/// The namespace of the phase reports. Each of its pods has the name of its node.
+pub(super) const REPORT_NAMESPACE: &str = "bench-reports";
 /// The pod whose readiness changes, and the Service with a cluster IP that selects it.
 pub(super) const READINESS_NAME: &str = "readiness";
 pub(super) const HEADLESS_NAME: &str = "readiness-headless";
@@ -15,6 +18,8 @@ pub(super) const IMAGE: &str = "registry.example/bench/server:1.0";
 const ROLE_LABEL: &str = "bench-role";
 /// The environment variables that bring a running pod to about 6 KB.
 const VARIABLES: usize = 30;
+/// The size of a running pod without variables that a client has created.
+const PLAIN_POD_BYTES: usize = 3_700;
 
 /// The path of a collection, and an object to create in it.
 pub(super) type NewObject = (String, Value);
@@ -87,6 +92,16 @@ pub(super) fn probe_pod(name: &str) -> NewObject {
     (core_path(PROBE_NAMESPACE, "pods"), pod)
 }
 
+/// A pod on `node` that no controller owns or selects, and that has about `bytes` when it runs.
+pub(super) fn report_pod(node: &str, bytes: usize) -> NewObject {
+    let mut pod = template(node);
+    pod["metadata"]["name"] = node.into();
+    pod["spec"]["nodeName"] = node.into();
+    let count = bytes.saturating_sub(PLAIN_POD_BYTES) / VARIABLE_BYTES;
+    pod["spec"]["containers"][0]["env"] = variables(count).collect();
+    (core_path(REPORT_NAMESPACE, "pods"), pod)
+}
+
 fn service(namespace: &str, name: &str, app: &str, cluster_ip: Option<&str>) -> NewObject {
     let ports = json!([{"name": "http", "port": 80, "targetPort": 8080}]);
     let mut spec = json!({"selector": {"app": app}, "ports": ports});
@@ -102,7 +117,6 @@ fn requests() -> Value {
 }
 
 fn template(app: &str) -> Value {
-    let variable = |number| json!({"name": format!("SETTING_{number}"), "value": "x".repeat(64)});
     json!({
         "metadata": {"labels": {"app": app}},
         "spec": {
@@ -110,7 +124,7 @@ fn template(app: &str) -> Value {
             "containers": [{
                 "name": CONTAINER, "image": IMAGE,
                 "ports": [{"name": "http", "containerPort": 8080}],
-                "env": (0..VARIABLES).map(variable).collect::<Value>(),
+                "env": variables(VARIABLES).collect::<Value>(),
                 "resources": {"requests": requests()},
             }],
         },

@@ -4,10 +4,10 @@ use super::fleet::Fleet;
 use super::limits::{
     ANSWER_MAX, FAILOVER_MIN, FILL_CLIENTS, GOAL_READINESS, GOAL_ROLLOUT_DELAY, JOINING_NODES_MAX,
     MEMORY_EVERY, MEMORY_LEFT_BYTES_MIN, NODES_PER_SOCKET, POD_PROBE_PAUSE, POLL, PROGRESS_EVERY,
-    QUIET_REVISIONS_MAX, QUIET_WINDOW, SETTLE_MAX, STARTING_PODS_MAX,
+    QUIET_REVISIONS_MAX, QUIET_WINDOW, REPORTING_NODES_MAX, SETTLE_MAX, STARTING_PODS_MAX,
 };
 use super::meter::{MIB, PhaseMeter, Processes};
-use super::objects::{self, PROBE_NAMESPACE};
+use super::objects::{self, PROBE_NAMESPACE, REPORT_NAMESPACE};
 use super::observer::Observer;
 use super::plan::{NodeRole, Phase, PlannedDeployment, ScaleBench, ScalePlan};
 use super::probes::{Probe, Probes};
@@ -15,11 +15,12 @@ use super::real_node::{REAL_NODE, RealNode};
 use super::tally::Tally;
 use crate::client::ApiClient;
 use crate::commands::bench::cluster::Cluster;
-use crate::commands::bench::measure::round;
-use crate::commands::bench::process::{available_memory, resident};
+use crate::commands::bench::measure::{ratio, round};
+use crate::commands::bench::process::{available_memory, cpu_us, resident};
 use crate::commands::up::process::last_line;
 use crate::failure::Failure;
-use api::typed::core_v1::Node;
+use api::typed::PodPhase;
+use api::typed::core_v1::{Node, Pod};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use node::network::address::Cidr;
@@ -105,7 +106,7 @@ impl<'a> ScaleRun<'a> {
         self.probes.enable(match phase {
             Phase::Join => &[Probe::Write, Probe::Read],
             Phase::Fill | Phase::Idle => &[Probe::Write, Probe::Read, Probe::List],
-            Phase::Endpoints => &[],
+            Phase::Endpoints | Phase::Reports => &[],
             _ => &Probe::ALL,
         });
 
@@ -151,6 +152,7 @@ impl<'a> ScaleRun<'a> {
             Phase::Fill => seconds(10 + self.plan.pods() / 500),
             Phase::Idle => seconds(1 + self.flags.idle_seconds as usize),
             Phase::Endpoints => (GOAL_READINESS + POD_PROBE_PAUSE) * self.flags.endpoint_changes,
+            Phase::Reports => seconds(10 + self.flags.report_seconds as usize),
             Phase::Rollout => seconds(self.flags.rollout_seconds as usize) + GOAL_ROLLOUT_DELAY,
             Phase::Failover | Phase::CutOff => seconds(30),
         }
@@ -166,6 +168,7 @@ impl<'a> ScaleRun<'a> {
                 rt::sleep(Duration::from_secs(self.flags.idle_seconds.into())).await;
             }
             Phase::Endpoints => return Ok(self.change_endpoints().await),
+            Phase::Reports => return self.repeat_reports().await,
             Phase::Rollout => return self.roll_out().await,
             Phase::DaemonSet => self.run_daemon_set().await?,
             Phase::Failover => return self.kill_leader().await,
@@ -235,13 +238,10 @@ impl<'a> ScaleRun<'a> {
         caller.create(&quota).await?;
 
         let quota = format!("{}/default", quota.0);
-        let account = format!("{}/default", objects::core_path(name, "serviceaccounts"));
-        while caller.get(&quota).await?["status"]["used"].is_null()
-            || caller.get(&account).await?["metadata"]["uid"].is_null()
-        {
+        while caller.get(&quota).await?["status"]["used"].is_null() {
             rt::sleep(POLL).await;
         }
-        Ok(())
+        await_account(&mut caller, name).await
     }
 
     async fn await_complete(&self, deployment: &PlannedDeployment, generation: u64) {
@@ -256,6 +256,36 @@ impl<'a> ScaleRun<'a> {
             rt::sleep(POD_PROBE_PAUSE).await;
         }
         json!({"endpoint_changes": changes})
+    }
+
+    /// Measures the members' CPU time for status reports on which no controller acts.
+    async fn repeat_reports(&self) -> Result<Value, Failure> {
+        self.set_step("starting a pod on each reporting node");
+        let (mut caller, mut pod_bytes) = (self.caller(), 0);
+        caller.create(&objects::namespace(REPORT_NAMESPACE)).await?;
+        await_account(&mut caller, REPORT_NAMESPACE).await?;
+        for node in self.plan.with_role(NodeRole::Protocol).take(REPORTING_NODES_MAX) {
+            let pod = objects::report_pod(&node.name, self.flags.report_pod_bytes);
+            caller.create(&pod).await?;
+            pod_bytes = loop {
+                let stored = caller.get(&format!("{}/{}", pod.0, node.name)).await?;
+                if Pod::new(&stored).status().phase() == PodPhase::Running {
+                    break stored.to_string().len();
+                }
+                rt::sleep(POLL).await;
+            };
+        }
+        self.settle().await;
+
+        self.set_step("reporting");
+        let before = cpu_us(&self.processes.members);
+        self.tally.is_repeating.send_replace(true);
+        rt::sleep(Duration::from_secs(self.flags.report_seconds.into())).await;
+        let used = cpu_us(&self.processes.members).saturating_sub(before);
+        let reports = self.tally.repeated_reports.get();
+        self.tally.is_repeating.send_replace(false);
+        let each = round(ratio(used as f64, reports as f64));
+        Ok(json!({"reports": reports, "report_pod_bytes": pod_bytes, "report_cpu_us": each}))
     }
 
     /// Changes the template of one Deployment after another, so that pods are due at the rate.
@@ -454,6 +484,14 @@ impl<'a> ScaleRun<'a> {
     fn sessions(&self) -> u64 {
         self.tally.sessions_synced.get().saturating_sub(self.tally.sessions_lost.get())
     }
+}
+
+async fn await_account(caller: &mut Caller, namespace: &str) -> Result<(), Failure> {
+    let account = format!("{}/default", objects::core_path(namespace, "serviceaccounts"));
+    while caller.get(&account).await?["metadata"]["uid"].is_null() {
+        rt::sleep(POLL).await;
+    }
+    Ok(())
 }
 
 async fn until(condition: impl Fn() -> bool) {

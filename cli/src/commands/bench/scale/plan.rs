@@ -22,7 +22,7 @@ pub(crate) struct ScaleBench {
     /// Number of pods for each node.
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u16).range(1..=80))]
     pods_per_node: u16,
-    /// The phases after join and fill, separated by commas. Default: all.
+    /// The phases after join and fill, separated by commas. Default: all but reports.
     #[arg(long, value_enum, value_delimiter = ',')]
     phases: Vec<Phase>,
     /// Pods that the rollout replaces in a second.
@@ -37,6 +37,12 @@ pub(crate) struct ScaleBench {
     /// Changes of one pod's readiness in the phase endpoints.
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
     pub(super) endpoint_changes: u32,
+    /// Duration of the phase reports.
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
+    pub(super) report_seconds: u32,
+    /// Approximate size of the pods in the phase reports.
+    #[arg(long, default_value_t = 6_000)]
+    pub(super) report_pod_bytes: usize,
     /// The run stops when a phase has taken this many times its budget.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..=1_000))]
     pub(super) patience: u32,
@@ -68,6 +74,7 @@ pub(super) enum Phase {
     Fill,
     Idle,
     Endpoints,
+    Reports,
     Rollout,
     DaemonSet,
     Failover,
@@ -84,7 +91,7 @@ impl ScaleBench {
     pub(super) fn phases(&self) -> impl Iterator<Item = Phase> {
         Phase::value_variants().iter().copied().filter(|phase| {
             matches!(phase, Phase::Join | Phase::Fill)
-                || self.phases.is_empty()
+                || (self.phases.is_empty() && *phase != Phase::Reports)
                 || self.phases.contains(phase)
         })
     }

@@ -38,6 +38,7 @@ enum SessionResult {
 enum Wakeup {
     Frame(Result<Received, LinkError>),
     Readiness,
+    Repeat,
     Timer,
 }
 
@@ -119,6 +120,7 @@ impl ProtocolNode {
         mut frames: impl Stream<Item = Result<Received, LinkError>> + Unpin,
         outbox: mpsc::UnboundedSender<Vec<FromNode>>,
     ) -> LinkError {
+        let mut is_repeating = self.tally.is_repeating.subscribe();
         let mut timer_at = rt::now();
         let mut timer = rt::sleep_until(timer_at);
         loop {
@@ -138,10 +140,16 @@ impl ProtocolNode {
                 (&mut timer).await;
                 Wakeup::Timer
             };
-            match rt::race(readiness_change(&mut self.readiness), rt::race(frame, timeout)).await {
+            let repeat = async {
+                is_repeating.changed().await.expect("the node keeps the tally with the sender");
+                Wakeup::Repeat
+            };
+            let order = rt::race(readiness_change(&mut self.readiness), repeat);
+            match rt::race(order, rt::race(frame, timeout)).await {
                 Wakeup::Frame(Ok(received)) => self.reporter.handle(received),
                 Wakeup::Frame(Err(error)) => return error,
                 Wakeup::Readiness => self.reporter.follow_readiness_probe(),
+                Wakeup::Repeat => self.reporter.repeat_report(),
                 Wakeup::Timer => {}
             }
         }

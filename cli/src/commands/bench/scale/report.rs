@@ -11,7 +11,7 @@ const PHASE_FIELDS: &str = "finished seconds work_seconds leader_cpu_seconds \
     followers_cpu_seconds real_node_cpu_seconds benchmark_cpu_seconds member_peak_mib \
     real_node_peak_mib real_node_children_peak_mib benchmark_peak_mib received_bytes pods_started \
     sessions_lost full_syncs refused_reports elections not_ready cut_off_not_ready rollout_pods \
-    rollout_delay_seconds reconnect_seconds";
+    rollout_delay_seconds reconnect_seconds reports report_pod_bytes report_cpu_us";
 
 /// `stopped` says why the run has ended early.
 pub(super) fn build(plan: &ScalePlan, phases: &[Value], stopped: Option<&str>) -> Value {

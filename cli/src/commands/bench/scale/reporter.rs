@@ -2,7 +2,9 @@
 //! send, for pods whose containers start and stop at once.
 use super::frames::{PodIdentity, Received};
 use super::limits::{USAGE_EVERY, USAGE_PAUSE_MIN};
-use super::objects::{self, CONTAINER, IMAGE, PROBE_NAMESPACE, PodFacts, PodStage, READINESS_NAME};
+use super::objects::{
+    self, CONTAINER, IMAGE, PROBE_NAMESPACE, PodFacts, PodStage, READINESS_NAME, REPORT_NAMESPACE,
+};
 use super::plan::PlannedNode;
 use super::tally::{Tally, print_first};
 use api::typed::ConditionStatus;
@@ -37,6 +39,8 @@ pub(super) struct Reporter {
     /// The pods that a running full sync has not named yet.
     unconfirmed: BTreeSet<PodKey>,
     last_id: u64,
+    /// The id of the newest report of the phase reports.
+    repeated_id: Option<u64>,
     /// The messages to send.
     pub(super) outbox: Vec<FromNode>,
 
@@ -70,6 +74,7 @@ impl Reporter {
             pods: BTreeMap::new(),
             unconfirmed: BTreeSet::new(),
             last_id: 0,
+            repeated_id: None,
             outbox: Vec::new(),
             seen: 0,
             position: None,
@@ -231,6 +236,22 @@ impl Reporter {
         self.report(&(PROBE_NAMESPACE.into(), READINESS_NAME.into()), stage);
     }
 
+    /// During the phase reports, sends a status with a new message for this node's pod.
+    pub(super) fn repeat_report(&mut self) {
+        if !*self.tally.is_repeating.borrow() {
+            return;
+        }
+        let (id, key) = (self.next_id(), (REPORT_NAMESPACE.to_owned(), self.node.name.clone()));
+        let Some(pod) = self.pods.get(&key) else { return };
+        let mut status = objects::pod_status(&pod.facts, pod.stage);
+        status["message"] = format!("report {id}").into();
+
+        let ((namespace, name), uid) = (key, pod.facts.uid.clone());
+        let (resource, status) = (Pod::RESOURCE.into(), raw(&status));
+        self.outbox.push(FromNode::Status { id, resource, namespace, name, uid, status });
+        self.repeated_id = Some(id);
+    }
+
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -274,6 +295,13 @@ impl Reporter {
     }
 
     fn handle_answer(&mut self, id: u64, result: Result<(), String>) {
+        if self.repeated_id == Some(id) {
+            match result {
+                Ok(()) => self.tally.repeated_reports.add(1),
+                Err(error) => self.count_refusal(&error),
+            }
+            return self.repeat_report();
+        }
         let awaiting = self.pods.iter_mut().find(|(_, pod)| pod.awaited == Some(id));
         let Some((key, pod)) = awaiting else { return };
         if let Err(error) = result {

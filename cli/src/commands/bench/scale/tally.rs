@@ -28,6 +28,9 @@ pub(super) struct Tally {
     pub(super) full_syncs: Count,
     pub(super) pods_started: Count,
     pub(super) refused_reports: Count,
+    /// Whether the nodes are to send one status after another, and those that were accepted.
+    pub(super) is_repeating: watch::Sender<bool>,
+    pub(super) repeated_reports: Count,
     /// Whether the pod of the readiness probe is to be unready.
     pub(super) is_unready: watch::Sender<bool>,
     /// The name of the newest pod of the start probe whose status `Running` is committed.
