@@ -36,6 +36,8 @@ mod resolver;
 pub mod resource_settings;
 mod save_schedule;
 mod saved_state;
+mod service_cache;
+mod service_sync;
 mod session;
 mod shortage_history;
 mod shutdown;
@@ -85,7 +87,7 @@ use machine::Machine;
 use model::backoff::doubling;
 use network_sync::NetworkInterfaces;
 use node_address::CurrentAddress;
-use offline::OfflineEvent;
+use offline::{OfflineEvent, StateFiles};
 use pressure::ResourceMeter;
 use session::known_log::KnownLog;
 use session::{Seen, SessionEnd, run_session};
@@ -104,6 +106,8 @@ pub struct AgentParts {
     pub members: KnownMembers,
     pub sessions: Arc<dyn Sessions>,
     pub state_file: Arc<dyn StateFile>,
+    /// Holds the Services, slices and routes of a large cluster. `None`: they are not saved.
+    pub cluster_file: Option<Arc<dyn StateFile>>,
     pub machine: Machine,
     pub meter: Arc<dyn ResourceMeter>,
     pub runtime: Arc<dyn Runtime>,
@@ -130,7 +134,7 @@ pub struct Agent {
     /// `None`: the machine keeps its address.
     moves: Option<UnboundedReceiver<NodeAddress>>,
     sessions: Arc<dyn Sessions>,
-    state_file: Arc<dyn StateFile>,
+    state_files: StateFiles,
     /// `None`: the node's certificate is not renewed.
     renewal: Option<Arc<Renewal>>,
     generation_file: Option<GenerationFile>,
@@ -156,6 +160,7 @@ impl Agent {
             members,
             sessions,
             state_file,
+            cluster_file,
             machine,
             meter,
             runtime,
@@ -185,7 +190,7 @@ impl Agent {
             address: CurrentAddress::new(machine.ip.clone()),
             moves: None,
             sessions,
-            state_file,
+            state_files: StateFiles { node: state_file, cluster: cluster_file },
             renewal: None,
             generation_file: None,
             kubelet_port: None,
@@ -266,7 +271,7 @@ impl Agent {
                 self.network.clone(),
                 self.machine.clone(),
                 self.meter.clone(),
-                self.state_file.clone(),
+                self.state_files.clone(),
                 outbox,
                 events.clone(),
             );

@@ -6,6 +6,7 @@ pub mod zone;
 use crate::network::NetworkFuture;
 use crate::network::address::Cidr;
 use crate::network::nft::NftError;
+use crate::service_objects::ServiceMap;
 use crate::system_error::SystemError;
 use serde_json::Value;
 use std::io;
@@ -45,8 +46,7 @@ pub struct DnsInputs {
     pub domain: String,
     /// This node's pod CIDR. The DNS server listens on its gateway address.
     pub range: Option<Cidr>,
-    pub services: Vec<Value>,
-    pub slices: Vec<Value>,
+    pub services: ServiceMap,
     /// The ConfigMap `kube-system/kube-dns`, if there is one: stub domains and upstream servers.
     pub settings: Option<Value>,
 }
@@ -62,6 +62,14 @@ pub trait ClusterDns: Send + Sync {
         inputs: &'a DnsInputs,
     ) -> NetworkFuture<'a, Result<Option<String>, DnsError>>;
 
+    /// Replaces the records of some Services. The result equals that of [`Self::apply`] with all
+    /// Services. Call `apply` first, and again after an error and after a change of any other input
+    /// or of the Service `kube-dns`.
+    fn update<'a>(
+        &'a self,
+        changed: &'a ServiceMap,
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>>;
+
     /// Stops serving DNS. Idempotent.
     fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>>;
 }
@@ -73,6 +81,13 @@ impl ClusterDns for NoDns {
     fn apply<'a>(
         &'a self,
         _: &'a DnsInputs,
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn update<'a>(
+        &'a self,
+        _: &'a ServiceMap,
     ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
         Box::pin(async { Ok(None) })
     }

@@ -42,6 +42,7 @@ pub async fn agent(
         members: KnownMembers::load(members, idle.clone()).await,
         sessions,
         state_file: idle.clone(),
+        cluster_file: None,
         machine: machine(node),
         meter: idle.clone(),
         network: Some(runtime.clone()),

@@ -10,6 +10,7 @@ pub mod limits;
 pub mod network;
 pub mod pod;
 pub mod runtime;
+pub mod service_objects;
 pub mod service_proxy;
 pub mod state_file;
 pub mod streams;

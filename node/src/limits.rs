@@ -46,6 +46,10 @@ pub const SAVE_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A large state file is written less often, to stay below this rate. Only the end of a pod is
 /// saved at once.
 pub const SAVE_BYTES_PER_SECOND: u64 = 256 * 1024;
+/// Services, slices and routes of more than this size get their own state file, so that a change of
+/// a pod does not write them. A route counts as `ROUTE_BYTES`.
+pub const SAVE_TOGETHER_BYTES_MAX: usize = 128 * 1024;
+pub const ROUTE_BYTES: usize = 80;
 /// A save that takes longer is reported.
 pub const SAVE_SLOW: Duration = Duration::from_secs(30);
 /// A status report that is not acknowledged within this time is sent again.
@@ -152,6 +156,8 @@ pub const STREAM_FRAME_MAX: usize = 64 * 1024;
 pub const SERVICE_SETTLE: Duration = Duration::from_millis(50);
 /// The longest time for which changes of routes are collected.
 pub const ROUTES_SETTLE_MAX: Duration = Duration::from_secs(1);
+/// Routes are changed one by one if there are at least this many for each changed one.
+pub const ROUTES_PER_CHANGE_MIN: usize = 16;
 /// The interval at which routes to other nodes are checked and a few peers are pinged.
 pub const ROUTES_EVERY: Duration = Duration::from_secs(30);
 /// The addresses, named ports and pairs of a pod and a policy that the NetworkPolicies of one

@@ -5,6 +5,7 @@ mod interface;
 pub(crate) mod members;
 mod port;
 pub mod protected;
+mod slice;
 pub mod table;
 
 pub use interface::{ProxyFuture, ServiceProxy, ServiceProxyError, remove_taken_ports};

@@ -3,6 +3,7 @@
 use node::dns::DnsError;
 use node::dns::DnsInputs;
 use node::network::address::Cidr;
+use node::service_objects::{ServiceMap, service_map};
 use serde_json::json;
 
 /// The node's address in its pod range.
@@ -10,6 +11,7 @@ pub(crate) const OWN: &str = "10.244.201.1";
 
 pub(crate) trait DnsFixture {
     async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError>;
+    async fn update(&self, changed: &ServiceMap) -> Result<Option<String>, DnsError>;
     async fn remove(&self) -> Result<(), DnsError>;
     /// Makes updates fail, or work again.
     fn set_broken(&self, broken: bool);
@@ -33,8 +35,10 @@ fn inputs(name: &str, host: u8) -> DnsInputs {
     DnsInputs {
         domain: "cluster.local".into(),
         range: Cidr::parse(&format!("{OWN}/24")).ok(),
-        services: vec![service(name, &format!("10.96.0.{host}")), service("db", "None")],
-        slices: vec![slice],
+        services: service_map(
+            &[service(name, &format!("10.96.0.{host}")), service("db", "None")],
+            &[slice],
+        ),
         settings: None,
     }
 }
@@ -67,6 +71,15 @@ pub(crate) async fn check(dns: &impl DnsFixture) {
     let warning = dns.apply(&invalid).await.expect("applies").expect("a warning");
     assert!(warning.contains("stubDomains is not valid JSON"), "{warning}");
     assert_eq!(answers(), old, "the records are applied despite the warning");
+
+    let mut changed = inputs("new", 8).services;
+    changed.remove("shop/db");
+    assert_eq!(dns.update(&changed).await.expect("succeeds"), Some(warning));
+    assert_eq!(answers(), [old[0], new[1], old[2]], "the other Services stay");
+    let mut changed = inputs("new", 8).services;
+    changed.insert("shop/old".into(), Default::default());
+    dns.update(&changed).await.expect("succeeds");
+    assert_eq!(answers(), new);
     for _ in 0..2 {
         dns.remove().await.expect("succeeds");
         assert_eq!(resolve("old"), None);

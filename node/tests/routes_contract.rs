@@ -2,11 +2,12 @@
 //! simulation crate on the simulated routes. Machines and pod ranges have the numbers 1 to 3.
 use node::network::address::Cidr;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Route};
+use node::network::routes::{DesiredRoutes, Route, RouteChanges};
 
 /// The routes of machine 1.
 pub(crate) trait RoutesFixture {
     fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError>;
+    fn update(&self, changed: &RouteChanges) -> Result<bool, RoutesError>;
     fn remove(&self) -> Result<(), RoutesError>;
     /// Deletes the routes, as another program may.
     fn flush(&self);
@@ -55,6 +56,19 @@ pub(crate) fn check(routes: &dyn RoutesFixture) {
         assert_eq!(apply(others).expect("succeeds"), None, "{when}");
         expect(machines, when);
     }
+    assert_eq!(apply(&both[..1]).expect("succeeds"), None);
+    let update =
+        |node: &str, route| routes.update(&[(node.into(), route)].into()).expect("succeeds");
+    for (node, route, machines, when) in [
+        ("n3", Some(route(3, 3)), [Some(2), Some(3)], "after a node has joined"),
+        ("n2", None, [None, Some(3)], "after a node has left"),
+        ("n3", Some(route(3, 2)), [None, Some(2)], "after a node has moved"),
+    ] {
+        assert!(update(node, route), "{when}");
+        expect(machines, when);
+    }
+    assert!(!update("n2", Some(Route { range: range(3), ..route(2, 3) })), "the ranges overlap");
+
     for (invalid, problem) in [
         (Route { range: range(2), ..route(3, 3) }, "overlaps podCIDR 10.244.2.0/24"),
         (Route { address: [127, 0, 0, 1].into(), ..route(3, 3) }, "a loopback address"),

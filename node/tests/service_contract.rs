@@ -1,7 +1,7 @@
 //! The contract of a Service proxy. `services.rs` runs it on each real proxy and on kube-proxy, and
 //! the simulation crate on the simulated proxy.
 use node::service_proxy::UnservedPort;
-use node::service_proxy::table::{Host, ServicePort, service_ports};
+use node::service_proxy::table::{Host, PortTable, ServicePort, service_ports};
 use serde_json::{Value, json};
 use std::slice::from_ref;
 
@@ -32,6 +32,15 @@ impl Objects {
         let host = Host { address: NODE.parse().ok(), ..Host::from("here") };
         service_ports(from_ref(&self.service), from_ref(&self.slice), host)
     }
+
+    pub(crate) fn changed(&self) -> PortTable {
+        [("test/web".to_owned(), self.table())].into()
+    }
+}
+
+/// Uses `apply` for the first case and each third one, and `update` for the others.
+fn write(fixture: &dyn ProxyFixture, case: usize, objects: &Objects) -> Vec<UnservedPort> {
+    if case.is_multiple_of(3) { fixture.apply(objects) } else { fixture.update(objects) }
 }
 
 /// A proxy on a node with the address `NODE`.
@@ -39,6 +48,8 @@ pub(crate) trait ProxyFixture {
     /// The addresses of two pods that answer on TCP port 8080.
     fn pods(&self) -> [String; 2];
     fn apply(&self, objects: &Objects) -> Vec<UnservedPort>;
+    /// Passes the Service to `update`.
+    fn update(&self, objects: &Objects) -> Vec<UnservedPort>;
     fn remove(&self);
     /// The indexes of the pods that answer connections to this address.
     fn reached(&self, client: Client, address: &str, port: u16) -> Vec<usize>;
@@ -105,8 +116,8 @@ pub(crate) fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
         (json!({"internalTrafficPolicy": "Local"}), [ready, ready], &[0], &[0, 1]),
         (json!({"externalTrafficPolicy": "Local"}), [ready, ready], &[0, 1], &[0]),
     ];
-    for (spec, conditions, cluster_ip, node_port) in cases {
-        assert_eq!(fixture.apply(&objects(fixture, spec.clone(), conditions)), []);
+    for (case, (spec, conditions, cluster_ip, node_port)) in cases.into_iter().enumerate() {
+        assert_eq!(write(fixture, case, &objects(fixture, spec.clone(), conditions)), []);
         let reached = [(Client::Node, CLUSTER_IP, 80), (Client::Outside, NODE, NODE_PORT)]
             .map(|(client, address, port)| fixture.reached(client, address, port));
         assert_eq!(reached, [cluster_ip, node_port], "{spec} {conditions:?}");
@@ -132,8 +143,8 @@ fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
         (local, [draining, ready], &[0], &[1], Some(false)),
         (local, [ready, ready], &[0], &[0, 1], Some(true)),
     ];
-    for (spec, conditions, outside, node, healthy) in cases {
-        assert_eq!(fixture.apply(&objects(fixture, spec.clone(), conditions)), []);
+    for (case, (spec, conditions, outside, node, healthy)) in cases.into_iter().enumerate() {
+        assert_eq!(write(fixture, case, &objects(fixture, spec.clone(), conditions)), []);
         assert_eq!(
             fixture.reached(Client::Outside, NODE, 80),
             outside,
@@ -173,6 +184,6 @@ fn a_process_keeps_its_port(fixture: &mut dyn ProxyFixture) {
     assert_eq!(fixture.reached(Client::Outside, NODE, 80), NO_POD);
     assert_eq!(fixture.reached(Client::Outside, NODE, 81), [0, 1], "the other port is served");
     fixture.hold_port(None);
-    assert_eq!(fixture.apply(&objects), []);
+    assert_eq!(fixture.update(&objects), []);
     assert_eq!(fixture.reached(Client::Outside, NODE, 80), [0, 1]);
 }

@@ -108,6 +108,7 @@ pub(crate) struct Harness {
 pub(crate) struct NodeHost {
     pub(crate) machine: Machine,
     state_file: SimulatedStateFile,
+    cluster_file: SimulatedStateFile,
     generation_file: SimulatedStateFile,
     network: SimulatedPodNetwork,
     services: SimulatedServices,
@@ -191,12 +192,12 @@ impl Harness {
         let cloud = scenario
             .has_cloud()
             .then(|| SimulatedCloud::new(CLUSTER, names, world.stream("cloud")));
-        let spare = if cloud.is_some() { SPARE_MACHINES } else { 0 };
-        for number in 1..=scenario.size.nodes + spare {
+        for number in 1..=scenario.size.nodes + if cloud.is_some() { SPARE_MACHINES } else { 0 } {
             let (agent, machine) = (Node(AGENTS + number), Node(MACHINES + number));
             set_clock(&[agent, machine]);
             let host = NodeHost {
                 state_file: SimulatedStateFile::default(),
+                cluster_file: SimulatedStateFile::default(),
                 generation_file: SimulatedStateFile::default(),
                 machine: Machine::new(world, machine, scenario.failure_rates).sharing(&load),
                 network: SimulatedPodNetwork::default(),
@@ -535,6 +536,7 @@ impl Harness {
             members: self.known_members(node).await,
             sessions,
             state_file: Arc::new(host.state_file.clone()),
+            cluster_file: Some(Arc::new(host.cluster_file.clone())),
             machine,
             runtime: Arc::new(SimulatedRuntime::new(&host.machine, network.clone())),
             network: Some(network),

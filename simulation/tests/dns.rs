@@ -4,6 +4,7 @@ use futures::FutureExt as _;
 use node::dns::DnsError;
 use node::dns::zone::{Lookup, RecordData, Zone};
 use node::dns::{ClusterDns as _, DnsInputs};
+use node::service_objects::ServiceMap;
 use simulation::adapters::services::Applied;
 
 struct Simulated(Applied<DnsInputs>);
@@ -11,6 +12,10 @@ struct Simulated(Applied<DnsInputs>);
 impl DnsFixture for Simulated {
     async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
         self.0.apply(inputs).await
+    }
+
+    async fn update(&self, changed: &ServiceMap) -> Result<Option<String>, DnsError> {
+        self.0.update(changed).await
     }
 
     async fn remove(&self) -> Result<(), DnsError> {

@@ -2,7 +2,7 @@
 use crate::routes_contract::{self, RoutesFixture, range};
 use futures::FutureExt as _;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Routes as _};
+use node::network::routes::{DesiredRoutes, RouteChanges, Routes as _};
 use simulation::adapters::services::Applied;
 
 struct Simulated(Applied<DesiredRoutes>);
@@ -10,6 +10,10 @@ struct Simulated(Applied<DesiredRoutes>);
 impl RoutesFixture for Simulated {
     fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         self.0.apply(desired).now_or_never().expect("the call does not block")
+    }
+
+    fn update(&self, changed: &RouteChanges) -> Result<bool, RoutesError> {
+        self.0.update(changed).now_or_never().expect("the call does not block")
     }
 
     fn remove(&self) -> Result<(), RoutesError> {

@@ -19,6 +19,11 @@ impl ProxyFixture for Simulated {
             .expect("applies")
     }
 
+    fn update(&self, objects: &Objects) -> Vec<UnservedPort> {
+        let updated = self.0.update(&objects.changed()).now_or_never();
+        updated.expect("the call does not block").expect("updates")
+    }
+
     fn remove(&self) {
         self.0.remove().now_or_never().expect("the call does not block").expect("removes");
     }

@@ -231,6 +231,7 @@ async fn open_agent(
         members,
         sessions: Arc::new(endpoint.clone()),
         state_file: Arc::new(DiskStateFile::new(dir)),
+        cluster_file: Some(Arc::new(DiskStateFile::cluster(dir))),
         machine,
         meter,
         runtime,
@@ -507,6 +508,7 @@ pub fn purge<'a>(
         };
         let _lock = lock_dir(&dir)?;
         DiskStateFile::new(&dir).remove().await?;
+        DiskStateFile::cluster(&dir).remove().await?;
         if dir.join(plugins::DIR).exists() {
             // First, because a plug-in may need its own pod.
             let id = agent_id(&identity.node, &dir);

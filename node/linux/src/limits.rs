@@ -122,6 +122,9 @@ pub const DNS_IDLE_MAX: Duration = Duration::from_secs(10);
 /// server, and the interval.
 pub const DNS_ADDRESS_LOOKS: u32 = 30;
 pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(100);
+/// The DNS server's file is rewritten when the changes at its end exceed both this size and that of
+/// the rest.
+pub const DNS_CHANGES_BYTES_MIN: usize = 1 << 20;
 /// The first and the longest back-off between starts of the DNS server.
 pub const DNS_START_WAIT_FIRST: Duration = Duration::from_millis(500);
 pub const DNS_START_WAIT_MAX: Duration = Duration::from_secs(10);

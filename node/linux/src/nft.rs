@@ -7,17 +7,23 @@ use tokio::io::AsyncWriteExt as _;
 /// Marks a connection's first packet for masquerading, with the same bit as kube-proxy.
 pub(crate) const MARK: &str = "meta mark set meta mark or 0x4000";
 
-/// How long one transaction may take.
+/// How long one transaction may take, and that long again for each `SCRIPT_BYTES_PER_TIMEOUT`.
 const TIMEOUT: Duration = Duration::from_secs(20);
+const SCRIPT_BYTES_PER_TIMEOUT: usize = 1 << 20;
 
 /// Applies `text` atomically.
 ///
 /// # Errors
 /// If nft fails, times out or is not installed.
 pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
+    run(&["-f", "-"], text).await
+}
+
+async fn run(arguments: &[&str], text: &str) -> Result<(), NftError> {
     let mut command = tokio::process::Command::new("nft");
     command
-        .args(["-f", "-"])
+        .args(arguments)
+        .env("LC_ALL", "C")
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -29,7 +35,8 @@ pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
         }
         child.wait_with_output().await
     };
-    match rt::timeout(TIMEOUT, work).await {
+    let periods = u32::try_from(1 + text.len() / SCRIPT_BYTES_PER_TIMEOUT).unwrap_or(u32::MAX);
+    match rt::timeout(TIMEOUT * periods, work).await {
         None => Err(NftError::TimedOut),
         Some(Err(error)) => Err(NftError::Pipe(error)),
         Some(Ok(output)) if output.status.success() => Ok(()),
@@ -43,8 +50,9 @@ pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
 
 /// Whether the table exists. Returns true if nft fails: the next write reports that error.
 pub(crate) async fn table_exists(family: &str, table: &str) -> bool {
-    let output = list(&["list", "tables", family]).await;
-    output.is_none_or(|text| text.lines().any(|line| line.split(' ').next_back() == Some(table)))
+    // `nft list tables` reads the elements of all sets, which takes seconds in a large cluster.
+    let probe = run(&["--check", "-f", "-"], &format!("add chain {family} {table} probe\n")).await;
+    !matches!(probe, Err(NftError::Rejected { output }) if output.contains("No such file"))
 }
 
 /// The output of a command that lists something; `None` if it fails.

@@ -3,6 +3,7 @@
 pub mod choice;
 pub mod external;
 mod flows;
+pub mod index;
 pub mod iptables;
 pub mod kernel;
 mod listeners;

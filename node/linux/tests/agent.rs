@@ -56,6 +56,7 @@ async fn agent(
         .await,
         sessions: Arc::new(Members(dialled)),
         state_file: Arc::new(DiskStateFile::new(fixture.dir())),
+        cluster_file: None,
         machine: Machine::default(),
         meter: Arc::new(HostMeter::new(fixture.dir(), fixture.dir(), fixture.dir())),
         runtime,

@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use node::dns::DnsError;
 use node::dns::{ClusterDns as _, DnsInputs};
 use node::network::address::Cidr;
+use node::service_objects::{ServiceMap, service_map};
 use node_linux::dns::supervisor::DnsSupervisor;
 use node_linux::limits::DNS_CONNECTIONS_MAX;
 use node_linux::shim::protocol;
@@ -88,7 +89,8 @@ fn known(address: &str, settings: Option<Value>) -> DnsInputs {
         "endpoints": endpoints,
     });
     let range = Cidr::parse(&format!("{OWN}/24")).ok();
-    DnsInputs { domain: "cluster.local".into(), range, services, slices: vec![slice], settings }
+    let services = service_map(&services, &[slice]);
+    DnsInputs { domain: "cluster.local".into(), range, services, settings }
 }
 
 fn question(name: &str) -> Vec<u8> {
@@ -167,6 +169,10 @@ struct Server<'a> {
 impl DnsFixture for Server<'_> {
     async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
         self.names.apply(inputs).await
+    }
+
+    async fn update(&self, changed: &ServiceMap) -> Result<Option<String>, DnsError> {
+        self.names.update(changed).await
     }
 
     async fn remove(&self) -> Result<(), DnsError> {
@@ -275,7 +281,14 @@ fn the_dns_server_outlives_the_agent_and_is_restarted_when_killed() {
     assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"), "the agent is gone");
     run(&net, async {
         let names = node.names();
-        names.apply(&known("10.96.0.8", None)).await.expect("tells it");
+        names.apply(&known("10.96.0.9", None)).await.expect("tells it");
+        // These changes exceed the size at which the file is rewritten.
+        for address in ["10.96.0.7"; 200].into_iter().chain(["10.96.0.8"]) {
+            names.update(&known(address, None).services).await.expect("updates");
+        }
+        let file = node.0.path().join("dns").join(node_linux::dns::server::CONFIG_FILE);
+        let lines = std::fs::read_to_string(file).expect("it exists").lines().count();
+        assert!((2..200).contains(&lines), "{lines}");
         assert_eq!((net.in_pod(0, || udp(WEB)), node.pid()), (is("10.96.0.8"), Some(pid)));
         kill(pid, Signal::SIGKILL).expect("kills it");
         back(&net).await;
@@ -334,7 +347,7 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
         ask_again().expect("the query is redirected");
         drop(others);
         assert_eq!(
-            names.apply(&known("10.96.0.7", None)).await.expect("succeeds"),
+            names.update(&ServiceMap::new()).await.expect("succeeds"),
             None,
             "the port is free again"
         );

@@ -8,7 +8,7 @@ use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::network::PodNetwork as _;
 use node::network::address::Cidr;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, ForwardFilter, Routes as _};
+use node::network::routes::{DesiredRoutes, ForwardFilter, RouteChanges, Routes as _};
 use node::runtime::SandboxSpec;
 use node::service_proxy::ServiceProxy as _;
 use node::service_proxy::table::service_ports;
@@ -129,6 +129,10 @@ impl Host {
 impl RoutesFixture for Host {
     fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         self.namespace.run(|| wait(self.routes.apply(desired)))
+    }
+
+    fn update(&self, changed: &RouteChanges) -> Result<bool, RoutesError> {
+        self.namespace.run(|| wait(self.routes.update(changed)))
     }
 
     fn remove(&self) -> Result<(), RoutesError> {

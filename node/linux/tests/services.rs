@@ -234,7 +234,7 @@ fn deleted_rules_are_restored_and_removal_leaves_none() {
     let crowd: Vec<(&str, &str)> =
         crowd.iter().map(|ip| (ip.as_str(), "here")).chain([(one.as_str(), "here")]).collect();
     net.apply(&services, &[slice("web", &crowd)]);
-    assert!(net.nft(&["list", "ruleset"]).contains("numgen random mod 41 vmap"));
+    assert!(net.nft(&["list", "ruleset"]).contains("numgen random mod 41 map {"));
     net.apply(&services, &[slice("web", &[(&two, "here")])]);
     assert_eq!(
         answers(5, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
@@ -256,8 +256,14 @@ fn deleted_rules_are_restored_and_removal_leaves_none() {
         .collect();
     let mut slices: Vec<_> = (0..300).map(|n| slice(&format!("s{n}"), &[(&one, "here")])).collect();
     net.apply(&many, &slices);
-    slices[7] = slice("s7", &[(&two, "here")]);
-    net.apply(&many, &slices);
+    // A change that fails would replace the table, and with it this chain.
+    net.nft(&["add chain ip rutter_services_test witness"]);
+    for endpoints in [&crowd[..], &[], &[(two.as_str(), "here")]] {
+        slices[7] = slice("s7", endpoints);
+        net.apply(&many, &slices);
+    }
+    net.restore();
+    assert!(net.nft(&["list", "chains"]).contains("witness"));
     assert_eq!(
         net.in_pod(0, || ask_tcp("10.96.1.8", 80)).map(|answer| answer.0),
         Ok("pod-1".into())
@@ -542,6 +548,12 @@ impl ProxyFixture for RealProxy {
         self.update_kube_proxy(Some(objects));
         let table = objects.table();
         self.net.in_node(|| self.runtime.block_on(self.proxy.apply(&table))).expect("applies")
+    }
+
+    fn update(&self, objects: &Objects) -> Vec<UnservedPort> {
+        self.update_kube_proxy(Some(objects));
+        let changed = objects.changed();
+        self.net.in_node(|| self.runtime.block_on(self.proxy.update(&changed))).expect("updates")
     }
 
     fn remove(&self) {

@@ -471,7 +471,10 @@ async fn create_and_start(
     let mut env =
         env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
     if runtime.plain_processes {
-        env.push((API_SERVERS_VARIABLE.into(), api_servers(&request.sources.api_slices)));
+        env.push((
+            API_SERVERS_VARIABLE.into(),
+            api_servers(&request.sources.api_service.decode_slices()),
+        ));
     }
     if Reference::parse(&container.image).is_ok_and(|reference| reference.is_builtin()) {
         // The built-in image's web page shows the names of its pod and node.

@@ -3,7 +3,7 @@ use super::actions::PodInterfaces;
 use super::events::Event;
 use super::loop_event::{LoopEvent, Tasks};
 use super::machine::Machine;
-use super::object_cache::{ObjectCache, ObjectKey};
+use super::object_cache::ObjectCache;
 use super::outbox::Outbox;
 use super::pod_state::PodState;
 use super::resolver::{self, PodDefaults};
@@ -11,6 +11,7 @@ use super::volumes_in_use::VolumesInUse;
 use crate::network::address::Cidr;
 use crate::pod::env::Sources;
 use crate::runtime::RuntimeInfo;
+use crate::service_objects::{DNS_SERVICE, decode_text};
 use api::typed::core_v1::{Node, Service};
 use link::message::FromNode;
 use model::revision::Millis;
@@ -80,8 +81,8 @@ impl NodeContext {
         if !self.runtime.pod_network {
             return None;
         }
-        let service = self.cache.get(&ObjectKey::new(Service::RESOURCE, "kube-system", "kube-dns"));
-        resolver::server(service.map(Service::new), self.pod_range())
+        let service = self.cache.services.service(DNS_SERVICE).map(|json| decode_text(json));
+        resolver::server(service.as_ref().map(Service::new), self.pod_range())
     }
 
     /// The data that the pod's variables and volumes can refer to.

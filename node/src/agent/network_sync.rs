@@ -1,35 +1,34 @@
 //! Keeps the node's network up to date: Service rules, routes to other nodes, DNS records and
-//! NetworkPolicies. Each part is applied as a whole, one update at a time, and retried with
-//! back-off.
+//! NetworkPolicies. Each part has one update at a time, which is retried with back-off.
 use super::events::{Event, EventRecorder};
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_state::PodState;
 use super::policy_sync::{AppliedPolicies, PolicySync};
+use super::service_sync::{NameSync, ProxySettings, ProxySync};
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, POLICIES_EVERY, ROUTES_EVERY, ROUTES_SETTLE_MAX,
-    SERVICE_PORTS_EVERY, SERVICE_SETTLE,
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, POLICIES_EVERY, ROUTES_EVERY, ROUTES_PER_CHANGE_MIN,
+    ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY, SERVICE_SETTLE,
 };
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
 use crate::network::conditions::NETWORK_UNAVAILABLE;
 use crate::network::policy::PolicyFilter;
-use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, Routes};
-use crate::service_proxy::protected::ClusterAddresses;
-use crate::service_proxy::table::{Host, ServiceTable, service_table};
+use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, RouteChanges, Routes};
+use crate::service_objects::{API_SERVICE, ServiceMap, decode_text};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
 use api::kinds::core::node::POLICY_UNAVAILABLE;
 use api::kinds::core::service::cluster_ips::ipv4_range;
 use api::parts::network::NetworkSettings;
 use api::parts::{Choice, Part};
 use api::typed::core_v1::{ConfigMap, Service};
-use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use model::backoff::doubling;
 use model::revision::Millis;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +50,8 @@ pub(crate) enum Applied {
     /// The ports that the Service proxy could not open.
     Unserved(Vec<UnservedPort>),
     Policies(AppliedPolicies),
+    /// Whether the changed routes were written. If not, all must be.
+    RouteChanges(bool),
 }
 
 pub(crate) struct NetworkSync {
@@ -62,8 +63,16 @@ pub(crate) struct NetworkSync {
     pub(super) policies: PolicySync,
     /// The other nodes on the same machine. Service rules depend on these and on no other route.
     neighbours: Vec<Route>,
+    /// The nodes whose routes have changed. `None`: the next update applies all routes.
+    changed_routes: Option<BTreeSet<String>>,
+    /// When all routes are applied again.
+    check_routes_at: Millis,
+    proxy: ProxySync,
+    names: NameSync,
+    /// When the Services with unserved ports or with addresses of machines are checked again.
+    check_ports_at: Option<Millis>,
     unserved: Vec<UnservedPort>,
-    /// Consecutive updates that left the same ports unserved.
+    /// Consecutive checks that left the same ports unserved.
     unserved_retries: u32,
 }
 
@@ -80,6 +89,11 @@ impl NetworkSync {
             host_ip: host_ip.parse().ok(),
             schedules: Default::default(),
             neighbours: Vec::new(),
+            changed_routes: None,
+            check_routes_at: Millis::EPOCH,
+            proxy: ProxySync::default(),
+            names: NameSync::default(),
+            check_ports_at: None,
             unserved: Vec::new(),
             unserved_retries: 0,
         }
@@ -91,14 +105,28 @@ impl NetworkSync {
 
     /// Schedules an update after a short delay, so that a burst of changes is applied together.
     pub(crate) fn schedule(&mut self, parts: &[NetworkPart], now: Millis) {
+        if parts.contains(&NetworkPart::Routes) {
+            self.changed_routes = None;
+        }
         for part in parts {
             self.schedules[*part as usize].plan(now + SERVICE_SETTLE);
         }
     }
 
-    /// Schedules an update of the routes. Its cost grows with the cluster, so the delay grows too:
-    /// one millisecond for each node.
-    pub(crate) fn schedule_routes(&mut self, cache: &ObjectCache, now: Millis) {
+    /// Schedules an update of the routes. Its cost may grow with the cluster, so the delay grows
+    /// too: one millisecond for each node.
+    pub(crate) fn schedule_routes(&mut self, node: &str, cache: &ObjectCache, now: Millis) {
+        let route = cache.route(node);
+        self.proxy.record_route(route.as_ref().map(|route| route.range));
+        let is_neighbour = route.is_some_and(|route| Some(route.address) == self.host_ip)
+            || self.neighbours.iter().any(|route| route.node == node);
+        if let Some(changed) = &mut self.changed_routes {
+            changed.insert(node.to_owned());
+            if is_neighbour || changed.len() * ROUTES_PER_CHANGE_MIN > cache.routes().len() {
+                self.changed_routes = None;
+            }
+        }
+
         let delay = Duration::from_millis(cache.routes().len() as u64)
             .clamp(SERVICE_SETTLE, ROUTES_SETTLE_MAX);
         self.schedules[NetworkPart::Routes as usize].plan(now + delay);
@@ -116,8 +144,26 @@ impl NetworkSync {
     }
 
     /// Returns a part whose update is due, and marks the update as running.
-    pub(crate) fn begin_due(&mut self, now: Millis) -> Option<NetworkPart> {
-        NetworkPart::ALL.into_iter().find(|part| self.schedules[*part as usize].begin(now))
+    pub(crate) fn begin_due(
+        &mut self,
+        cache: &mut ObjectCache,
+        now: Millis,
+    ) -> Option<NetworkPart> {
+        let mut parts = NetworkPart::ALL.into_iter();
+        let part = parts.find(|part| self.schedules[*part as usize].begin(now))?;
+        if part == NetworkPart::Routes
+            && (self.check_routes_at <= now || self.problem(part).is_some())
+        {
+            self.changed_routes = None;
+        }
+        let changed = cache.services.take_changed();
+        self.names.pending.extend(changed.iter().cloned());
+        self.proxy.pending.extend(changed);
+        if part == NetworkPart::Services && self.check_ports_at.take_if(|at| *at <= now).is_some() {
+            self.proxy.pending.extend(cache.services.exposed().iter().cloned());
+            self.proxy.pending.extend(self.unserved.iter().map(|port| port.service.clone()));
+        }
+        Some(part)
     }
 
     /// Takes the part's inputs from the cache, and returns the call that applies them. `range` is
@@ -130,7 +176,6 @@ impl NetworkSync {
         domain: &str,
         pods: impl Iterator<Item = &'a PodState>,
     ) -> BoxFuture<'static, Result<Applied, String>> {
-        let list = |resource| -> Vec<Value> { cache.list(resource).cloned().collect() };
         let interfaces = self.interfaces.clone();
         let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
         match part {
@@ -140,27 +185,19 @@ impl NetworkSync {
                 let update = self.policies.update(cache, range, pods);
                 Box::pin(async move { update.await.map(Applied::Policies) })
             }
-            NetworkPart::Dns if dns_is_off => Box::pin(async move {
-                interfaces
-                    .names
-                    .remove()
-                    .await
-                    .map(|()| Applied::Warning(None))
-                    .map_err(|error| error.to_string())
-            }),
-            NetworkPart::Dns => {
-                let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
-                let settings = cache.get(&dns_config_key()).cloned();
-                let input =
-                    DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
+            NetworkPart::Dns if dns_is_off => {
+                self.names.reset();
                 Box::pin(async move {
-                    interfaces
-                        .names
-                        .apply(&input)
-                        .await
-                        .map(Applied::Warning)
-                        .map_err(|error| error.to_string())
+                    let removed = interfaces.names.remove().await;
+                    removed.map(|()| Applied::Warning(None)).map_err(|error| error.to_string())
                 })
+            }
+            NetworkPart::Dns => {
+                let settings = cache.get(&dns_config_key()).cloned();
+                let services = ServiceMap::new();
+                let inputs = DnsInputs { domain: domain.to_owned(), range, services, settings };
+                let update = self.names.update(interfaces.names, inputs, cache);
+                Box::pin(async move { update.await.map(Applied::Warning) })
             }
         }
     }
@@ -170,6 +207,19 @@ impl NetworkSync {
         cache: &ObjectCache,
         own: Option<Cidr>,
     ) -> BoxFuture<'static, Result<Applied, String>> {
+        if let Some(nodes) = self.changed_routes.replace(BTreeSet::new()) {
+            let changed: RouteChanges =
+                nodes.into_iter().map(|node| (node.clone(), cache.route(&node))).collect();
+            let routes = self.interfaces.routes.clone();
+            return Box::pin(async move {
+                let updated = routes.update(&changed).await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot change single routes; will apply all of them");
+                    false
+                });
+                Ok(Applied::RouteChanges(updated))
+            });
+        }
+
         let others: Vec<Route> = cache.routes().collect();
         let on_host = others.iter().filter(|route| Some(route.address) == self.host_ip);
         if std::mem::replace(&mut self.neighbours, on_host.cloned().collect()) != self.neighbours {
@@ -199,36 +249,28 @@ impl NetworkSync {
     }
 
     fn update_services(
-        &self,
+        &mut self,
         cache: &ObjectCache,
         own: Option<Cidr>,
     ) -> BoxFuture<'static, Result<Applied, String>> {
-        let list = |resource| -> Vec<Value> { cache.list(resource).cloned().collect() };
-        let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
-        let (pods, nodes) = cache.routes().map(|route| (route.range, route.address)).unzip();
-        let mut cluster =
-            ClusterAddresses { pods, nodes, services: service_ranges(cache).collect() };
-        cluster.pods.extend(own);
-
-        let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
-        let dns_address = if dns_is_off { own.map(Cidr::gateway) } else { None };
-        let (node, address, others) = (self.node.clone(), self.host_ip, self.neighbours.clone());
         let proxy = self.interfaces.services.clone();
-        Box::pin(async move {
-            let ranges: Vec<Cidr> =
-                own.into_iter().chain(others.iter().map(|route| route.range)).collect();
-            let mut neighbours: Vec<&str> =
-                others.iter().map(|route| route.node.as_str()).collect();
-            // Leave the machine's ports only to an agent that really runs here.
-            neighbours.retain(|other| node.as_str() < *other || proxy.shares_machine_with(other));
-            let host = Host { node: &node, address, neighbours: &neighbours, dns_address };
-            let ServiceTable { ports, mut unserved } =
-                service_table(&services, &slices, host, &cluster);
-
-            proxy.set_pod_ranges(&ranges);
-            unserved.extend(proxy.apply(&ports).await.map_err(|error| error.to_string())?);
-            Ok(Applied::Unserved(unserved))
-        })
+        let mut neighbours: Vec<String> =
+            self.neighbours.iter().map(|route| route.node.clone()).collect();
+        // Leave the machine's ports only to an agent that really runs here.
+        neighbours.retain(|other| self.node < *other || proxy.shares_machine_with(other));
+        let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
+        let settings = ProxySettings {
+            node: self.node.clone(),
+            address: self.host_ip,
+            own,
+            others: self.neighbours.clone(),
+            neighbours,
+            dns_address: if dns_is_off { own.map(Cidr::gateway) } else { None },
+            service_ranges: service_ranges(cache).collect(),
+            api_slices: cache.services.objects(API_SERVICE).slices,
+        };
+        let update = self.proxy.update(proxy, settings, cache, &self.unserved);
+        Box::pin(async move { update.await.map(Applied::Unserved) })
     }
 
     /// Records the result of an update. Returns whether the part's problem has changed.
@@ -238,13 +280,27 @@ impl NetworkSync {
         result: Result<Applied, String>,
         now: Millis,
     ) -> bool {
+        if part == NetworkPart::Routes && !matches!(result, Ok(Applied::RouteChanges(_))) {
+            self.check_routes_at = now + ROUTES_EVERY;
+        }
         let result = result.map(|applied| match applied {
+            Applied::RouteChanges(is_written) => {
+                if !is_written {
+                    self.check_routes_at = now;
+                }
+                self.schedules[part as usize].plan(self.check_routes_at);
+                None
+            }
             Applied::Warning(warning) => warning,
             Applied::Unserved(ports) => self.retry_unserved(ports, now),
             Applied::Policies(applied) => self.policies.record_success(applied),
         });
-        if part == NetworkPart::Policies && result.is_err() {
-            self.policies.record_failure();
+        match part {
+            _ if result.is_ok() => {}
+            NetworkPart::Routes => {}
+            NetworkPart::Services => self.proxy.reset(),
+            NetworkPart::Dns => self.names.reset(),
+            NetworkPart::Policies => self.policies.record_failure(),
         }
         let is_unused = part == NetworkPart::Policies && !self.policies.has_rules();
         let schedule = &mut self.schedules[part as usize];
@@ -276,16 +332,24 @@ impl NetworkSync {
         changed
     }
 
-    /// Schedules another attempt to open the ports, and returns a warning about them.
+    /// Schedules the next check of the ports, and returns a warning about the unserved ones.
     fn retry_unserved(&mut self, ports: Vec<UnservedPort>, now: Millis) -> Option<String> {
-        self.unserved_retries =
-            if ports == self.unserved { self.unserved_retries.saturating_add(1) } else { 0 };
+        if ports != self.unserved {
+            self.unserved_retries = 0;
+        } else if self.check_ports_at.is_none() {
+            self.unserved_retries = self.unserved_retries.saturating_add(1);
+        }
         self.unserved = ports;
+        let pause = match self.unserved.is_empty() {
+            true => SERVICE_PORTS_EVERY,
+            false => doubling(MAKE_WAIT_FIRST, self.unserved_retries, SERVICE_PORTS_EVERY),
+        };
+        let at = self.check_ports_at.map_or(now + pause, |at| at.min(now + pause));
+        self.check_ports_at = Some(at);
+        self.schedules[NetworkPart::Services as usize].plan(at);
         if self.unserved.is_empty() {
             return None;
         }
-        let pause = doubling(MAKE_WAIT_FIRST, self.unserved_retries, SERVICE_PORTS_EVERY);
-        self.schedules[NetworkPart::Services as usize].plan(now + pause);
         let warnings: Vec<String> = self
             .unserved
             .iter()
@@ -309,14 +373,13 @@ impl NetworkSync {
             return recorder.node_event(&self.node, &event, now).into_iter().collect();
         }
         let event = |port: &UnservedPort| {
-            let (namespace, name) = port.service.split_once('/')?;
-            let service = cache.get(&ObjectKey::new(Service::RESOURCE, namespace, name))?;
+            let service = decode_text(cache.services.service(&port.service)?);
             let event = Event::warning(
                 "PortUnavailable",
                 "",
                 format!("node {} {}", self.node, port.message),
             );
-            recorder.service_event(&self.node, Service::new(service), &event, now)
+            recorder.service_event(&self.node, Service::new(&service), &event, now)
         };
         self.unserved.iter().filter_map(event).collect()
     }

@@ -25,7 +25,7 @@ pub(super) fn handle_change(
 ) {
     let parts: &[NetworkPart] = match key.resource.as_str() {
         Pod::RESOURCE => return network.schedule_for_pod(&context.cache, now),
-        ROUTES => return network.schedule_routes(&context.cache, now),
+        ROUTES => return network.schedule_routes(&key.name, &context.cache, now),
         Service::RESOURCE | EndpointSlice::RESOURCE => &[NetworkPart::Services, NetworkPart::Dns],
         ServiceCIDR::RESOURCE => &NetworkPart::ALL,
         Node::RESOURCE if key.name == context.interfaces.node => &NetworkPart::ALL,
@@ -42,11 +42,11 @@ pub(super) fn handle_change(
 pub(super) fn start_updates(
     network: &mut NetworkSync,
     pods: &PodManager,
-    context: &NodeContext,
+    context: &mut NodeContext,
     now: Millis,
 ) {
-    let NodeContext { cache, defaults, tasks, .. } = context;
-    while let Some(part) = network.begin_due(now) {
+    while let Some(part) = network.begin_due(&mut context.cache, now) {
+        let NodeContext { cache, defaults, tasks, .. } = &*context;
         let update =
             network.update(part, cache, context.pod_range(), &defaults.domain, pods.iter());
         tasks.spawn(part.name(), async move { LoopEvent::NetworkUpdated(part, update.await) });

@@ -1,9 +1,11 @@
 //! The node's copy of the objects and routes that the leader has sent to it, like the store of an
 //! informer. Pure.
-use crate::network::SERVICE_NAME_LABEL;
+use super::service_cache::ServiceCache;
+use crate::limits::ROUTE_BYTES;
 use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
+use crate::service_objects::{API_SERVICE, decode_text, service_key, split_service_key};
 use api::network_policy::{PEER_NAMESPACES, PEER_PODS};
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
@@ -13,7 +15,7 @@ use api::typed::networking_v1::NetworkPolicy;
 use api::typed::node_v1::RuntimeClass;
 use link::message::{Feature, Features};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -37,6 +39,20 @@ impl ObjectKey {
         Self { resource: resource.into(), namespace: namespace.into(), name: name.into() }
     }
 
+    /// Whether the object is a Service, a slice or a route. Their number grows with the cluster.
+    pub(crate) fn is_cluster_wide(&self) -> bool {
+        matches!(&*self.resource, Service::RESOURCE | EndpointSlice::RESOURCE | ROUTES)
+    }
+
+    fn from_service_key(resource: &str, key: &str) -> Self {
+        let (namespace, name) = split_service_key(key);
+        Self::new(resource, namespace, name)
+    }
+
+    fn service_key(&self) -> String {
+        service_key(&self.namespace, &self.name)
+    }
+
     /// The key of the ConfigMap `kube-system/parts`.
     #[must_use]
     pub(crate) fn parts() -> Self {
@@ -47,10 +63,12 @@ impl ObjectKey {
 
 #[derive(Debug, Default)]
 pub(crate) struct ObjectCache {
+    /// All objects but Services, slices and routes.
     objects: BTreeMap<ObjectKey, Arc<Value>>,
+    pub(crate) services: ServiceCache,
     /// By node name. There is one for each node of the cluster, so they are stored parsed.
     routes: BTreeMap<String, (Cidr, Ipv4Addr)>,
-    /// The JSON of all objects and routes, so that saving them needs no serialization.
+    /// The JSON of `objects`, so that saving them needs no serialization.
     texts: BTreeMap<ObjectKey, Arc<str>>,
     /// During a full resync: the keys that the leader has not sent again yet.
     unconfirmed: BTreeSet<ObjectKey>,
@@ -80,6 +98,13 @@ impl ObjectCache {
             false => full,
         };
         self.unconfirmed = self.texts.keys().filter(is_sent_again).cloned().collect();
+        if full {
+            let key = ObjectKey::from_service_key;
+            let services = self.services.services().map(|(name, _)| key(Service::RESOURCE, name));
+            let slices = self.services.slices().map(|(name, _)| key(EndpointSlice::RESOURCE, name));
+            let routes = self.routes.keys().map(|node| ObjectKey::new(ROUTES, "", node));
+            self.unconfirmed.extend(services.chain(slices).chain(routes));
+        }
     }
 
     /// Adds or replaces an object or a route.
@@ -88,45 +113,85 @@ impl ObjectCache {
     /// If `json` cannot be parsed.
     pub(crate) fn insert(&mut self, resource: String, json: &str) -> Result<ObjectKey, String> {
         let invalid = |error: serde_json::Error| format!("{resource}: {error}");
-        let key = if resource == ROUTES {
-            let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
-            self.routes.insert(
-                route.metadata.name.clone(),
-                (Cidr::parse(&route.range).map_err(|error| error.to_string())?, route.address),
-            );
-            ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
-        } else {
-            let object: Value = serde_json::from_str(json).map_err(invalid)?;
-            let metadata = AnyObject::new(&object).metadata();
-            let key = ObjectKey::new(&resource, metadata.namespace(), metadata.name());
-            self.objects.insert(key.clone(), Arc::new(object));
-            key
+        let key = match &*resource {
+            ROUTES => {
+                let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
+                let range = Cidr::parse(&route.range).map_err(|error| error.to_string())?;
+                self.routes.insert(route.metadata.name.clone(), (range, route.address));
+                ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
+            }
+            Service::RESOURCE => {
+                let key = self.services.insert_service(json).map_err(invalid)?;
+                ObjectKey::from_service_key(&resource, &key)
+            }
+            EndpointSlice::RESOURCE => {
+                let key = self.services.insert_slice(json).map_err(invalid)?;
+                ObjectKey::from_service_key(&resource, &key)
+            }
+            _ => {
+                let object: Value = serde_json::from_str(json).map_err(invalid)?;
+                let metadata = AnyObject::new(&object).metadata();
+                let key = ObjectKey::new(&resource, metadata.namespace(), metadata.name());
+                self.objects.insert(key.clone(), Arc::new(object));
+                self.texts.insert(key.clone(), json.into());
+                key
+            }
         };
         self.unconfirmed.remove(&key);
-        self.texts.insert(key.clone(), json.into());
         Ok(key)
     }
 
     /// Adds the saved objects that no leader has sent, and returns their keys. The next
     /// [`Self::advance`] removes them unless a leader has sent them by then.
     pub(crate) fn restore(&mut self, saved: Vec<(String, Arc<str>)>) -> Vec<ObjectKey> {
-        let mut old = Self::default();
-        let keys =
-            saved.into_iter().filter_map(|(resource, json)| old.insert(resource, &json).ok());
-        let keys: Vec<ObjectKey> = keys.filter(|key| !self.texts.contains_key(key)).collect();
-        old.objects.append(&mut self.objects);
-        old.routes.append(&mut self.routes);
-        old.texts.append(&mut self.texts);
-        self.objects = old.objects;
-        self.routes = old.routes;
-        self.texts = old.texts;
+        let mut keys = Vec::new();
+        for (resource, json) in saved {
+            let object = decode_text(&json);
+            let metadata = AnyObject::new(&object).metadata();
+            let key = ObjectKey::new(&resource, metadata.namespace(), metadata.name());
+            let is_known = match &*resource {
+                ROUTES => self.routes.contains_key(&key.name),
+                _ => self.text(&key).is_some(),
+            };
+            if !is_known {
+                keys.extend(self.insert(resource, &json).ok());
+            }
+        }
         self.unconfirmed.extend(keys.iter().cloned());
         keys
     }
 
-    /// All objects and routes as the leader sent them.
+    /// The JSON of an object, exactly as it was inserted. Routes have none.
+    pub(crate) fn text(&self, key: &ObjectKey) -> Option<&str> {
+        let text = match &*key.resource {
+            Service::RESOURCE => self.services.service(&key.service_key()),
+            EndpointSlice::RESOURCE => self.services.slice(&key.service_key()),
+            _ => self.texts.get(key),
+        };
+        text.map(Arc::as_ref)
+    }
+
+    /// All objects as the leader sent them, except those of [`Self::cluster_wide_texts`].
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&ObjectKey, &Arc<str>)> {
         self.texts.iter()
+    }
+
+    /// The resource and the JSON of each Service, slice and route.
+    pub(crate) fn cluster_wide_texts(&self) -> impl Iterator<Item = (String, Arc<str>)> {
+        let services = self.services.services().map(|(_, json)| (Service::RESOURCE, json.clone()));
+        let slices =
+            self.services.slices().map(|(_, json)| (EndpointSlice::RESOURCE, json.clone()));
+        let routes = self.routes.iter().map(|(node, (range, address))| {
+            let route =
+                json!({"metadata": {"name": node}, "range": range.to_string(), "address": address});
+            (ROUTES, route.to_string().into())
+        });
+        services.chain(slices).chain(routes).map(|(resource, json)| (resource.to_owned(), json))
+    }
+
+    /// The approximate length of [`Self::cluster_wide_texts`].
+    pub(crate) fn cluster_wide_bytes(&self) -> usize {
+        self.services.bytes() + self.routes.len() * ROUTE_BYTES
     }
 
     /// Returns whether the key was in the cache.
@@ -134,6 +199,8 @@ impl ObjectCache {
         self.texts.remove(key);
         match key.resource.as_str() {
             ROUTES => self.routes.remove(&key.name).is_some(),
+            Service::RESOURCE => self.services.remove_service(&key.service_key()),
+            EndpointSlice::RESOURCE => self.services.remove_slice(&key.service_key()),
             _ => self.objects.remove(key).is_some(),
         }
     }
@@ -145,6 +212,7 @@ impl ObjectCache {
         std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
     }
 
+    /// Any object but a Service, a slice or a route.
     #[must_use]
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&Value> {
         self.objects.get(key).map(Arc::as_ref)
@@ -194,18 +262,9 @@ impl ObjectCache {
         })
     }
 
-    fn api_slices(&self) -> Vec<Arc<Value>> {
-        let key = |name| ObjectKey::new(EndpointSlice::RESOURCE, "default", name);
-        // This range holds `kubernetes` and the names that start with `kubernetes-`.
-        let slices =
-            self.objects.range(key("kubernetes")..key("kubernetes.")).map(|(_, slice)| slice);
-        slices
-            .filter(|slice| {
-                EndpointSlice::new(slice).metadata().labels().get(SERVICE_NAME_LABEL)
-                    == Some("kubernetes")
-            })
-            .cloned()
-            .collect()
+    pub(crate) fn route(&self, node: &str) -> Option<Route> {
+        let &(range, address) = self.routes.get(node)?;
+        Some(Route { node: node.to_owned(), range, address })
     }
 
     /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the
@@ -218,14 +277,6 @@ impl ObjectCache {
                 .take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
             objects.map(|(key, object)| (key.name.clone(), object.clone())).collect()
         };
-        let mut services: Vec<Arc<Value>> = of(Service::RESOURCE).into_values().collect();
-        if namespace != "default" {
-            services.extend(
-                self.objects
-                    .get(&ObjectKey::new(Service::RESOURCE, "default", "kubernetes"))
-                    .cloned(),
-            );
-        }
         let classes = self.list(RuntimeClass::RESOURCE).map(RuntimeClass::new);
         Sources {
             runtime_handlers: classes
@@ -233,8 +284,8 @@ impl ObjectCache {
                 .collect(),
             config_maps: of(ConfigMap::RESOURCE),
             secrets: of(Secret::RESOURCE),
-            services,
-            api_slices: self.api_slices(),
+            services: self.services.services_in(namespace),
+            api_service: self.services.objects(API_SERVICE),
             ..Sources::default()
         }
     }
@@ -243,7 +294,6 @@ impl ObjectCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn saved_objects_never_replace_or_outlive_those_of_a_leader() {

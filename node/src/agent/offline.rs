@@ -8,6 +8,7 @@ use crate::runtime::Runtime;
 use crate::state_file::StateFile;
 use model::backoff::doubling;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) enum OfflineEvent {
@@ -21,6 +22,27 @@ pub(crate) enum OfflineEvent {
     Interrupted(BTreeSet<String>),
     PauseEnded,
     Saved(SaveResult),
+    ClusterPauseEnded,
+    ClusterSaved(SaveResult),
+}
+
+#[derive(Clone)]
+pub(crate) struct StateFiles {
+    pub(super) node: Arc<dyn StateFile>,
+    /// Holds the Services, slices and routes if they are large.
+    pub(super) cluster: Option<Arc<dyn StateFile>>,
+}
+
+impl StateFiles {
+    /// The content of both files; `None` if there is no state file.
+    pub(super) async fn read(&self) -> Result<Option<SavedState>, String> {
+        let Some(mut saved) = read(&*self.node).await? else { return Ok(None) };
+        if let (true, Some(file)) = (saved.is_split, &self.cluster) {
+            let cluster = read(&**file).await?.ok_or("the state file of Services is missing")?;
+            saved.objects.extend(cluster.objects);
+        }
+        Ok(Some(saved))
+    }
 }
 
 /// Returns `None` if there is no file.

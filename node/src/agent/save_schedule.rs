@@ -67,7 +67,8 @@ impl SaveSchedule {
         deferred
     }
 
-    fn hurry(&mut self) {
+    /// Makes the next save start without a pause, unless the last one has failed.
+    pub(crate) fn hurry(&mut self) {
         self.changed = true;
         self.due |= self.failures == 0;
     }

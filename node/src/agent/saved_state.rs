@@ -19,6 +19,9 @@ pub(crate) struct SavedState {
     /// Earlier versions ignore this field.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) interrupted: BTreeSet<String>,
+    /// The Services, slices and routes are in the second file. Earlier versions ignore this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_split: bool,
     /// The resource and the JSON of each object, as the leader sent them.
     #[serde(skip)]
     pub(crate) objects: Vec<(String, Arc<str>)>,
@@ -33,11 +36,16 @@ pub(crate) struct SavedPod {
 impl SavedState {
     /// Copies the objects without parsing them.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        let mut body = serde_json::to_string(self).map_err(|error| error.to_string())?;
-        for (resource, json) in &self.objects {
-            body.extend(["\n[\"", resource, "\",", json, "]"]);
-        }
-        Ok([first_line(body.as_bytes()), body].concat().into_bytes())
+        let facts = serde_json::to_string(self).map_err(|error| error.to_string())?;
+        let mut content = first_line(&[]);
+        let start = content.len();
+        let lines =
+            self.objects.iter().map(|(resource, json)| ["\n[\"", resource, "\",", json, "]"]);
+        content.reserve_exact(facts.len() + lines.clone().flatten().map(str::len).sum::<usize>());
+        content.push_str(&facts);
+        content.extend(lines.flatten());
+        content.replace_range(..start, &first_line(&content.as_bytes()[start..]));
+        Ok(content.into_bytes())
     }
 
     /// # Errors
@@ -86,6 +94,7 @@ mod tests {
             domain: "cluster.local".into(),
             pods: [("u".into(), pod)].into(),
             interrupted: ["job".into()].into(),
+            is_split: true,
             objects,
         };
         let content = state.encode().expect("encodes");

@@ -1,5 +1,6 @@
 //! Saves the loop's objects in the state file, and reads them if no leader answers when the agent
-//! starts.
+//! starts. The Services, slices and routes of a large cluster go to a second file, which has its
+//! own schedule.
 //!
 //! Restored objects may be outdated. They start only pods that already have a sandbox here, and the
 //! agent removes no orphan and reports no status until a leader has sent all objects again.
@@ -7,26 +8,29 @@ use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
 use super::object_cache::ObjectKey;
-use super::offline::{OfflineEvent, pods_with_sandboxes, read, save};
+use super::offline::{OfflineEvent, StateFiles, pods_with_sandboxes, read, save};
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::save_schedule::{SaveResult, SaveSchedule};
 use super::saved_state::{SavedPod, SavedState};
 use super::shutdown;
-use crate::limits::{ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW};
-use crate::state_file::StateFile;
+use crate::limits::{
+    ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW, SAVE_TOGETHER_BYTES_MAX,
+};
 use api::kinds::core::persistent_volume::node_secrets;
 use api::kinds::core::pod::references;
 use api::parts::{Choice, Part};
 use api::typed::core_v1::{PersistentVolume, Pod, Secret};
 use model::revision::Millis;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) struct StateFileSync {
-    file: Arc<dyn StateFile>,
+    files: StateFiles,
     pub(super) saves: SaveSchedule,
+    cluster_saves: SaveSchedule,
+    /// Whether the first file refers to the second; `None` until it is saved or read.
+    is_split: Option<bool>,
     /// The start of the running save, until it is reported as slow.
     saving_since: Option<rt::Instant>,
     /// The file was removed because the part is switched off.
@@ -49,9 +53,11 @@ pub(super) enum FollowUp {
 }
 
 impl StateFileSync {
-    pub(super) fn new(file: Arc<dyn StateFile>) -> Self {
+    pub(super) fn new(files: StateFiles) -> Self {
         Self {
-            file,
+            files,
+            cluster_saves: SaveSchedule::default(),
+            is_split: None,
             saves: SaveSchedule::default(),
             saving_since: None,
             switched_off: false,
@@ -61,9 +67,24 @@ impl StateFileSync {
         }
     }
 
+    /// Records that an object was added, changed or removed.
+    pub(super) fn record_change(&mut self, key: &ObjectKey) {
+        if self.is_split == Some(true) && key.is_cluster_wide() {
+            self.cluster_saves.record_change();
+        } else {
+            self.saves.record_change();
+        }
+    }
+
+    /// Records the pods and the layout of the files that were just read.
+    pub(super) fn record_read(&mut self, pods: BTreeSet<String>, is_split: bool) {
+        self.saves.record_read(pods);
+        self.is_split = Some(is_split);
+    }
+
     /// Reads the interrupted pods, which no leader knows of, and begins to wait for a leader.
     pub(super) fn start(&self, context: &NodeContext) {
-        let file = self.file.clone();
+        let file = self.files.node.clone();
         context.tasks.spawn("state file read", async move {
             // An unreadable file is reported if the agent needs its objects.
             let saved = read(&*file).await.ok().flatten().unwrap_or_default();
@@ -104,6 +125,15 @@ impl StateFileSync {
             OfflineEvent::Interrupted(uids) => self.interrupted = Some(uids),
             OfflineEvent::PauseEnded => self.saves.end_pause(),
             OfflineEvent::Saved(result) => return self.finish_save(&result),
+            OfflineEvent::ClusterPauseEnded => self.cluster_saves.end_pause(),
+            OfflineEvent::ClusterSaved(result) => {
+                if let SaveResult::Removed(error) | SaveResult::Outdated(error) = &result {
+                    let effect = "after a reboot, Services may be outdated or pods may wait for a \
+                        leader; check the node's disk";
+                    self.warn("StateFileNotSaved", error, effect);
+                }
+                self.cluster_saves.finish(&result);
+            }
         }
         FollowUp::None
     }
@@ -116,9 +146,9 @@ impl StateFileSync {
             return send_after(LEADER_WAIT_STEP, event, context);
         }
 
-        let (file, runtime) = (self.file.clone(), context.interfaces.runtime.clone());
+        let (files, runtime) = (self.files.clone(), context.interfaces.runtime.clone());
         context.tasks.spawn("state file read", async move {
-            let saved = read(&*file).await;
+            let saved = files.read().await;
             LoopEvent::Offline(OfflineEvent::Read(saved, pods_with_sandboxes(&*runtime).await))
         });
     }
@@ -140,6 +170,7 @@ impl StateFileSync {
         {
             context.outbox.record_node_event(&event);
         }
+        self.sync_cluster_file(context);
         if let Some(pause) = self.saves.begin_pause() {
             send_after(pause, OfflineEvent::PauseEnded, context);
         }
@@ -150,6 +181,11 @@ impl StateFileSync {
 
         let enabled = context.cache.choice(Part::StateFile) == Choice::Builtin;
         let saved = enabled.then(|| state_to_save(pods, interrupted, context, now));
+        let is_split = saved.as_ref().is_some_and(|saved| saved.is_split);
+        if self.is_split.replace(is_split) != Some(is_split) {
+            self.cluster_saves.hurry();
+            self.sync_cluster_file(context);
+        }
         self.saves.begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
         if self.switched_off && !enabled {
             return self.finish_save(&SaveResult::Saved { bytes: 0 });
@@ -157,11 +193,32 @@ impl StateFileSync {
 
         self.switched_off = !enabled;
         self.saving_since = Some(rt::now());
-        let file = self.file.clone();
+        let file = self.files.node.clone();
         context.tasks.spawn("state file save", async move {
             LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await))
         });
         FollowUp::None
+    }
+
+    /// Starts the next save of the second file, or the pause before it. Removes that file while the
+    /// first one does not refer to it.
+    fn sync_cluster_file(&mut self, context: &NodeContext) {
+        let Some(file) = self.files.cluster.clone() else { return };
+        if let Some(pause) = self.cluster_saves.begin_pause() {
+            send_after(pause, OfflineEvent::ClusterPauseEnded, context);
+        }
+        if !self.cluster_saves.is_due() {
+            return;
+        }
+
+        self.cluster_saves.begin(BTreeSet::new());
+        let saved = (self.is_split == Some(true)).then(|| SavedState {
+            objects: context.cache.cluster_wide_texts().collect(),
+            ..SavedState::default()
+        });
+        context.tasks.spawn("state file save", async move {
+            LoopEvent::Offline(OfflineEvent::ClusterSaved(save(&*file, saved).await))
+        });
     }
 
     fn finish_save(&mut self, result: &SaveResult) -> FollowUp {
@@ -230,5 +287,9 @@ fn state_to_save(
     };
     let objects = context.cache.texts().filter(|(key, _)| is_needed(key));
     saved.objects = objects.map(|(key, json)| (key.resource.clone(), json.clone())).collect();
+    saved.is_split = context.cache.cluster_wide_bytes() > SAVE_TOGETHER_BYTES_MAX;
+    if !saved.is_split {
+        saved.objects.extend(context.cache.cluster_wide_texts());
+    }
     saved
 }

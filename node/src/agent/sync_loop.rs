@@ -17,6 +17,7 @@ use super::loop_event::LoopEvent;
 use super::machine::Machine;
 use super::network_sync::{Applied, NetworkInterfaces, NetworkPart, NetworkSync};
 use super::object_cache::ObjectKey;
+use super::offline::StateFiles;
 use super::orphans::Orphans;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
@@ -30,7 +31,6 @@ use super::volume_manager::{self, VolumeManager};
 use super::{health, network_worker, orphan_worker, pod_worker, shutdown};
 use crate::limits::{RELIST_EVERY, SHUTDOWN_CHECK_EVERY};
 use crate::runtime::{RuntimeError, SandboxView};
-use crate::state_file::StateFile;
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{Node, Pod};
@@ -74,7 +74,7 @@ impl SyncLoop {
         network: NetworkInterfaces,
         machine: Machine,
         meter: Arc<dyn ResourceMeter>,
-        state_file: Arc<dyn StateFile>,
+        state_files: StateFiles,
         outbox: Sender<FromNode>,
         events: UnboundedSender<LoopEvent>,
     ) -> Self {
@@ -92,7 +92,7 @@ impl SyncLoop {
             statuses: StatusManager::new(&context),
             volumes: VolumeManager::default(),
             network: NetworkSync::new(network, &context.interfaces.node, &context.machine.ip),
-            state_file: StateFileSync::new(state_file),
+            state_file: StateFileSync::new(state_files),
             registration: Registration::default(),
             orphans: Orphans::default(),
             context,
@@ -174,7 +174,7 @@ impl SyncLoop {
         if self.has_objects() {
             let follow_up = self.state_file.sync(&self.pods, &mut self.context, now);
             self.follow_up(follow_up);
-            network_worker::start_updates(&mut self.network, &self.pods, &self.context, now);
+            network_worker::start_updates(&mut self.network, &self.pods, &mut self.context, now);
         }
         if self.context.cache_synced
             && self.orphans.begin_search(now)
@@ -338,7 +338,7 @@ impl SyncLoop {
 
     /// An object in the cache was added, changed or removed.
     fn handle_change(&mut self, key: &ObjectKey) {
-        self.state_file.saves.record_change();
+        self.state_file.record_change(key);
         let context = &self.context;
         network_worker::handle_change(key, &mut self.network, context, clock::now());
         if key.resource == Pod::RESOURCE {
@@ -485,7 +485,7 @@ impl SyncLoop {
             }
         }
 
-        self.state_file.saves.record_read(saved.pods.keys().cloned().collect());
+        self.state_file.record_read(saved.pods.keys().cloned().collect(), saved.is_split);
         for (uid, pod) in saved.pods {
             self.with_pod(&uid, |state, _| state.restore(pod));
         }

@@ -2,6 +2,7 @@
 use super::DnsInputs;
 use super::zone::Zone;
 use crate::network::address::Cidr;
+use crate::service_objects::{DNS_SERVICE, ServiceObjects};
 use api::typed::core_v1::{ConfigMap, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -54,14 +55,10 @@ impl ServerConfig {
 
 /// The addresses that reach this server: its listen address and the cluster IP of the DNS Service.
 fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
-    let ours = |service: &Service<'_>| is_cluster_dns(*service) && !has_selector(*service);
-    let addresses = inputs
-        .services
-        .iter()
-        .map(Service::new)
-        .filter(ours)
-        .filter_map(|service| service.spec().cluster_ip().parse().ok());
-    [IpAddr::V4(address)].into_iter().chain(addresses).collect()
+    let service = inputs.services.get(DNS_SERVICE).map(ServiceObjects::decode_service);
+    let ours = service.as_ref().map(Service::new).filter(|service| !has_selector(*service));
+    let cluster_ip = ours.and_then(|service| service.spec().cluster_ip().parse().ok());
+    [IpAddr::V4(address)].into_iter().chain(cluster_ip).collect()
 }
 
 /// Whether this is the cluster's DNS Service, `kube-system/kube-dns`.
@@ -198,6 +195,7 @@ mod tests {
             service("kube-dns", json!({"clusterIP": "10.96.0.10"})),
             service("other", json!({"clusterIP": "10.96.0.11"})),
         ];
+        let services = crate::service_objects::service_map(&services, &[]);
         let inputs = DnsInputs { services, settings: Some(settings), ..DnsInputs::default() };
         ServerConfig::new(&inputs, Cidr::parse("10.244.1.0/24").expect("a range"), false)
     }

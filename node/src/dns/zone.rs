@@ -9,7 +9,7 @@ mod service;
 pub use record::RecordData;
 
 use super::DnsInputs;
-use crate::network::SERVICE_NAME_LABEL;
+use crate::service_objects::{ServiceMap, split_service_key};
 use api::typed::core_v1::Service;
 use api::typed::discovery_v1::EndpointSlice;
 use record::is_valid_name;
@@ -43,32 +43,69 @@ pub struct Zone {
     namespaces: BTreeMap<String, BTreeMap<String, ServiceNames>>,
     /// The names of each address. Only a server that gets a reverse query needs them.
     #[serde(skip)]
-    pointers: OnceLock<BTreeMap<IpAddr, BTreeSet<String>>>,
+    pointers: OnceLock<BTreeSet<ReverseName>>,
+}
+
+/// The names of some Services, by `<namespace>/<name>`. `None` removes the Service.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ZoneChange(Vec<(String, Option<ServiceNames>)>);
+
+/// A name of an address. Those of Services sort before those of endpoints.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ReverseName {
+    address: IpAddr,
+    is_endpoint: bool,
+    name: String,
+}
+
+impl ZoneChange {
+    #[must_use]
+    pub fn new(changed: &ServiceMap) -> Self {
+        let entries = changed.iter().map(|(key, objects)| {
+            let (namespace, name) = split_service_key(key);
+            let exists =
+                objects.service.is_some() && is_valid_name(namespace) && is_valid_name(name);
+            let names = exists.then(|| {
+                let (service, slices) = (objects.decode_service(), objects.decode_slices());
+                let slices: Vec<_> = slices.iter().map(EndpointSlice::new).collect();
+                ServiceNames::new(Service::new(&service), &slices)
+            });
+            (key.clone(), names)
+        });
+        Self(entries.collect())
+    }
 }
 
 impl Zone {
     #[must_use]
     pub fn new(inputs: &DnsInputs) -> Self {
-        let mut slices: BTreeMap<(&str, &str), Vec<EndpointSlice<'_>>> = BTreeMap::new();
-        for slice in inputs.slices.iter().map(EndpointSlice::new) {
-            let service = slice.metadata().labels().get(SERVICE_NAME_LABEL).unwrap_or_default();
-            slices.entry((slice.metadata().namespace(), service)).or_default().push(slice);
-        }
-
         let mut zone = Self {
             domain: inputs.domain.trim_matches('.').to_ascii_lowercase(),
             server: inputs.range.map(|range| range.gateway()),
             ..Self::default()
         };
-        for service in inputs.services.iter().map(Service::new) {
-            let (namespace, name) = (service.metadata().namespace(), service.metadata().name());
-            if is_valid_name(namespace) && is_valid_name(name) {
-                let slices = slices.get(&(namespace, name)).map_or(&[][..], Vec::as_slice);
-                let services = zone.namespaces.entry(namespace.to_owned()).or_default();
-                services.insert(name.to_owned(), ServiceNames::new(service, slices));
+        zone.update(ZoneChange::new(&inputs.services));
+        zone
+    }
+
+    /// The cost does not depend on the other Services.
+    pub fn update(&mut self, change: ZoneChange) {
+        for (key, names) in change.0 {
+            let (namespace, name) = split_service_key(&key);
+            let services = self.namespaces.entry(namespace.to_owned()).or_default();
+            let old = services.remove(name);
+            if let Some(pointers) = self.pointers.get_mut() {
+                let full_name = format!("{name}.{namespace}.svc.{}", self.domain);
+                for pointer in old.iter().flat_map(|old| reverse_names(&full_name, old)) {
+                    pointers.remove(&pointer);
+                }
+                pointers.extend(names.iter().flat_map(|new| reverse_names(&full_name, new)));
+            }
+            services.extend(names.map(|names| (name.to_owned(), names)));
+            if services.is_empty() {
+                self.namespaces.remove(namespace);
             }
         }
-        zone
     }
 
     #[must_use]
@@ -108,8 +145,12 @@ impl Zone {
     #[must_use]
     pub fn pointer_records(&self, name: &str) -> Vec<RecordData> {
         let Some(address) = parse_reverse(name) else { return Vec::new() };
-        let names = self.pointers.get_or_init(|| self.index_addresses()).get(&address);
-        names.into_iter().flatten().cloned().map(RecordData::Pointer).collect()
+        let start = ReverseName { address, is_endpoint: false, name: String::new() };
+        let pointers = self.pointers.get_or_init(|| self.index_addresses()).range(start..);
+        let mut pointers = pointers.take_while(|pointer| pointer.address == address).peekable();
+        let is_endpoint = pointers.peek().is_some_and(|first| first.is_endpoint);
+        let pointers = pointers.take_while(|pointer| pointer.is_endpoint == is_endpoint);
+        pointers.map(|pointer| RecordData::Pointer(pointer.name.clone())).collect()
     }
 
     /// The name and the address of the zone's server: those of the Service `kube-dns`, if it
@@ -122,21 +163,15 @@ impl Zone {
         }
     }
 
-    fn index_addresses(&self) -> BTreeMap<IpAddr, BTreeSet<String>> {
-        let (mut endpoints, mut cluster_ips) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::new());
+    fn index_addresses(&self) -> BTreeSet<ReverseName> {
+        let mut pointers = BTreeSet::new();
         for (namespace, services) in &self.namespaces {
             for (name, service) in services {
-                let name = format!("{name}.{namespace}.svc.{}", self.domain);
-                for (label, address) in service.hosts() {
-                    endpoints.entry(*address).or_default().insert(format!("{label}.{name}"));
-                }
-                for address in service.cluster_ips() {
-                    cluster_ips.insert(*address, BTreeSet::from([name.clone()]));
-                }
+                let full_name = format!("{name}.{namespace}.svc.{}", self.domain);
+                pointers.extend(reverse_names(&full_name, service));
             }
         }
-        endpoints.append(&mut cluster_ips);
-        endpoints
+        pointers
     }
 
     /// The labels before the cluster domain; `None` for a name outside it.
@@ -158,6 +193,19 @@ impl Zone {
         };
         Some((self.namespaces.get(*namespace)?.get(*name)?, selection))
     }
+}
+
+fn reverse_names(full_name: &str, service: &ServiceNames) -> impl Iterator<Item = ReverseName> {
+    let own = service.cluster_ips().iter().map(move |&address| ReverseName {
+        address,
+        is_endpoint: false,
+        name: full_name.to_owned(),
+    });
+    own.chain(service.hosts().map(move |(label, address)| ReverseName {
+        address: *address,
+        is_endpoint: true,
+        name: format!("{label}.{full_name}"),
+    }))
 }
 
 /// Parses the name of a reverse lookup (RFC 1035, 3.5; RFC 3596, 2.5).

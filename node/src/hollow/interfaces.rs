@@ -5,7 +5,7 @@ use crate::network::policy::{PolicyFilter, PolicyTable};
 use crate::network::{NetworkError, NetworkFuture};
 use crate::pod::spec::Pod;
 use crate::runtime::Counters;
-use crate::service_proxy::table::ServicePort;
+use crate::service_proxy::table::{PortTable, ServicePort};
 use crate::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use crate::state_file::{StateFile, StateFileError};
 use crate::volume::driver::{DriverFuture, VolumeDriver};
@@ -46,6 +46,10 @@ impl ResourceMeter for Idle {
 
 impl ServiceProxy for Idle {
     fn apply<'a>(&'a self, _: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        done()
+    }
+
+    fn update<'a>(&'a self, _: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
         done()
     }
 

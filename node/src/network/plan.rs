@@ -1,7 +1,7 @@
 //! Computes the routes to the pods of other nodes, and rejects those that conflict with other
 //! networks. Pure.
 use super::address::Cidr;
-use super::routes::Route;
+use super::routes::{Route, RouteChanges};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -38,6 +38,84 @@ pub struct RoutePlan {
     pub routes: BTreeMap<Cidr, (String, Ipv4Addr)>,
     /// Warnings about rejected or doubtful routes, each with a remedy.
     pub warnings: Vec<String>,
+}
+
+/// A plan without warnings, indexed so that a change does not involve the other routes.
+#[derive(Debug)]
+pub struct IndexedPlan {
+    plan: RoutePlan,
+    ip: Option<Ipv4Addr>,
+    networks: Vec<HostNetwork>,
+    /// The pod CIDR of each remote node.
+    ranges: BTreeMap<String, Cidr>,
+    /// Pairs of a machine and a pod CIDR on it.
+    machines: BTreeSet<(Ipv4Addr, Cidr)>,
+}
+
+/// The pod CIDRs and machines of the routes that a change removes and adds. Each of these machines
+/// has one node.
+#[derive(Debug, Default)]
+pub struct PlanChange {
+    pub removed: Vec<(Cidr, Ipv4Addr)>,
+    pub added: Vec<(Cidr, Ipv4Addr)>,
+}
+
+impl IndexedPlan {
+    /// Takes the result and the arguments of [`plan`]. `None` if it has warnings, no route, or
+    /// another node on this host.
+    #[must_use]
+    pub fn new(plan: RoutePlan, ip: Option<Ipv4Addr>, networks: Vec<HostNetwork>) -> Option<Self> {
+        let has_neighbours = plan.pods.len() > plan.routes.len() + 1;
+        if !plan.warnings.is_empty() || plan.routes.is_empty() || has_neighbours {
+            return None;
+        }
+        let ranges = plan.routes.iter().map(|(range, (node, _))| (node.clone(), *range)).collect();
+        let machines = plan.routes.iter().map(|(range, (_, ip))| (*ip, *range)).collect();
+        Some(Self { plan, ip, networks, ranges, machines })
+    }
+
+    #[must_use]
+    pub fn plan(&self) -> &RoutePlan {
+        &self.plan
+    }
+
+    /// `None` if the change needs a new [`plan`].
+    #[must_use]
+    pub fn change(mut self, changed: &RouteChanges) -> Option<(Self, PlanChange)> {
+        let mut change = PlanChange::default();
+        for node in changed.keys() {
+            let Some(range) = self.ranges.remove(node) else { continue };
+            let (_, address) = self.plan.routes.remove(&range)?;
+            self.plan.pods.remove(&range);
+            self.machines.remove(&(address, range));
+            if self.has_machine_in(Cidr::around(address, 32)) {
+                return None;
+            }
+            change.removed.push((range, address));
+        }
+
+        for Route { node, range, address } in changed.values().flatten() {
+            let is_free = overlapping(&self.plan.pods, *range).is_none()
+                && !self.networks.iter().any(|network| network.range.overlaps(*range))
+                && !self.has_machine_in(*range)
+                && !self.has_machine_in(Cidr::around(*address, 32))
+                && Some(*address) != self.ip;
+            self.plan.pods.insert(*range);
+            if !is_free || address_problem(*address, &self.plan.pods).is_some() {
+                return None;
+            }
+            self.plan.routes.insert(*range, (node.clone(), *address));
+            self.ranges.insert(node.clone(), *range);
+            self.machines.insert((*address, *range));
+            change.added.push((*range, *address));
+        }
+        (!self.ranges.is_empty()).then_some((self, change))
+    }
+
+    fn has_machine_in(&self, range: Cidr) -> bool {
+        let first = (range.network(), Cidr::around(Ipv4Addr::UNSPECIFIED, 0));
+        self.machines.range(first..).next().is_some_and(|(address, _)| range.holds(*address))
+    }
 }
 
 /// `ip` is this host's address; `networks` are its other networks.
@@ -182,6 +260,33 @@ mod tests {
             Some(IP),
             networks,
         )
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_changed_plan_equals_a_new_one(
+            steps in proptest::collection::vec((0..6_u8, 0..12_u8, 0..12_u8), 1..20),
+        ) {
+            let own = range("10.244.0.0/24");
+            let networks = vec![network("10.244.9.0", 25, "eth1", true)];
+            let (mut routes, mut indexed) = (BTreeMap::new(), None::<IndexedPlan>);
+            for (node, pods, host) in steps {
+                let address = if host > 9 { [10, 244, host - 9, 7] } else { [192, 0, 2, host] };
+                let node = format!("n{node}");
+                let range = range(&format!("10.244.{pods}.0/24"));
+                let route = Route { node: node.clone(), range, address: address.into() };
+                let changed = RouteChanges::from([(node, (pods < 10).then_some(route))]);
+                routes.extend(changed.clone());
+
+                let others: Vec<Route> = routes.values().flatten().cloned().collect();
+                let new = plan(own, &others, Some(IP), &networks);
+                indexed = indexed.and_then(|old| Some(old.change(&changed)?.0));
+                match &indexed {
+                    Some(changed) => proptest::prop_assert_eq!(changed.plan(), &new),
+                    None => indexed = IndexedPlan::new(new, Some(IP), networks.clone()),
+                }
+            }
+        }
     }
 
     fn network(text: &str, length: u8, link: &str, connected: bool) -> HostNetwork {

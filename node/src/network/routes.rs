@@ -4,6 +4,7 @@ use super::NetworkFuture;
 use super::address::Cidr;
 use super::nft::NftError;
 use crate::system_error::SystemError;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// Why the routes cannot be written or removed.
@@ -48,6 +49,9 @@ pub struct Route {
     pub address: Ipv4Addr,
 }
 
+/// The new route to each of some nodes; `None` if the node has left.
+pub type RouteChanges = BTreeMap<String, Option<Route>>;
+
 /// The routes that this node should have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredRoutes {
@@ -81,6 +85,14 @@ pub trait Routes: Send + Sync {
         reach: &'a DesiredRoutes,
     ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>>;
 
+    /// Changes the routes to some nodes, after an `apply` that gave no warning. Returns false if
+    /// the change needs more, for example because a route is invalid. The caller must then call
+    /// [`Self::apply`], and also after an error.
+    fn update<'a>(
+        &'a self,
+        changed: &'a RouteChanges,
+    ) -> NetworkFuture<'a, Result<bool, RoutesError>>;
+
     /// Removes all routes. Idempotent.
     fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>>;
 }
@@ -94,6 +106,10 @@ impl Routes for NoRoutes {
         _: &'a DesiredRoutes,
     ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(async { Ok(None) })
+    }
+
+    fn update<'a>(&'a self, _: &'a RouteChanges) -> NetworkFuture<'a, Result<bool, RoutesError>> {
+        Box::pin(async { Ok(true) })
     }
 
     fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {

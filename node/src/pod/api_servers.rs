@@ -2,11 +2,10 @@
 use crate::service_proxy::members::on_machine;
 use api::typed::discovery_v1::EndpointSlice;
 use serde_json::Value;
-use std::sync::Arc;
 
 /// Returns the value of `API_SERVERS_VARIABLE` from the EndpointSlices of the Service
 /// `kubernetes`.
-pub(crate) fn api_servers(slices: &[Arc<Value>]) -> String {
+pub(crate) fn api_servers(slices: &[Value]) -> String {
     let servers = slices.iter().flat_map(|slice| {
         let slice = EndpointSlice::new(slice);
         let port = Value::from(slice.ports().first().and_then(|port| port.port()));

@@ -2,6 +2,7 @@
 //! name services. Pure.
 use super::resources::{memory_bytes, millicores, thousandths};
 use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
+use crate::service_objects::{ServiceObjects, decode_text};
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Secret, Service};
 use base64::Engine as _;
@@ -16,10 +17,10 @@ use std::sync::Arc;
 pub struct Sources {
     pub config_maps: BTreeMap<String, Arc<Value>>,
     pub secrets: BTreeMap<String, Arc<Value>>,
-    /// Services of the pod's namespace, and `kubernetes` of `default`.
-    pub services: Vec<Arc<Value>>,
-    /// The EndpointSlices of the Service `kubernetes`.
-    pub api_slices: Vec<Arc<Value>>,
+    /// The JSON of the Services of the pod's namespace.
+    pub services: Vec<Arc<str>>,
+    /// The Service `kubernetes` with its EndpointSlices.
+    pub api_service: ServiceObjects,
     /// The handler of each RuntimeClass that a pod of this node names.
     pub runtime_handlers: BTreeMap<String, String>,
     /// The layers of images that are mounted as volumes, top first, by the image's name.
@@ -54,11 +55,10 @@ pub fn resolve(
     sources: &Sources,
 ) -> Result<Vec<(String, String)>, String> {
     let mut known: BTreeMap<String, String> = BTreeMap::new();
-    let all_services = pod.spec.enable_service_links.unwrap_or(true);
-    for service in sources.services.iter().map(|service| Service::new(service)) {
-        if all_services || service.metadata().name() == "kubernetes" {
-            add_service_variables(service, &mut known);
-        }
+    let has_links = pod.spec.enable_service_links.unwrap_or(true);
+    let linked = if has_links { &sources.services[..] } else { &[] };
+    for service in linked.iter().chain(&sources.api_service.service) {
+        add_service_variables(Service::new(&decode_text(service)), &mut known);
     }
     let links = known.clone();
     let mut variables: Vec<(String, String)> = Vec::new();

@@ -1,8 +1,8 @@
 //! Chooses the endpoints of each port of a Service. Every slice is read once, and a port costs no
 //! more than the endpoints that it gets. Pure.
-use super::members::{is_slice_of_members, on_machine};
+use super::members::on_machine;
 use super::port::{Endpoint, Protocol, port_number};
-use api::typed::discovery_v1::{EndpointConditions, EndpointSlice};
+use super::slice::{ProxiedConditions, ProxiedSlice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -39,17 +39,18 @@ struct Addresses {
 impl<'a> ServiceEndpoints<'a> {
     /// `is_local` gets the name of a node. `rotation` decides which endpoints a limit leaves out.
     pub(super) fn new(
-        slices: &[EndpointSlice<'a>],
+        slices: &'a [ProxiedSlice<'a>],
         is_local: impl Fn(&str) -> bool,
         rotation: usize,
     ) -> Self {
         let mut endpoints = Self { slices: Vec::new(), ports: BTreeMap::new() };
         for (index, slice) in rotated(slices, rotation).enumerate() {
-            endpoints.slices.push(SliceAddresses::new(*slice, &is_local, rotation));
-            for port in slice.ports() {
-                let protocol = Protocol::parse(port.protocol());
-                if let (Some(protocol), Some(number)) = (protocol, port_number(port.port())) {
-                    let slices = endpoints.ports.entry((port.name(), protocol)).or_default();
+            endpoints.slices.push(SliceAddresses::new(slice, &is_local, rotation));
+            for port in slice.ports.iter().flatten() {
+                let protocol = Protocol::parse(port.protocol.unwrap_or_default());
+                let name = port.name.as_deref().unwrap_or_default();
+                if let (Some(protocol), Some(number)) = (protocol, port_number(port.port)) {
+                    let slices = endpoints.ports.entry((name, protocol)).or_default();
                     slices.push((index, number));
                 }
             }
@@ -89,19 +90,18 @@ impl<'a> ServiceEndpoints<'a> {
 }
 
 impl SliceAddresses {
-    fn new(slice: EndpointSlice<'_>, is_local: impl Fn(&str) -> bool, rotation: usize) -> Self {
-        let of_members = is_slice_of_members(slice);
-        let endpoints: Vec<_> = slice.endpoints().iter().collect();
+    fn new(slice: &ProxiedSlice<'_>, is_local: impl Fn(&str) -> bool, rotation: usize) -> Self {
+        let of_members = slice.is_of_members();
         let mut addresses = Self::default();
-        for endpoint in rotated(&endpoints, rotation) {
+        for endpoint in rotated(slice.endpoints.as_deref().unwrap_or_default(), rotation) {
             // All addresses of an endpoint lead to the same pod.
-            let Some(ip) = endpoint.addresses().first().and_then(|ip| ip.parse().ok()) else {
-                continue;
-            };
+            let first = endpoint.addresses.iter().flatten().next();
+            let Some(ip) = first.and_then(|ip| ip.parse().ok()) else { continue };
             let ip = if of_members { on_machine(ip) } else { ip };
-            addresses.all.add(ip, endpoint.conditions());
-            if !endpoint.node_name().is_empty() && is_local(endpoint.node_name()) {
-                addresses.local.add(ip, endpoint.conditions());
+            let conditions = endpoint.conditions.unwrap_or_default();
+            addresses.all.add(ip, conditions);
+            if endpoint.node_name.is_some_and(|node| !node.is_empty() && is_local(node)) {
+                addresses.local.add(ip, conditions);
             }
         }
         addresses
@@ -109,10 +109,10 @@ impl SliceAddresses {
 }
 
 impl Addresses {
-    fn add(&mut self, ip: Ipv4Addr, conditions: EndpointConditions<'_>) {
-        if conditions.ready() != Some(false) {
+    fn add(&mut self, ip: Ipv4Addr, conditions: ProxiedConditions) {
+        if conditions.ready != Some(false) {
             self.ready.push(ip);
-        } else if conditions.serving() == Some(true) && conditions.terminating() == Some(true) {
+        } else if conditions.serving == Some(true) && conditions.terminating == Some(true) {
             self.draining.push(ip);
         }
     }

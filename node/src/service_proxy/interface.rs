@@ -1,7 +1,7 @@
 //! The interface of a Service proxy. An implementation changes only its own rules, never exposes a
 //! half-written state, and does not take a load balancer's port from a process of the machine.
 use super::port::{Endpoint, Protocol, UnservedPort};
-use super::table::ServicePort;
+use super::table::{PortTable, ServicePort};
 use crate::network::address::Cidr;
 use crate::network::nft::NftError;
 use crate::system_error::SystemError;
@@ -32,6 +32,11 @@ pub trait ServiceProxy: Send + Sync {
     /// served. Idempotent. After an error the previous table stays in use, and the caller should
     /// retry.
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>>;
+
+    /// Replaces the ports of some Services, and returns those among them that cannot be opened. An
+    /// entry without ports removes its Service. The result equals that of [`Self::apply`] with the
+    /// whole table. Call `apply` first, and again after an error.
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>>;
 
     /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
     fn restore(&self) -> ProxyFuture<'_> {

@@ -1,8 +1,11 @@
 //! Reads the members' addresses from the EndpointSlices of the Service `kubernetes`. Pure.
-use api::kinds::core::service::cluster_ips::{LINK_ADDRESSES, MEMBER_LOOPBACK, MEMBERS_MANAGER};
+use super::slice::ProxiedSlice;
+use crate::service_objects::decode_text;
+use api::kinds::core::service::cluster_ips::{LINK_ADDRESSES, MEMBER_LOOPBACK};
 use api::typed::discovery_v1::EndpointSlice;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 /// Where the members listen.
 #[derive(Debug, Default)]
@@ -14,9 +17,14 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new<'a>(slices: impl Iterator<Item = EndpointSlice<'a>>) -> Self {
+    pub(super) fn new(slices: &[Arc<str>]) -> Self {
         let mut members = Self::default();
-        for slice in slices.filter(|slice| is_slice_of_members(*slice)) {
+        for text in slices {
+            if !ProxiedSlice::decode(text).is_some_and(|slice| slice.is_of_members()) {
+                continue;
+            }
+            let slice = decode_text(text);
+            let slice = EndpointSlice::new(&slice);
             let port = slice.ports().first().and_then(|port| port.port()?.try_into().ok());
             members.api.extend(slice.endpoints().iter().filter_map(|endpoint| {
                 Some(SocketAddrV4::new(endpoint.addresses().first()?.parse().ok()?, port?))
@@ -36,13 +44,6 @@ impl Members {
     pub(super) fn has(&self, ip: Ipv4Addr) -> bool {
         self.api.iter().chain(&self.link).any(|address| *address.ip() == ip)
     }
-}
-
-/// Whether the leader has written the slice. It deletes any other with the same label.
-pub(super) fn is_slice_of_members(slice: EndpointSlice<'_>) -> bool {
-    let (label, manager) = MEMBERS_MANAGER;
-    slice.metadata().namespace() == "default"
-        && slice.metadata().labels().get(label) == Some(manager)
 }
 
 /// The address at which the node's machine reaches a member that is listed with `ip`.

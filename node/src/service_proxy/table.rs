@@ -6,15 +6,14 @@ use super::endpoints::ServiceEndpoints;
 use super::members::Members;
 use super::port::{UnservedPort, port_number};
 use super::protected::{ClusterAddresses, Protected};
+use super::slice::{HEADLESS_LABEL, ProxiedSlice};
 use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::{SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE};
-use crate::network::SERVICE_NAME_LABEL;
 use crate::network::address::Cidr;
+use crate::service_objects::{API_SERVICE, ServiceMap, service_map, split_service_key};
 use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
 use api::typed::core_v1::{self, PortStatus, Service};
-use api::typed::discovery_v1::EndpointSlice;
-use api::typed::meta_v1::ObjectMeta;
-use api::typed::{self, AddressType, List, ServiceType};
+use api::typed::{self, List, ServiceType};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -31,6 +30,9 @@ pub enum TrafficPolicy {
 
 /// An entry of `loadBalancerSourceRanges`: network and prefix length.
 pub type SourceRange = (Ipv4Addr, u8);
+
+/// The ports of each Service, by `<namespace>/<name>`.
+pub type PortTable = BTreeMap<String, Vec<ServicePort>>;
 
 /// One port of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,48 +141,86 @@ pub fn service_table(
     host: Host<'_>,
     cluster: &ClusterAddresses,
 ) -> ServiceTable {
-    let mut slices_of: BTreeMap<(&str, &str), Vec<EndpointSlice<'_>>> = BTreeMap::new();
-    for slice in slices.iter().map(EndpointSlice::new) {
-        let metadata = slice.metadata();
-        let is_ipv4 = matches!(slice.address_type(), AddressType::IPv4 | AddressType::Unset);
-        if is_ipv4 && !is_headless(metadata) {
-            let owner = metadata.labels().get(SERVICE_NAME_LABEL).unwrap_or_default();
-            slices_of.entry((metadata.namespace(), owner)).or_default().push(slice);
-        }
-    }
-    let members = slices_of.get(&("default", "kubernetes")).into_iter().flatten();
-    let protected =
-        Protected { cluster, members: Members::new(members.copied()), own: host.address };
+    let wide = services.iter().map(Service::new).filter(|service| is_wide(*service));
+    let wide_counts = count_by_namespace(wide.map(|service| service.metadata().namespace()));
+    let services = service_map(services, slices);
+    let api_slices = services.get(API_SERVICE).map(|api| api.slices.clone()).unwrap_or_default();
+    let (ports, unserved) = TableInputs { services, api_slices, wide_counts }.build(host, cluster);
+    ServiceTable { ports: ports.into_values().flatten().collect(), unserved }
+}
 
-    let services: BTreeMap<_, _> = services
-        .iter()
-        .map(Service::new)
-        .filter(|service| is_proxied(*service))
-        .map(|service| ((service.metadata().namespace(), service.metadata().name()), service))
-        .collect();
-    let mut wide_services: BTreeMap<&str, usize> = BTreeMap::new();
-    for ((namespace, _), service) in &services {
-        if service.spec().ports().len() > SERVICE_PORTS_COMPLETE {
-            *wide_services.entry(namespace).or_default() += 1;
-        }
-    }
-
-    let mut table = ServiceTable { ports: loopback_ports(&protected.members), unserved: vec![] };
-    for (key, service) in services {
-        let slices = slices_of.get(&key).map_or(&[][..], Vec::as_slice);
-        let share = SERVICE_PAIRS_SHARED / wide_services.get(key.0).copied().unwrap_or(1);
-        let mut builder = PortBuilder::new(service, slices, host, &protected, share);
-        table.ports.extend(service.spec().ports().iter().filter_map(|port| builder.build(port)));
-        let PortBuilder { name, problem, .. } = builder;
-        table.unserved.extend(problem.map(|message| UnservedPort { service: name, message }));
+/// Puts each port with its Service.
+#[must_use]
+pub fn port_table(ports: &[ServicePort]) -> PortTable {
+    let mut table = PortTable::new();
+    for ports in ports.chunk_by(|first, second| first.service == second.service) {
+        let entry = table.entry(ports[0].service.clone()).or_default();
+        entry.reserve_exact(ports.len());
+        entry.extend_from_slice(ports);
     }
     table
+}
+
+/// Some Services, and what their ports depend on among the other Services.
+pub(crate) struct TableInputs {
+    pub(crate) services: ServiceMap,
+    /// The slices of the Service `kubernetes`.
+    pub(crate) api_slices: Vec<Arc<str>>,
+    /// For each namespace, the number of Services for which [`is_wide`] holds.
+    pub(crate) wide_counts: BTreeMap<String, usize>,
+}
+
+impl TableInputs {
+    /// Returns an entry for each of the Services, also if it has no ports, and what is left out.
+    pub(crate) fn build(
+        self,
+        host: Host<'_>,
+        cluster: &ClusterAddresses,
+    ) -> (PortTable, Vec<UnservedPort>) {
+        let members = Members::new(&self.api_slices);
+        let protected = Protected { cluster, members, own: host.address };
+        let (mut table, mut unserved) = (PortTable::new(), Vec::new());
+        for (key, objects) in self.services {
+            let mut ports =
+                if key == API_SERVICE { loopback_ports(&protected.members) } else { Vec::new() };
+            let service = objects.decode_service();
+            let service = Service::new(&service);
+            if is_proxied(service) {
+                let slices: Vec<_> =
+                    objects.slices.iter().filter_map(|text| ProxiedSlice::decode(text)).collect();
+                let wide_count = self.wide_counts.get(split_service_key(&key).0);
+                let share = SERVICE_PAIRS_SHARED / wide_count.copied().unwrap_or(1);
+                let mut builder = PortBuilder::new(service, &slices, host, &protected, share);
+                ports.reserve_exact(service.spec().ports().len());
+                ports.extend(service.spec().ports().iter().filter_map(|port| builder.build(port)));
+                let PortBuilder { name, problem, .. } = builder;
+                unserved.extend(problem.map(|message| UnservedPort { service: name, message }));
+            }
+            table.insert(key, ports);
+        }
+        (table, unserved)
+    }
+}
+
+/// Whether the Service takes a share of `SERVICE_PAIRS_SHARED`.
+pub(crate) fn is_wide(service: Service<'_>) -> bool {
+    service.spec().ports().len() > SERVICE_PORTS_COMPLETE && is_proxied(service)
+}
+
+pub(crate) fn count_by_namespace<'a>(
+    namespaces: impl Iterator<Item = &'a str>,
+) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for namespace in namespaces {
+        *counts.entry(namespace.to_owned()).or_default() += 1;
+    }
+    counts
 }
 
 /// Leads the published address of each member that listens on loopback to that member.
 fn loopback_ports(members: &Members) -> Vec<ServicePort> {
     let port = |address: &SocketAddrV4| ServicePort {
-        service: "default/kubernetes".into(),
+        service: API_SERVICE.into(),
         port_name: "member".into(),
         protocol: Protocol::Tcp,
         port: address.port(),
@@ -199,15 +239,10 @@ fn loopback_ports(members: &Members) -> Vec<ServicePort> {
     members.api.iter().filter(|address| *address.ip() == MEMBER_LOOPBACK).map(port).collect()
 }
 
-/// kube-proxy ignores both Services and EndpointSlices with this label.
-fn is_headless(metadata: ObjectMeta<'_>) -> bool {
-    metadata.labels().get("service.kubernetes.io/headless").is_some()
-}
-
 /// Excludes headless and ExternalName Services, and those of another proxy.
 fn is_proxied(service: Service<'_>) -> bool {
     service.spec().r#type() != ServiceType::ExternalName
-        && !is_headless(service.metadata())
+        && service.metadata().labels().get(HEADLESS_LABEL).is_none()
         && !cluster_addresses(service).is_empty()
         && service.metadata().labels().get("service.kubernetes.io/service-proxy-name").is_none()
 }
@@ -234,7 +269,7 @@ struct PortBuilder<'a> {
 impl<'a> PortBuilder<'a> {
     fn new(
         service: Service<'a>,
-        slices: &[EndpointSlice<'a>],
+        slices: &'a [ProxiedSlice<'a>],
         host: Host<'a>,
         protected: &'a Protected<'a>,
         share: usize,

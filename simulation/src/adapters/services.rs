@@ -7,11 +7,14 @@ use node::network::NetworkFuture;
 use node::network::address::Cidr;
 use node::network::plan::valid_routes;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Routes};
-use node::service_proxy::table::{Endpoint, Protocol, ServicePort, TrafficPolicy};
+use node::network::routes::{DesiredRoutes, RouteChanges, Routes};
+use node::service_objects::ServiceMap;
+use node::service_proxy::table::{
+    Endpoint, PortTable, Protocol, ServicePort, TrafficPolicy, port_table,
+};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
 use node::system_error::SystemError;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The origin of a connection.
@@ -91,16 +94,34 @@ impl SimulatedServices {
     }
 }
 
+impl SimulatedServices {
+    fn write(
+        &self,
+        mut table: PortTable,
+        mut changed: PortTable,
+    ) -> Result<Vec<UnservedPort>, SystemError> {
+        let taken = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_taken = |_, address: SocketAddrV4| Some(address.port()) == taken;
+        let unserved = changed.values_mut().flat_map(|ports| remove_taken_ports(ports, is_taken));
+        let unserved = unserved.collect();
+        table.extend(changed);
+
+        let ports: Vec<ServicePort> = table.into_values().flatten().collect();
+        self.rules.set(Some(ports.clone()))?;
+        self.remembered.set(Some(ports))?;
+        Ok(unserved)
+    }
+}
+
 impl ServiceProxy for SimulatedServices {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        Box::pin(async move { Ok(self.write(PortTable::new(), port_table(table))?) })
+    }
+
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
         Box::pin(async move {
-            let taken = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut table = table.to_vec();
-            let unserved =
-                remove_taken_ports(&mut table, |_, address| Some(address.port()) == taken);
-            self.rules.set(Some(table.clone()))?;
-            self.remembered.set(Some(table))?;
-            Ok(unserved)
+            let table = port_table(&self.remembered.last().unwrap_or_default());
+            Ok(self.write(table, changed.clone())?)
         })
     }
 
@@ -187,12 +208,12 @@ impl Routes for Applied<DesiredRoutes> {
         Box::pin(async move {
             let Some(own) = routes.own else { return self.skip() };
             // Most updates repeat the routes in effect, which are valid.
-            let repeated = self.lock().last.as_ref() == Some(routes);
-            let (others, warning) = if repeated {
-                (routes.others.clone(), None)
-            } else {
-                valid_routes(own, &routes.others)
-            };
+            if let AppliedState { last: Some(last), broken: false, failed: false } = &*self.lock()
+                && last == routes
+            {
+                return Ok(None);
+            }
+            let (others, warning) = valid_routes(own, &routes.others);
             self.set(Some(DesiredRoutes {
                 own: routes.own,
                 address: routes.address,
@@ -200,6 +221,19 @@ impl Routes for Applied<DesiredRoutes> {
                 filter: routes.filter.clone(),
             }))?;
             Ok(warning)
+        })
+    }
+
+    fn update<'a>(
+        &'a self,
+        changed: &'a RouteChanges,
+    ) -> NetworkFuture<'a, Result<bool, RoutesError>> {
+        Box::pin(async move {
+            let Some(mut routes) = self.last() else { return Ok(false) };
+            routes.others.retain(|route| !changed.contains_key(&route.node));
+            routes.others.extend(changed.values().flatten().cloned());
+            routes.others.sort_by(|first, second| first.node.cmp(&second.node));
+            Ok(Routes::apply(self, &routes).await?.is_none())
         })
     }
 
@@ -220,6 +254,18 @@ impl ClusterDns for Applied<DnsInputs> {
             let (_, warning) = Upstreams::read(inputs.settings.as_ref());
             self.set(Some(inputs.clone()))?;
             Ok(warning)
+        })
+    }
+
+    fn update<'a>(
+        &'a self,
+        changed: &'a ServiceMap,
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
+        Box::pin(async move {
+            let Some(mut inputs) = self.last() else { return self.skip() };
+            inputs.services.extend(changed.clone());
+            inputs.services.retain(|_, objects| objects.service.is_some());
+            ClusterDns::apply(self, &inputs).await
         })
     }
 

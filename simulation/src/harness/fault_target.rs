@@ -179,6 +179,7 @@ impl FaultTarget for Harness {
             host.machine.reinstall();
             self.certificates.forget_identity(agent);
             host.state_file.lock().content = None;
+            host.cluster_file.lock().content = None;
             host.generation_file.lock().content = None;
             self.forget_members(agent);
             host.network.reinstall();

@@ -245,8 +245,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/volume_manager.rs", "CSIDriver ConfigMap Node PersistentVolume Secret \
         VolumeAttachment", WATCHES),
     ("node/src/agent/machine.rs", "Pod", "`pods` is an allocatable resource of a node"),
-    ("node/src/agent/object_cache.rs", "NetworkPolicy", "lists the resources that each session \
-        sends again"),
+    ("node/src/agent/object_cache.rs", "EndpointSlice NetworkPolicy Service",
+        "lists the resources that stay text, and those that each session sends again"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),
     ("control/src/controller_manager.rs", "ResourceQuota", "the writers of a quota take turns"),

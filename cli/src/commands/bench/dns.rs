@@ -64,7 +64,8 @@ async fn start(dir: &std::path::Path, services: usize) -> Result<(Child, SocketA
         })
     };
     let range = Cidr::parse(RANGE).expect("the constant is a pod CIDR");
-    let services = (0..services).map(service).collect();
+    let services =
+        node::service_objects::service_map(&Vec::from_iter((0..services).map(service)), &[]);
     let known = DnsInputs {
         domain: "cluster.local".into(),
         range: Some(range),

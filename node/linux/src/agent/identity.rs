@@ -26,6 +26,7 @@ pub(super) async fn load_or_join(
         let token = Token::parse(token)?;
         // The saved objects belong to an earlier identity, perhaps of another cluster.
         DiskStateFile::new(dir).remove().await?;
+        DiskStateFile::cluster(dir).remove().await?;
         return join(flags, dir, flags.join, &token, None).await;
     };
     if identity.node != flags.name {

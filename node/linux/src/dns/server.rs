@@ -11,6 +11,7 @@ use nix::sys::socket::{
 };
 use nix::unistd::{Gid, Uid};
 use node::dns::config::{PORT, ServerConfig};
+use node::dns::zone::ZoneChange;
 use node::system_error::SystemError;
 use rt::fair::{Slot, Slots};
 use serde::{Deserialize, Serialize};
@@ -18,12 +19,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocke
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpStream, UnixStream};
 
-/// The file in the server's directory from which it reads its first configuration.
+/// The file in the server's directory from which it reads its first configuration. Each further
+/// line is a [`ZoneChange`].
 pub const CONFIG_FILE: &str = "told.json";
 /// `nobody`.
 const NOBODY: u32 = 65_534;
@@ -40,7 +42,19 @@ pub(super) enum ControlRequest {
     /// Replaces the configuration.
     #[serde(rename = "Answer")]
     Configure(Box<ServerConfig>),
+    Update(ZoneChange),
     End,
+}
+
+/// Reads [`CONFIG_FILE`] in `dir`. An incomplete change at its end is ignored.
+pub(super) fn read_config(dir: &Path) -> std::io::Result<ServerConfig> {
+    let content = std::fs::read(dir.join(CONFIG_FILE))?;
+    let mut parser = serde_json::Deserializer::from_slice(&content);
+    let mut config = ServerConfig::deserialize(&mut parser)?;
+    for change in parser.into_iter().map_while(Result::ok) {
+        config.zone.update(change);
+    }
+    Ok(config)
 }
 
 /// Where the server listens.
@@ -78,8 +92,7 @@ pub fn main(args: &[String]) -> i32 {
 }
 
 fn run(dir: &Path, resolver: PathBuf) -> Result<(), ServerError> {
-    let config: ServerConfig =
-        protocol::read_file(&dir.join(CONFIG_FILE)).cannot("read the DNS configuration")?;
+    let config = read_config(dir).cannot("read the DNS configuration")?;
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
     // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
@@ -92,7 +105,7 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), ServerError> {
     let at = ListenAddress { address, port };
     let server = Arc::new(DnsServer {
         at,
-        config: Mutex::new(Arc::new(config)),
+        config: Mutex::new(config),
         forward: Forwarder::new(resolver),
         rotation: AtomicUsize::new(0),
     });
@@ -180,14 +193,18 @@ fn drop_privileges() -> nix::Result<()> {
 
 struct DnsServer {
     at: ListenAddress,
-    config: Mutex<Arc<ServerConfig>>,
+    config: Mutex<ServerConfig>,
     forward: Forwarder,
     rotation: AtomicUsize,
 }
 
 impl DnsServer {
-    fn config(&self) -> Arc<ServerConfig> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn config(&self) -> MutexGuard<'_, ServerConfig> {
+        self.config.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn answer(&self, question: &[u8], tcp: bool) -> QueryAction {
+        answer(&self.config().zone, question, tcp, self.rotation.fetch_add(1, Ordering::Relaxed))
     }
 
     async fn serve_udp(self: Arc<Self>, socket: Arc<tokio::net::UdpSocket>) {
@@ -201,16 +218,10 @@ impl DnsServer {
                     continue;
                 }
             };
-            let config = self.config();
-            if !is_allowed_client(&config, client.ip()) {
+            if !is_allowed_client(&self.config(), client.ip()) {
                 continue;
             }
-            match answer(
-                &config.zone,
-                &buffer[..length],
-                false,
-                self.rotation.fetch_add(1, Ordering::Relaxed),
-            ) {
+            match self.answer(&buffer[..length], false) {
                 // The client may be unreachable by now.
                 QueryAction::Reply(reply) => _ = socket.send_to(&reply, client).await,
                 QueryAction::Ignore => {}
@@ -218,9 +229,7 @@ impl DnsServer {
                     let (server, socket, question) =
                         (self.clone(), socket.clone(), buffer[..length].to_vec());
                     rt::spawn("question", async move {
-                        if let Some(reply) =
-                            server.respond(&config, step, &question, client, false).await
-                        {
+                        if let Some(reply) = server.respond(step, &question, client, false).await {
                             // As above.
                             let _ = socket.send_to(&reply, client).await;
                         }
@@ -233,7 +242,6 @@ impl DnsServer {
     /// Produces the response, forwarding the query if necessary.
     async fn respond(
         &self,
-        config: &ServerConfig,
         step: QueryAction,
         bytes: &[u8],
         client: SocketAddr,
@@ -244,12 +252,12 @@ impl DnsServer {
             QueryAction::Ignore => return None,
             QueryAction::Reply(reply) => reply,
             QueryAction::Forward(name) => {
-                let servers = config.upstreams.servers(&name, &machine);
+                let servers = self.config().upstreams.servers(&name, &machine);
                 self.forward.resolve(client.ip(), &servers, bytes, tcp).await
             }
             QueryAction::Follow { aliases, target } => {
                 let question = query_for_target(bytes, &target)?;
-                let servers = config.upstreams.servers(&target, &machine);
+                let servers = self.config().upstreams.servers(&target, &machine);
                 let upstream = self.forward.resolve(client.ip(), &servers, &question, tcp).await;
                 merge_response(bytes, &aliases, &upstream, tcp)
             }
@@ -279,14 +287,8 @@ impl DnsServer {
         let idle = DNS_IDLE_MAX;
         while let Some(Ok(Some(question))) = rt::timeout(idle, read(&mut stream)).await {
             let _busy = slot.busy();
-            let config = self.config();
-            let step = answer(
-                &config.zone,
-                &question,
-                true,
-                self.rotation.fetch_add(1, Ordering::Relaxed),
-            );
-            let Some(reply) = self.respond(&config, step, &question, client, true).await else {
+            let step = self.answer(&question, true);
+            let Some(reply) = self.respond(step, &question, client, true).await else {
                 return;
             };
             if !matches!(rt::timeout(idle, write(&mut stream, &reply)).await, Some(Ok(()))) {
@@ -333,9 +335,10 @@ impl DnsServer {
                 Ok(ControlRequest::End) => return true,
                 // To change the address, the agent starts a new server.
                 Ok(ControlRequest::Configure(config)) if config.address == self.at.address => {
-                    *self.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::from(config);
+                    *self.config() = *config;
                 }
                 Ok(ControlRequest::Configure(_)) => {}
+                Ok(ControlRequest::Update(change)) => self.config().zone.update(change),
                 Err(error) => {
                     eprintln!("invalid request from the agent: {error}");
                     return false;

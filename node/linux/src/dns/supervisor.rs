@@ -1,17 +1,22 @@
 //! Supervises the DNS server process, which outlives the agent: starts it, sends it changes, and
 //! restarts it if it exits.
-use super::server::{CONFIG_FILE, ControlRequest, ListenAddress, is_local, listen_at};
+use super::server::{CONFIG_FILE, ControlRequest, ListenAddress, is_local, listen_at, read_config};
 use crate::context::Context as _;
 use crate::limits::{
-    DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT,
+    DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_CHANGES_BYTES_MIN, DNS_START_WAIT_FIRST,
+    DNS_START_WAIT_MAX, SHIM_WAIT,
 };
 use crate::shim::protocol;
 use crate::{conntrack, nft};
 use model::backoff::doubling;
 use node::dns::DnsError;
 use node::dns::config::{PORT, ServerConfig};
+use node::dns::zone::ZoneChange;
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
+use node::network::nft::NftError;
+use node::service_objects::ServiceMap;
+use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -41,8 +46,13 @@ struct ServerProcess {
 /// The state that was applied last.
 #[derive(Default)]
 struct AppliedConfig {
-    /// The configuration that the server has.
-    config: Option<ServerConfig>,
+    /// The bytes of changes that may still be appended to the file. `None` while the node has no
+    /// pod CIDR.
+    capacity: Option<usize>,
+    /// The problem with the ConfigMap.
+    warning: Option<String>,
+    /// The rules that redirect queries, if the server cannot use port 53.
+    redirect: Option<String>,
     /// The port for which the redirect rules were written.
     port: Option<u16>,
 }
@@ -80,6 +90,13 @@ impl ClusterDns for DnsSupervisor {
         Box::pin(self.0.apply(inputs))
     }
 
+    fn update<'a>(
+        &'a self,
+        changed: &'a ServiceMap,
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
+        Box::pin(self.0.update(changed))
+    }
+
     fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>> {
         Box::pin(self.0.remove())
     }
@@ -98,7 +115,7 @@ async fn supervise(server: Weak<ServerProcess>) {
             continue;
         }
         let mut last = one.last.lock().await;
-        if let Ok(config) = protocol::read_file::<ServerConfig>(&one.dir.join(CONFIG_FILE))
+        if let Ok(config) = read_config(&one.dir)
             && one.connect().is_err()
         {
             match one.ensure_running(config, &mut last).await {
@@ -120,79 +137,110 @@ async fn supervise(server: Weak<ServerProcess>) {
 
 impl ServerProcess {
     async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
+        let mut last = self.last.lock().await;
+        last.capacity = None;
         let Some(range) = inputs.range else { return Ok(None) };
         let (config, warning) = ServerConfig::new(inputs, range, self.foreign_pods);
-        let mut last = self.last.lock().await;
-        // Most endpoint changes do not change any record.
-        if last.config.as_ref() == Some(&config) && last.port == Some(PORT) {
-            return Ok(warning);
-        }
-        let file = self.dir.join(CONFIG_FILE);
-        let written =
-            std::fs::create_dir_all(&self.dir).and_then(|()| protocol::write_file(&file, &config));
-        // A running server gets the records through its socket, so a full disk does not hide new
-        // Services.
-        let running = self.ensure_running(config, &mut last).await;
-        if let Err(source) = written {
-            last.config = None;
-            return Err(DnsError::Save { path: file, source, serving: running.is_ok() });
-        }
-        let taken = running?;
-        let both: Vec<String> = taken.into_iter().chain(warning).collect();
-        Ok((!both.is_empty()).then(|| both.join("; ")))
+        last.warning = warning;
+        self.replace(config, &mut last).await
     }
 
-    /// Ensures that a server runs with this configuration. Returns a warning if it cannot use port
-    /// 53.
-    async fn ensure_running(
+    /// Saves the configuration and passes it to the server.
+    async fn replace(
         &self,
         config: ServerConfig,
         last: &mut AppliedConfig,
     ) -> Result<Option<String>, DnsError> {
-        last.config = None;
-        let at = match self.send_config(&config).await {
-            // Restart on port 53 if that port has become free.
-            Ok(at)
-                if at.address == config.address
-                    && (at.port == PORT || listen_at(at.address, PORT).is_err()) =>
-            {
-                at
-            }
+        let written = self.save(&config, last);
+        // A running server gets the records through its socket, so a full disk does not hide new
+        // Services.
+        let running = self.ensure_running(config, last).await;
+        written.map_err(|source| self.not_saved(source, running.is_ok()))?;
+        running.map(|at| last.warnings(at))
+    }
+
+    async fn update(&self, changed: &ServiceMap) -> Result<Option<String>, DnsError> {
+        let mut last = self.last.lock().await;
+        let Some(capacity) = last.capacity else { return Ok(None) };
+        let change = ZoneChange::new(changed);
+        let appended = if changed.is_empty() { Ok(0) } else { self.append(&change) };
+        let sent = self.request(&ControlRequest::Update(change)).await;
+        let bytes = appended.map_err(|source| self.not_saved(source, sent.is_ok()))?;
+        last.capacity = Some(capacity.saturating_sub(bytes));
+
+        let saved = || read_config(&self.dir).at(&self.dir.join(CONFIG_FILE));
+        let at = match sent {
+            Ok(at) if last.port == Some(at.port) && !can_move(at) => at,
+            _ => return self.replace(saved()?, &mut last).await,
+        };
+        if bytes >= capacity {
+            self.save(&saved()?, &mut last).map_err(|source| self.not_saved(source, true))?;
+        }
+        // Another program may have deleted the rules.
+        if let Some(rules) = &last.redirect {
+            nft::apply(rules).await.map_err(|source| not_redirected(at, source))?;
+        }
+        Ok(last.warnings(at))
+    }
+
+    fn save(&self, config: &ServerConfig, last: &mut AppliedConfig) -> std::io::Result<()> {
+        let file = self.dir.join(CONFIG_FILE);
+        std::fs::create_dir_all(&self.dir)?;
+        protocol::write_file(&file, config)?;
+        let bytes = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        last.capacity = Some(bytes.max(DNS_CHANGES_BYTES_MIN));
+        Ok(())
+    }
+
+    /// Returns the number of bytes.
+    fn append(&self, change: &ZoneChange) -> std::io::Result<usize> {
+        let mut line = vec![b'\n'];
+        serde_json::to_writer(&mut line, change)?;
+        std::fs::File::options().append(true).open(self.dir.join(CONFIG_FILE))?.write_all(&line)?;
+        Ok(line.len())
+    }
+
+    fn not_saved(&self, source: std::io::Error, serving: bool) -> DnsError {
+        DnsError::Save { path: self.dir.join(CONFIG_FILE), source, serving }
+    }
+
+    /// Ensures that a server runs with this configuration.
+    async fn ensure_running(
+        &self,
+        config: ServerConfig,
+        last: &mut AppliedConfig,
+    ) -> Result<ListenAddress, DnsError> {
+        let address = config.address;
+        let own: Vec<String> = config.upstreams.own().map(ToString::to_string).collect();
+        let request = ControlRequest::Configure(Box::new(config));
+        let at = match self.request(&request).await {
+            Ok(at) if at.address == address && !can_move(at) => at,
             _ => {
                 // The pod network creates this address concurrently.
                 for _ in 0..DNS_ADDRESS_LOOKS {
-                    if is_local(config.address) {
+                    if is_local(address) {
                         break;
                     }
                     rt::sleep(DNS_ADDRESS_EVERY).await;
                 }
                 self.start().await?;
-                self.send_config(&config).await.map_err(DnsError::NoResponse)?
+                self.request(&request).await.map_err(DnsError::NoResponse)?
             }
         };
 
         // The rules contain the Service's cluster IP, which may have changed.
         if last.port != Some(at.port) || at.port != PORT {
-            let done = nft::apply(&redirect_rules(&self.table, &config, at)).await;
+            let rules = redirect_rules(&self.table, &own, at);
+            let done = nft::apply(&rules).await;
             // On port 53 a failure is harmless: a host without nft has no old rules to remove.
             if at.port != PORT {
-                done.map_err(|source| DnsError::Redirect {
-                    port: PORT,
-                    address: at.address,
-                    source,
-                })?;
+                done.map_err(|source| not_redirected(at, source))?;
             }
             delete_flows_to_other_ports(at.address, at.port).await;
             last.port = Some(at.port);
+            last.redirect = (at.port != PORT).then_some(rules);
         }
-        last.config = Some(config);
-        Ok((at.port != PORT).then(|| {
-            format!(
-                "port {PORT} of {} is in use by another program; DNS queries are \
-                redirected to port {}",
-                at.address, at.port
-            )
-        }))
+        Ok(at)
     }
 
     fn connect(&self) -> std::io::Result<UnixStream> {
@@ -201,13 +249,13 @@ impl ServerProcess {
         UnixStream::from_std(stream)
     }
 
-    async fn send_config(&self, config: &ServerConfig) -> std::io::Result<ListenAddress> {
+    async fn request(&self, request: &ControlRequest) -> std::io::Result<ListenAddress> {
         let mut stream = self.connect()?;
         if !self.runs_current_binary(&stream) {
             return Err(std::io::Error::other("the process runs a different binary"));
         }
         let exchange = async {
-            send(&mut stream, &ControlRequest::Configure(Box::new(config.clone()))).await?;
+            send(&mut stream, request).await?;
             let mut line = String::new();
             BufReader::new(stream).read_line(&mut line).await?;
             Ok(serde_json::from_str(&line)?)
@@ -258,7 +306,7 @@ impl ServerProcess {
         if !self.dir.exists() {
             return Ok(());
         }
-        let saved = protocol::read_file::<ServerConfig>(&self.dir.join(CONFIG_FILE));
+        let saved = read_config(&self.dir);
         // Remove the file first, so that the server is not restarted.
         match std::fs::remove_file(self.dir.join(CONFIG_FILE)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -285,6 +333,29 @@ impl ServerProcess {
     }
 }
 
+impl AppliedConfig {
+    fn warnings(&self, at: ListenAddress) -> Option<String> {
+        let taken = (at.port != PORT).then(|| {
+            format!(
+                "port {PORT} of {} is in use by another program; DNS queries are redirected to \
+                 port {}",
+                at.address, at.port
+            )
+        });
+        let both: Vec<String> = taken.into_iter().chain(self.warning.clone()).collect();
+        (!both.is_empty()).then(|| both.join("; "))
+    }
+}
+
+/// Whether the server should restart, because port 53 has become free.
+fn can_move(at: ListenAddress) -> bool {
+    at.port != PORT && listen_at(at.address, PORT).is_ok()
+}
+
+fn not_redirected(at: ListenAddress, source: NftError) -> DnsError {
+    DnsError::Redirect { port: PORT, address: at.address, source }
+}
+
 async fn send(stream: &mut UnixStream, request: &ControlRequest) -> std::io::Result<()> {
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
@@ -309,12 +380,11 @@ fn delete_table(table: &str) -> String {
 
 /// Rules that redirect queries to the server's port, ahead of the Service rules. On port 53 they
 /// only delete the table.
-fn redirect_rules(table: &str, config: &ServerConfig, at: ListenAddress) -> String {
+fn redirect_rules(table: &str, own: &[String], at: ListenAddress) -> String {
     let mut text = delete_table(table);
     if at.port == PORT {
         return text;
     }
-    let own: Vec<String> = config.upstreams.own().map(|address| address.to_string()).collect();
     text += &format!("add table ip {table}\n");
     for (chain, hook) in [("pods", "prerouting priority -110"), ("machine", "output priority -110")]
     {

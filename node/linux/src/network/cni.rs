@@ -11,7 +11,7 @@ use crate::context::Context as _;
 use node::network::NetworkError;
 use node::network::address::Cidr;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Routes};
+use node::network::routes::{DesiredRoutes, RouteChanges, Routes};
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
@@ -215,6 +215,13 @@ impl Routes for Cni {
         desired: &'a DesiredRoutes,
     ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(self.write(desired))
+    }
+
+    fn update<'a>(
+        &'a self,
+        changed: &'a RouteChanges,
+    ) -> NetworkFuture<'a, Result<bool, RoutesError>> {
+        self.routes.update(changed)
     }
 
     fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {

@@ -1,17 +1,17 @@
-//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads
+//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each `apply` reads
 //! the kernel's state and changes only the difference, so a restart of the agent does not disturb
 //! traffic. Agents on one host share the tunnel; each has its own routes, rules and address.
 use super::forward_filter::{self, Machine};
-use super::routing_table::{PodRoute, RoutingTable, TUNNEL};
+use super::routing_table::{self, PodRoute, RoutingTable, TUNNEL};
 use super::vxlan::{self, Device, OVERHEAD, PORT};
 use super::{links, ping};
 use crate::limits::ROUTES_SILENT;
 use crate::nft;
 use node::network::NetworkFuture;
 use node::network::address::Cidr;
-use node::network::plan::{RoutePlan, own_cidr_conflict, plan};
+use node::network::plan::{IndexedPlan, RoutePlan, own_cidr_conflict, plan};
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, ForwardFilter, Routes};
+use node::network::routes::{DesiredRoutes, ForwardFilter, RouteChanges, Routes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -68,8 +68,21 @@ pub struct KernelRoutes {
     agent: u32,
     device: String,
     vni: u32,
-    /// Since when the pods of each peer have been unreachable. The lock serializes updates.
+    /// Since when the pods of each peer have been unreachable.
     unreachable_since: tokio::sync::Mutex<BTreeMap<String, rt::Instant>>,
+    /// The lock serializes updates.
+    written: tokio::sync::Mutex<WrittenRoutes>,
+}
+
+/// What is known to be in the kernel.
+#[derive(Default)]
+struct WrittenRoutes {
+    /// `None` if the routes cannot be changed one by one.
+    plan: Option<IndexedPlan>,
+    /// The tunnel's link index.
+    device: Option<u32>,
+    /// The script that wrote the nftables table, unless the table has changed since.
+    rules: Option<String>,
 }
 
 impl KernelRoutes {
@@ -94,10 +107,13 @@ impl KernelRoutes {
             device: format!("{TUNNEL}{cluster:08x}"),
             vni: (cluster >> 8).max(1),
             unreachable_since: tokio::sync::Mutex::default(),
+            written: tokio::sync::Mutex::default(),
         }
     }
 
     async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
+        let mut written = self.written.lock().await;
+        let before = std::mem::take(&mut *written);
         // A node without a pod CIDR needs no routes.
         let Some(own) = desired.own else { return Ok(None) };
         let mut unreachable_since = self.unreachable_since.lock().await;
@@ -116,7 +132,10 @@ impl KernelRoutes {
         // Add the address first: cleanup uses it to detect that this agent has changed anything.
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
         let uplink = ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
-        nft::apply(&self.rules(&plan, &desired.filter, uplink)).await?;
+        let rules = self.rules(&plan, &desired.filter, uplink);
+        if before.rules.as_ref() != Some(&rules) || !nft::table_exists("ip", &self.table).await {
+            nft::apply(&rules).await?;
+        }
         enable_forwarding();
         let device = self.ensure_tunnel(&table, &plan, ip).await?;
         let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
@@ -134,7 +153,46 @@ impl KernelRoutes {
         }
         let mut warnings = plan.warnings.clone();
         warnings.extend(self.check_peers(&plan, &mut unreachable_since).await?);
+        let plan = IndexedPlan::new(plan, ip, networks);
+        *written = WrittenRoutes { plan, device, rules: Some(rules) };
         Ok(Some(warnings.join("; ")).filter(|text| !text.is_empty()))
+    }
+
+    /// Leaves the tunnel's entries for removed machines to the next `write`, because another agent
+    /// may still use them.
+    async fn change(&self, changed: &RouteChanges) -> Result<bool, RoutesError> {
+        let mut written = self.written.lock().await;
+        let WrittenRoutes { plan, device, .. } = std::mem::take(&mut *written);
+        let Some((plan, change)) = plan.and_then(|plan| plan.change(changed)) else {
+            return Ok(false);
+        };
+
+        // nft cannot delete a part of a merged range.
+        let (table, pods) = (&self.table, merged_ranges(&plan.plan().pods).join(", "));
+        let mut script =
+            format!("flush set ip {table} pods\nadd element ip {table} pods {{ {pods} }}\n");
+        for (verb, routes) in [("delete", &change.removed), ("add", &change.added)] {
+            for (_, machine) in routes {
+                script += &format!("{verb} element ip {table} machines {{ {machine} }}\n");
+            }
+        }
+        nft::apply(&script).await?;
+
+        if self.mode != RoutingMode::None {
+            let (handle, source) = (links::open()?, plan.plan().own.gateway());
+            for (range, _) in change.removed {
+                routing_table::delete_route(&handle, self.agent, range).await?;
+            }
+            for (range, via) in change.added {
+                if let Some(device) = device {
+                    vxlan::add_peer(&handle, device, via).await?;
+                }
+                let route = PodRoute { range, via, device, source };
+                routing_table::add_route(&handle, self.agent, route).await?;
+            }
+        }
+        *written = WrittenRoutes { plan: Some(plan), device, rules: None };
+        Ok(true)
     }
 
     /// Sets up the tunnel and its peers, if there are any, and returns its link index.
@@ -171,14 +229,18 @@ impl KernelRoutes {
     /// from unknown hosts, and limits forwarding.
     fn rules(&self, plan: &RoutePlan, filter: &ForwardFilter, uplink: Option<&str>) -> String {
         let (Self { table, vni, mode, .. }, own) = (self, plan.own);
-        let pods = nft::interval_set(&plan.pods);
+        let pods = nft::interval_set(merged_ranges(&plan.pods));
         let machines: BTreeSet<_> = plan.routes.values().map(|(_, address)| address).collect();
         let tunnel = if *mode == RoutingMode::Vxlan && !machines.is_empty() {
             format!("udp dport {PORT} @th,96,24 {vni} ip saddr != @machines drop")
         } else {
             String::new()
         };
-        let machines = nft::interval_set(machines);
+        let machines: Vec<String> = machines.iter().map(ToString::to_string).collect();
+        let machines = match machines.is_empty() {
+            true => "type ipv4_addr;".to_owned(),
+            false => format!("type ipv4_addr; elements = {{ {} }};", machines.join(", ")),
+        };
         let machine = |vni| Machine { vni, uplink, bridge: self.bridge.as_deref() };
         let filter = match mode {
             RoutingMode::Vxlan => forward_filter::rules(&machine(Some(*vni)), plan, filter),
@@ -255,7 +317,8 @@ impl KernelRoutes {
     }
 
     async fn clear(&self) -> Result<(), RoutesError> {
-        let _lock = self.unreachable_since.lock().await;
+        let mut written = self.written.lock().await;
+        *written = WrittenRoutes::default();
         let table = RoutingTable::read().await?;
         if !table.labelled(&self.label) {
             return Ok(());
@@ -275,6 +338,13 @@ impl Routes for KernelRoutes {
         Box::pin(self.write(desired))
     }
 
+    fn update<'a>(
+        &'a self,
+        changed: &'a RouteChanges,
+    ) -> NetworkFuture<'a, Result<bool, RoutesError>> {
+        Box::pin(self.change(changed))
+    }
+
     fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
         Box::pin(self.clear())
     }
@@ -285,6 +355,21 @@ pub async fn mtu(ip: &str, mode: RoutingMode) -> Option<u32> {
     let ip: Ipv4Addr = ip.parse().ok().filter(|ip: &Ipv4Addr| !ip.is_loopback())?;
     let whole = RoutingTable::read().await.ok()?.mtu(ip)?;
     Some(if mode == RoutingMode::Vxlan { whole - OVERHEAD } else { whole })
+}
+
+/// Joins adjacent ranges, as `first-last`. The pod CIDRs of a cluster mostly form one.
+fn merged_ranges(disjoint: &BTreeSet<Cidr>) -> Vec<String> {
+    let mut merged: Vec<(u32, u32)> = Vec::new();
+    for range in disjoint {
+        let first = range.network().to_bits();
+        let last = first | u32::MAX.checked_shr(range.length().into()).unwrap_or(0);
+        match merged.last_mut() {
+            Some((_, end)) if end.checked_add(1) == Some(first) => *end = last,
+            _ => merged.push((first, last)),
+        }
+    }
+    let address = Ipv4Addr::from_bits;
+    merged.iter().map(|&(first, last)| format!("{}-{}", address(first), address(last))).collect()
 }
 
 fn short_hash(text: &str) -> u32 {

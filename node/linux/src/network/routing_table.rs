@@ -156,25 +156,15 @@ impl RoutingTable {
         let is_installed = |pod_route: &PodRoute, entry: &RouteEntry| {
             entry.matches(pod_route) && (pod_route.device.is_some() || !tunnel(entry))
         };
+        let installed: BTreeMap<Cidr, &RouteEntry> =
+            self.entries.iter().filter(ours).map(|entry| (entry.range, entry)).collect();
         for pod_route in routes.iter().filter(|pod_route| {
-            !self.entries.iter().filter(ours).any(|entry| is_installed(pod_route, entry))
+            !installed.get(&pod_route.range).is_some_and(|entry| is_installed(pod_route, entry))
         }) {
-            let PodRoute { range, via, device, source } = *pod_route;
-            let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
-                .destination_prefix(range.network(), range.length())
-                .gateway(via)
-                .pref_source(source)
-                .protocol(PROTOCOL)
-                .priority(agent);
-            if let Some(device) = device {
-                route = route.output_interface(device).onlink();
-            }
-            let written = self.handle.route().add(route.build()).replace().execute().await;
-            written.cannot(format_args!("write the route to {range} via {via}"))?;
+            add_route(&self.handle, agent, *pod_route).await?;
         }
-        let wanted =
-            |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
-        for entry in self.entries.iter().filter(ours).filter(|entry| !wanted(entry)) {
+        let wanted: BTreeSet<Cidr> = routes.iter().map(|pod_route| pod_route.range).collect();
+        for entry in self.entries.iter().filter(ours).filter(|one| !wanted.contains(&one.range)) {
             let deleted = self.handle.route().del(entry.message.clone()).execute().await;
             deleted.cannot(format_args!("remove the route to {}", entry.range))?;
         }
@@ -226,6 +216,37 @@ impl RoutingTable {
         request.execute().await.cannot("assign the pod gateway address")?;
         Ok(())
     }
+}
+
+/// Adds or replaces a route of `agent`.
+pub(super) async fn add_route(
+    handle: &Handle,
+    agent: u32,
+    route: PodRoute,
+) -> Result<(), RoutesError> {
+    let PodRoute { range, via, device, source } = route;
+    let mut route = route_to(range, agent).gateway(via).pref_source(source);
+    if let Some(device) = device {
+        route = route.output_interface(device).onlink();
+    }
+    let written = handle.route().add(route.build()).replace().execute().await;
+    Ok(written.cannot(format_args!("write the route to {range} via {via}"))?)
+}
+
+pub(super) async fn delete_route(
+    handle: &Handle,
+    agent: u32,
+    range: Cidr,
+) -> Result<(), RoutesError> {
+    let deleted = handle.route().del(route_to(range, agent).build()).execute().await;
+    Ok(deleted.cannot(format_args!("remove the route to {range}"))?)
+}
+
+fn route_to(range: Cidr, agent: u32) -> RouteMessageBuilder<Ipv4Addr> {
+    RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(range.network(), range.length())
+        .protocol(PROTOCOL)
+        .priority(agent)
 }
 
 fn has_label(one: &AddressMessage, label: &str) -> bool {

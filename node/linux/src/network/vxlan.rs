@@ -107,17 +107,24 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
             }
         }
         for ip in wanted.difference(&known) {
-            let request = if family == AddressFamily::Bridge {
-                let entry = handle.neighbours().add_bridge(device, &mac_address(*ip));
-                entry.destination(IpAddr::V4(*ip)).flags(NeighbourFlags::Own)
-            } else {
-                handle
-                    .neighbours()
-                    .add(device, IpAddr::V4(*ip))
-                    .link_layer_address(&mac_address(*ip))
-            };
-            request.replace().execute().await.cannot("add a VXLAN peer")?;
+            add_peer(&handle, device, *ip).await?;
         }
+    }
+    Ok(())
+}
+
+/// Adds or replaces the FDB and the neighbor entry of a peer.
+pub(super) async fn add_peer(
+    handle: &Handle,
+    device: u32,
+    ip: Ipv4Addr,
+) -> Result<(), RoutesError> {
+    let (mac, ip) = (mac_address(ip), IpAddr::V4(ip));
+    let bridge =
+        handle.neighbours().add_bridge(device, &mac).destination(ip).flags(NeighbourFlags::Own);
+    let neighbour = handle.neighbours().add(device, ip).link_layer_address(&mac);
+    for request in [bridge, neighbour] {
+        request.replace().execute().await.cannot("add a VXLAN peer")?;
     }
     Ok(())
 }

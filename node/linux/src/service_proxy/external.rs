@@ -6,7 +6,7 @@
 use super::nftables::Nftables;
 use crate::conntrack;
 use node::network::address::Cidr;
-use node::service_proxy::table::ServicePort;
+use node::service_proxy::table::{PortTable, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -60,6 +60,19 @@ impl ServiceProxy for External {
             let own: Vec<ServicePort> =
                 table.iter().filter_map(|port| own_part(port, &local, &gateways)).collect();
             self.proxy.apply(&own).await
+        })
+    }
+
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        Box::pin(async move {
+            let local = conntrack::local_addresses()?;
+            let gateways = self.gateways.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let mut own = changed.clone();
+            for ports in own.values_mut() {
+                *ports =
+                    ports.iter().filter_map(|port| own_part(port, &local, &gateways)).collect();
+            }
+            self.proxy.update(&own).await
         })
     }
 

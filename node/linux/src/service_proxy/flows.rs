@@ -1,7 +1,7 @@
 //! Decides which UDP flows a change of the Service rules has made wrong. Pure.
 use crate::conntrack::Flow;
 use node::network::address::Cidr;
-use node::service_proxy::table::{Endpoint, Protocol, ServicePort};
+use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ pub type Frontend = (Option<Ipv4Addr>, u16);
 pub(super) type Frontends = BTreeMap<Frontend, Arc<ServicePort>>;
 
 /// If two Services claim a frontend, the same one wins as in the rules.
-pub(super) fn frontends(ports: &[ServicePort]) -> Frontends {
-    let udp = ports.iter().filter(|port| port.protocol == Protocol::Udp);
+pub(super) fn frontends(table: &PortTable) -> Frontends {
+    let udp = table.values().flatten().filter(|port| port.protocol == Protocol::Udp);
     let udp: Vec<Arc<ServicePort>> = udp.cloned().map(Arc::new).collect();
     let mut frontends = Frontends::new();
     let mut add = |frontend, port: &Arc<ServicePort>| {
@@ -47,7 +47,7 @@ pub(super) fn changed(before: &Frontends, after: &Frontends) -> BTreeSet<Fronten
 
 /// Compares flows with the current rules.
 pub(super) struct FlowCheck {
-    pub(super) frontends: Frontends,
+    pub(super) frontends: Arc<Frontends>,
     /// Only the flows of these frontends are checked. The others may follow the rules of another
     /// agent on this machine.
     pub(super) changed: BTreeSet<Frontend>,
@@ -90,7 +90,7 @@ impl FlowCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node::service_proxy::table::service_ports;
+    use node::service_proxy::table::{port_table, service_ports};
     use serde_json::{Value, json};
 
     const LOCAL: &str = "10.1.0.1:5353";
@@ -115,7 +115,7 @@ mod tests {
                 {"addresses": ["10.2.0.1"]},
             ],
         });
-        frontends(&service_ports(&[service], &[slice], "n"))
+        frontends(&port_table(&service_ports(&[service], &[slice], "n")))
     }
 
     #[test]
@@ -144,7 +144,7 @@ mod tests {
         ] {
             let check = FlowCheck {
                 changed: changed(before, after),
-                frontends: after.clone(),
+                frontends: Arc::new(after.clone()),
                 local_addresses: [Ipv4Addr::new(192, 0, 2, 1)].into(),
                 pod_ranges: vec![Cidr::parse("10.1.0.0/24").expect("a range")],
             };

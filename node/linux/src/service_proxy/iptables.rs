@@ -3,9 +3,9 @@
 mod render;
 
 use super::flows::Frontend;
-use super::kernel::{KernelProxy, NodeNetwork, PacketFilter};
+use super::kernel::{KernelProxy, NodeNetwork, PacketFilter, RuleStep};
 use crate::limits::IPTABLES_WAIT;
-use node::service_proxy::table::ServicePort;
+use node::service_proxy::table::PortTable;
 use node::service_proxy::{ProxyFuture, ServiceProxyError};
 use render::{Chains, DISPATCH, FILTER, POSTROUTING};
 use std::fmt::Write as _;
@@ -139,22 +139,27 @@ impl PacketFilter for IptablesChains {
     /// The chains of the table `nat`. Those of `filter` never change.
     type Rules = Chains;
 
-    fn render(&self, table: &[ServicePort], network: &NodeNetwork) -> Chains {
-        render::nat_chains(&self.prefix, table, network)
-    }
-
-    fn change<'a>(&'a self, before: &'a Chains, after: &'a Chains) -> ProxyFuture<'a> {
+    /// Renders all Services, because one chain has rules for each.
+    fn change<'a>(&'a self, before: &'a mut Chains, step: RuleStep<'a>) -> ProxyFuture<'a> {
+        let after = render::nat_chains(&self.prefix, step.table, step.network);
         let changed = after.iter().filter(|(name, rules)| before.get(*name) != Some(rules));
         let removed = before.keys().filter(|name| !after.contains_key(*name)).map(String::as_str);
         let script = script("nat", &Vec::from_iter(changed), "", &Vec::from_iter(removed));
+        *before = after;
         Box::pin(async move { self.load(&script).await })
     }
 
-    fn replace<'a>(&'a self, rules: &'a Chains) -> ProxyFuture<'a> {
+    fn replace<'a>(
+        &'a self,
+        table: &'a PortTable,
+        network: &'a NodeNetwork,
+    ) -> ProxyFuture<'a, Chains> {
         Box::pin(async {
             // First, so that no packet passes that `nat` has marked to be dropped.
             self.replace_table("filter", &render::filter_chains(&self.prefix)).await?;
-            self.replace_table("nat", rules).await
+            let rules = render::nat_chains(&self.prefix, table, network);
+            self.replace_table("nat", &rules).await?;
+            Ok(rules)
         })
     }
 

@@ -1,10 +1,11 @@
 //! A Service proxy that writes rules for the kernel, with nftables or iptables. It remembers the
-//! last rules and applies only the difference.
+//! last table and applies only the difference.
 use super::flows::{self, FlowCheck, Frontend, Frontends};
-use super::listeners::HealthChecks;
+use super::index::{PortIndex, TableChange};
+use super::listeners::{HealthChecks, TableExtent};
 use crate::conntrack;
 use node::network::address::Cidr;
-use node::service_proxy::table::{Protocol, ServicePort};
+use node::service_proxy::table::{PortTable, Protocol, ServicePort, port_table};
 use node::service_proxy::{
     ProxyFuture, ServiceProxy, ServiceProxyError, UnservedPort, remove_taken_ports,
 };
@@ -12,31 +13,45 @@ use node::system_error::SystemError;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{SocketAddrV4, UdpSocket};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The br_netfilter sysctl (per network namespace) that passes bridged packets through netfilter.
 const BRIDGE_NETFILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
 /// The properties of the host's network that affect the rules.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeNetwork {
     /// The pod CIDR of each agent on this host, once it is known.
-    pub pod_ranges: Vec<String>,
+    pub pod_ranges: Vec<Cidr>,
     /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the
     /// reverse NAT.
     pub bridge_netfilter: bool,
 }
 
+/// The step from one table to the next.
+pub struct RuleStep<'a> {
+    /// It has all Services if the networks differ.
+    pub(super) change: &'a TableChange,
+    /// The whole table after the change.
+    pub(super) table: &'a PortTable,
+    pub(super) network_before: &'a NodeNetwork,
+    pub(super) network: &'a NodeNetwork,
+}
+
 /// The rules of one agent in a packet filter. Each write is one transaction.
 pub trait PacketFilter: Send + Sync {
     const NAME: &'static str;
-    type Rules: Default + PartialEq + Send + Sync;
+    /// What the filter remembers about its rules.
+    type Rules: Default + Send + Sync;
 
-    fn render(&self, table: &[ServicePort], network: &NodeNetwork) -> Self::Rules;
-    /// Turns the rules `before` into `after`.
-    fn change<'a>(&'a self, before: &'a Self::Rules, after: &'a Self::Rules) -> ProxyFuture<'a>;
+    /// Turns the rules for one table into those for the next.
+    fn change<'a>(&'a self, rules: &'a mut Self::Rules, step: RuleStep<'a>) -> ProxyFuture<'a>;
     /// Replaces rules that are unknown or missing.
-    fn replace<'a>(&'a self, rules: &'a Self::Rules) -> ProxyFuture<'a>;
+    fn replace<'a>(
+        &'a self,
+        table: &'a PortTable,
+        network: &'a NodeNetwork,
+    ) -> ProxyFuture<'a, Self::Rules>;
     /// The UDP frontends of the rules in the kernel.
     fn frontends(&self) -> ProxyFuture<'_, Vec<Frontend>>;
     /// Whether packets still pass the rules.
@@ -56,9 +71,26 @@ pub struct KernelProxy<F: PacketFilter> {
 struct AppliedRules<R> {
     /// The rules in the kernel; `None` if they are unknown.
     rules: Option<R>,
-    frontends: Frontends,
+    index: PortIndex,
+    network: NodeNetwork,
+    frontends: Arc<Frontends>,
     /// The frontends whose flows have not been checked since their rules changed.
     unchecked: BTreeSet<Frontend>,
+}
+
+impl<R> AppliedRules<R> {
+    fn update_frontends(&mut self, change: &TableChange) {
+        let after = flows::frontends(&change.after);
+        let changed = flows::changed(&flows::frontends(&change.before), &after);
+        let frontends = Arc::make_mut(&mut self.frontends);
+        for frontend in &changed {
+            match after.get(frontend) {
+                Some(port) => frontends.insert(*frontend, port.clone()),
+                None => frontends.remove(frontend),
+            };
+        }
+        self.unchecked.extend(changed);
+    }
 }
 
 impl<F: PacketFilter> KernelProxy<F> {
@@ -72,35 +104,66 @@ impl<F: PacketFilter> KernelProxy<F> {
     }
 
     fn node_network(&self) -> NodeNetwork {
-        let ranges = self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner);
-        let pod_ranges = ranges.iter().map(Cidr::to_string).collect();
+        let pod_ranges = self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let seen = std::fs::read_to_string(BRIDGE_NETFILTER).is_ok_and(|text| text.trim() == "1");
         NodeNetwork { pod_ranges, bridge_netfilter: seen }
     }
 
-    async fn write(&self, table: &[ServicePort]) -> Result<(), ServiceProxyError> {
-        let rules = self.filter.render(table, &self.node_network());
-        let mut written = self.written.lock().await;
-        let frontends = flows::frontends(table);
-        let changed = flows::changed(&written.frontends, &frontends);
-        written.unchecked.extend(changed);
-        written.frontends = frontends;
+    async fn serve(
+        &self,
+        mut table: PortTable,
+        extent: TableExtent,
+    ) -> Result<Vec<UnservedPort>, ServiceProxyError> {
+        let checked = HealthChecks::wanted(&table);
+        let taken = table.values_mut().flat_map(|ports| remove_taken_ports(ports, is_taken));
+        let mut unserved: Vec<UnservedPort> = taken.collect();
 
-        // Take the rules out, so that they count as unknown if this call fails or is cancelled.
-        match written.rules.take() {
-            Some(before) if before == rules => {}
-            Some(before) => {
-                if let Err(error) = self.filter.change(&before, &rules).await {
-                    tracing::warn!(%error,
-                        "incremental update of the Service rules failed; rewriting all of them"
-                    );
-                    self.replace(&rules, &mut written).await?;
-                }
+        let written = &mut *self.written.lock().await;
+        if extent == TableExtent::Whole {
+            for service in written.index.table().keys() {
+                table.entry(service.clone()).or_default();
             }
-            None => self.replace(&rules, &mut written).await?,
         }
-        written.rules = Some(rules);
-        self.delete_stale_flows(&mut written).await;
+        self.write(table, written).await?;
+        unserved.extend(self.health_checks.set(checked, extent).await);
+        Ok(unserved)
+    }
+
+    async fn write(
+        &self,
+        changed: PortTable,
+        written: &mut AppliedRules<F::Rules>,
+    ) -> Result<(), ServiceProxyError> {
+        // Take the rules out, so that they count as unknown if this call fails or is cancelled.
+        let mut rules = written.rules.take();
+        let network_before = std::mem::replace(&mut written.network, self.node_network());
+        let is_new_network = network_before != written.network;
+        let whole = is_new_network.then(|| written.index.table().clone());
+        let mut change = written.index.update(changed);
+        written.update_frontends(&change);
+
+        if let Some(known) = &mut rules {
+            let (table, network) = (written.index.table(), &written.network);
+            if let Some(before) = whole {
+                change = TableChange { before, after: table.clone() };
+            }
+            let step =
+                RuleStep { change: &change, table, network_before: &network_before, network };
+            if (is_new_network || change.before != change.after)
+                && let Err(error) = self.filter.change(known, step).await
+            {
+                tracing::warn!(%error,
+                    "incremental update of the Service rules failed; rewriting all of them"
+                );
+                rules = None;
+            }
+        }
+        drop(change);
+        written.rules = Some(match rules {
+            Some(rules) => rules,
+            None => self.replace(written).await?,
+        });
+        self.delete_stale_flows(written).await;
         Ok(())
     }
 
@@ -108,12 +171,11 @@ impl<F: PacketFilter> KernelProxy<F> {
     /// afterwards, also that of a Service that only the old rules had.
     async fn replace(
         &self,
-        rules: &F::Rules,
         written: &mut AppliedRules<F::Rules>,
-    ) -> Result<(), ServiceProxyError> {
+    ) -> Result<F::Rules, ServiceProxyError> {
         written.unchecked.extend(written.frontends.keys());
         written.unchecked.extend(self.filter.frontends().await?);
-        self.filter.replace(rules).await
+        self.filter.replace(written.index.table(), &written.network).await
     }
 
     /// After a failure, the next update checks the same flows again.
@@ -140,22 +202,21 @@ impl<F: PacketFilter> KernelProxy<F> {
 
     async fn restore_rules(&self) -> Result<(), ServiceProxyError> {
         let written = &mut *self.written.lock().await;
-        let Some(rules) = &written.rules else { return Ok(()) };
-        if self.filter.is_installed().await? {
+        if written.rules.is_none() || self.filter.is_installed().await? {
             return Ok(());
         }
         tracing::warn!("another program deleted the rules of Services; restoring them");
-        self.filter.replace(rules).await?;
+        written.rules = Some(self.filter.replace(written.index.table(), &written.network).await?);
         written.unchecked.extend(written.frontends.keys());
         self.delete_stale_flows(written).await;
         Ok(())
     }
 
     async fn clear(&self) -> Result<(), ServiceProxyError> {
-        self.health_checks.apply(&[]).await;
+        self.health_checks.set(Default::default(), TableExtent::Whole).await;
         let mut written = self.written.lock().await;
         *written = AppliedRules::default();
-        self.replace(&F::Rules::default(), &mut written).await?;
+        self.replace(&mut written).await?;
         self.delete_stale_flows(&mut written).await;
         self.filter.remove().await
     }
@@ -176,13 +237,11 @@ fn is_taken(protocol: Protocol, address: SocketAddrV4) -> bool {
 
 impl<F: PacketFilter> ServiceProxy for KernelProxy<F> {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
-        Box::pin(async move {
-            let mut served = table.to_vec();
-            let mut unserved = remove_taken_ports(&mut served, is_taken);
-            self.write(&served).await?;
-            unserved.extend(self.health_checks.apply(table).await);
-            Ok(unserved)
-        })
+        Box::pin(self.serve(port_table(table), TableExtent::Whole))
+    }
+
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        Box::pin(self.serve(changed.clone(), TableExtent::Part))
     }
 
     fn restore(&self) -> ProxyFuture<'_> {

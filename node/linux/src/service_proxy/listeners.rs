@@ -6,7 +6,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use node::service_proxy::UnservedPort;
-use node::service_proxy::table::{Protocol, ServicePort};
+use node::service_proxy::table::{PortTable, Protocol, ServicePort};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -18,9 +18,22 @@ use tokio::sync::{Mutex, Semaphore, watch};
 /// Serves one connection. The last argument counts the earlier connections to the same listener.
 pub(super) type Handler = fn(TcpStream, Arc<ServicePort>, usize) -> BoxFuture<'static, ()>;
 
+/// The addresses to listen on, for each Service.
+pub(super) type WantedListeners = BTreeMap<String, Vec<(SocketAddrV4, Arc<ServicePort>)>>;
+
+/// Which Services a table has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TableExtent {
+    /// All: any other is removed.
+    Whole,
+    /// Some: the others stay.
+    Part,
+}
+
 /// A set of listeners with one handler.
 pub(super) struct Listeners {
     handler: Handler,
+    wanted: Mutex<WantedListeners>,
     /// Dropping a sender stops its task.
     open: Mutex<BTreeMap<SocketAddrV4, (watch::Sender<Arc<ServicePort>>, rt::JoinHandle<()>)>>,
     connections: Arc<Semaphore>,
@@ -30,17 +43,41 @@ impl Listeners {
     pub(super) fn new(handler: Handler, connections_max: usize) -> Self {
         Self {
             handler,
+            wanted: Mutex::default(),
             open: Mutex::default(),
             connections: Arc::new(Semaphore::new(connections_max)),
         }
     }
 
-    /// Listens on exactly these addresses, and returns those that cannot be bound. Established
-    /// connections continue.
+    /// Replaces the addresses of these Services, and returns those among them that cannot be bound.
     pub(super) async fn set(
         &self,
-        wanted: BTreeMap<SocketAddrV4, &ServicePort>,
+        services: WantedListeners,
+        extent: TableExtent,
     ) -> Vec<UnservedPort> {
+        let mut wanted = self.wanted.lock().await;
+        let mut is_changed = extent == TableExtent::Whole;
+        if is_changed {
+            wanted.clear();
+        }
+        for (service, addresses) in &services {
+            is_changed |= wanted.remove(service).is_some() || !addresses.is_empty();
+            if !addresses.is_empty() {
+                wanted.insert(service.clone(), addresses.clone());
+            }
+        }
+        if !is_changed {
+            return Vec::new();
+        }
+
+        let mut unserved = self.listen(wanted.values().flatten().cloned().collect()).await;
+        unserved.retain(|port| services.contains_key(&port.service));
+        unserved
+    }
+
+    /// Listens on exactly these addresses, and returns those that cannot be bound. Established
+    /// connections continue.
+    async fn listen(&self, wanted: BTreeMap<SocketAddrV4, Arc<ServicePort>>) -> Vec<UnservedPort> {
         let mut open = self.open.lock().await;
         let closing: Vec<_> =
             open.extract_if(.., |address, _| !wanted.contains_key(address)).collect();
@@ -52,12 +89,12 @@ impl Listeners {
         let mut unserved = Vec::new();
         for (address, port) in wanted {
             if let Some((sender, _)) = open.get(&address) {
-                sender.send_replace(Arc::new(port.clone()));
+                sender.send_replace(port);
                 continue;
             }
             match TcpListener::bind(address).await {
                 Ok(listener) => {
-                    let (sender, receiver) = watch::channel(Arc::new(port.clone()));
+                    let (sender, receiver) = watch::channel(port);
                     let task = accept(listener, receiver, self.handler, self.connections.clone());
                     open.insert(address, (sender, rt::spawn("service port", task)));
                 }
@@ -118,17 +155,26 @@ impl Default for HealthChecks {
 }
 
 impl HealthChecks {
-    pub(super) async fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        let mut checked: Vec<_> =
-            table.iter().filter_map(|port| Some((port.health_check?, port))).collect();
-        // The ports of a Service share its check. The last one, which has the most endpoints, stays
-        // in the map.
-        checked.sort_by_key(|(check, _)| check.ready);
-        let wanted = checked
-            .into_iter()
-            .map(|(check, port)| (SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, check.port), port));
-        let wanted = wanted.collect();
-        self.0.set(wanted).await
+    pub(super) fn wanted(table: &PortTable) -> WantedListeners {
+        let listener = |ports: &[ServicePort]| {
+            // The ports of a Service share its check. The one with the most endpoints answers it.
+            let checks = ports.iter().filter_map(|port| Some((port.health_check?, port)));
+            let (check, port) = checks.max_by_key(|(check, _)| check.ready)?;
+            Some((SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, check.port), Arc::new(port.clone())))
+        };
+        let services = table.iter();
+        services
+            .map(|(service, ports)| (service.clone(), Vec::from_iter(listener(ports))))
+            .collect()
+    }
+
+    /// See [`Listeners::set`].
+    pub(super) async fn set(
+        &self,
+        services: WantedListeners,
+        extent: TableExtent,
+    ) -> Vec<UnservedPort> {
+        self.0.set(services, extent).await
     }
 }
 

@@ -1,15 +1,17 @@
 //! The nftables Service proxy, which keeps its rules in one table.
 pub mod render;
 pub mod ruleset;
+pub mod shared;
 
 use super::flows::Frontend;
-use super::kernel::{KernelProxy, NodeNetwork, PacketFilter};
+use super::kernel::{KernelProxy, NodeNetwork, PacketFilter, RuleStep};
 use crate::nft;
 use node::service_proxy::ProxyFuture;
-use node::service_proxy::table::ServicePort;
-use render::{NODE_PORTS, SERVERS};
-use ruleset::Ruleset;
+use node::service_proxy::table::PortTable;
+use render::{EXTERNAL_SERVERS, NODE_PORTS, SERVERS, ServiceRules};
 use serde_json::Value;
+use shared::{SharedPart, SharedUses};
+use std::collections::BTreeSet;
 
 const TABLE: &str = "rutter_services";
 
@@ -35,30 +37,55 @@ impl Nftables {
     }
 }
 
+impl NftTable {
+    fn render(
+        &self,
+        table: &PortTable,
+        shared: &BTreeSet<SharedPart>,
+        network: &NodeNetwork,
+    ) -> ServiceRules {
+        let mut rules = render::render(table, shared, network);
+        if self.is_first {
+            render::precede_others(&mut rules.ruleset);
+        }
+        rules
+    }
+}
+
 impl PacketFilter for NftTable {
     const NAME: &'static str = "nftables";
-    type Rules = Ruleset;
+    type Rules = SharedUses;
 
-    fn render(&self, table: &[ServicePort], network: &NodeNetwork) -> Ruleset {
-        let mut ruleset = render::render(table, network);
-        if self.is_first {
-            render::precede_others(&mut ruleset);
-        }
-        ruleset
+    fn change<'a>(&'a self, uses: &'a mut SharedUses, step: RuleStep<'a>) -> ProxyFuture<'a> {
+        let (shared_before, shared) = uses.update(&step);
+        let before = self.render(&step.change.before, &shared_before, step.network_before);
+        let after = self.render(&step.change.after, &shared, step.network);
+        let script = after.diff_script(&before, &self.name);
+        Box::pin(async move {
+            if !script.is_empty() {
+                nft::apply(&script).await?;
+            }
+            Ok(())
+        })
     }
 
-    fn change<'a>(&'a self, before: &'a Ruleset, after: &'a Ruleset) -> ProxyFuture<'a> {
-        Box::pin(async { Ok(nft::apply(&after.diff_script(before, &self.name)).await?) })
-    }
-
-    fn replace<'a>(&'a self, rules: &'a Ruleset) -> ProxyFuture<'a> {
-        Box::pin(async { Ok(nft::apply(&rules.replace_script(&self.name)).await?) })
+    fn replace<'a>(
+        &'a self,
+        table: &'a PortTable,
+        network: &'a NodeNetwork,
+    ) -> ProxyFuture<'a, SharedUses> {
+        let uses = SharedUses::new(table, network);
+        let script = self.render(table, &uses.parts(), network).replace_script(&self.name);
+        Box::pin(async move {
+            nft::apply(&script).await?;
+            Ok(uses)
+        })
     }
 
     fn frontends(&self) -> ProxyFuture<'_, Vec<Frontend>> {
         Box::pin(async {
             let mut frontends = Vec::new();
-            for map in [SERVERS, NODE_PORTS] {
+            for map in [SERVERS, EXTERNAL_SERVERS, NODE_PORTS] {
                 // This fails if there is no table.
                 let text = nft::list(&["--json", "list", "map", "ip", &self.name, map]).await;
                 let output = text.and_then(|text| serde_json::from_str(&text).ok());
@@ -78,7 +105,7 @@ impl PacketFilter for NftTable {
     }
 }
 
-/// The UDP frontends in the output of `nft --json list map`, for either map of `render`.
+/// The UDP frontends in the output of `nft --json list map`, for any verdict map of `render`.
 fn listed(output: &Value) -> impl Iterator<Item = Frontend> {
     let objects = output["nftables"].as_array().into_iter().flatten();
     let elements = objects.filter_map(|object| object["map"]["elem"].as_array()).flatten();

@@ -1,13 +1,12 @@
 //! A Service proxy that needs no root: forwards TCP connections to endpoints in round-robin order.
 //! It opens node ports on 127.0.0.1 and load balancer ports on the node's address, and only while
 //! they have endpoints.
-use super::listeners::{HealthChecks, Listeners};
+use super::listeners::{HealthChecks, Listeners, TableExtent, WantedListeners};
 use crate::dns::server::is_local;
 use crate::limits::{SERVICE_CONNECT_WAIT, SERVICE_FORWARDS_MAX};
 use node::network::address::Cidr;
-use node::service_proxy::table::{Endpoint, Protocol, ServicePort};
+use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort, port_table};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -33,9 +32,11 @@ impl Userspace {
         Self { listeners, health_checks: HealthChecks::default() }
     }
 
-    async fn serve(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        let (mut wanted, mut unserved) = (BTreeMap::new(), Vec::new());
-        for port in table.iter().filter(|port| !port.endpoints.is_empty()) {
+    async fn serve(&self, table: &PortTable, extent: TableExtent) -> Vec<UnservedPort> {
+        let mut wanted: WantedListeners =
+            table.keys().map(|service| (service.clone(), Vec::new())).collect();
+        let mut unserved = Vec::new();
+        for port in table.values().flatten().filter(|port| !port.endpoints.is_empty()) {
             // A pod that listens on the Service's own port answers without a proxy.
             let proxied = |ip: &&Ipv4Addr| {
                 is_local(**ip) && !port.endpoints.contains(&Endpoint { ip: **ip, port: port.port })
@@ -48,7 +49,9 @@ impl Userspace {
             if port.protocol == Protocol::Tcp {
                 let node_port =
                     port.node_port.map(|number| SocketAddrV4::new(Ipv4Addr::LOCALHOST, number));
-                wanted.extend(addresses.chain(node_port).map(|address| (address, port)));
+                let shared = Arc::new(port.clone());
+                let listeners = addresses.chain(node_port).map(|address| (address, shared.clone()));
+                wanted.entry(port.service.clone()).or_default().extend(listeners);
             } else {
                 let error = std::io::Error::other(
                     "the userspace proxy forwards only TCP; run the agent as root, with \
@@ -59,15 +62,19 @@ impl Userspace {
                 }));
             }
         }
-        unserved.extend(self.listeners.set(wanted).await);
-        unserved.extend(self.health_checks.apply(table).await);
+        unserved.extend(self.listeners.set(wanted, extent).await);
+        unserved.extend(self.health_checks.set(HealthChecks::wanted(table), extent).await);
         unserved
     }
 }
 
 impl ServiceProxy for Userspace {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
-        Box::pin(async move { Ok(self.serve(table).await) })
+        Box::pin(async move { Ok(self.serve(&port_table(table), TableExtent::Whole).await) })
+    }
+
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        Box::pin(async move { Ok(self.serve(changed, TableExtent::Part).await) })
     }
 
     fn remove<'a>(&'a self) -> ProxyFuture<'a> {

@@ -23,8 +23,7 @@ fn zone(services: Vec<Value>, slices: Vec<Value>) -> Zone {
     Zone::new(&DnsInputs {
         domain: "Cluster.Local.".into(),
         range,
-        services,
-        slices,
+        services: crate::service_objects::service_map(&services, &slices),
         settings: None,
     })
 }

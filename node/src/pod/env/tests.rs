@@ -25,6 +25,7 @@ fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, Str
                 "metadata": {"name": "my-db"},
                 "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]},
             })
+            .to_string()
             .into(),
         ],
         node_name: "n1".into(),

@@ -1,5 +1,6 @@
 //! Tests of the Service ports that result from Services and EndpointSlices.
 use super::*;
+use crate::network::SERVICE_NAME_LABEL;
 use serde_json::json;
 
 fn service(spec: Value) -> Value {

@@ -221,7 +221,10 @@ fn a_node_gets_only_its_own_dns_endpoint() {
                 .get("endpointslices.discovery.k8s.io", "kube-system", "kube-dns-n2")
                 .is_object()
         );
-        let slices = cluster.harness.names()["n1"].clone().unwrap_or_default().slices;
+        let services = cluster.harness.names()["n1"].clone().unwrap_or_default().services;
+        let slices = services.values().flat_map(|objects| &objects.slices);
+        let slices: Vec<Value> =
+            slices.map(|slice| serde_json::from_str(slice).expect("JSON")).collect();
         let names: Vec<&Value> = slices.iter().map(|slice| &slice["metadata"]["name"]).collect();
         assert_eq!(names, ["kubernetes", "kube-dns-n1"]);
     });

@@ -87,6 +87,7 @@ fn a_missing_name_and_a_stale_address_are_found() {
         })
     };
     let check = |services: Vec<Value>| {
+        let services = node::service_objects::service_map(&services, &[]);
         let known = DnsInputs { domain: "cluster.local".into(), services, ..DnsInputs::default() };
         check_dns(
             &view(&[node(1), ("services", service("10.96.0.7"))]),

@@ -34,8 +34,7 @@ static ZONE: LazyLock<Zone> = LazyLock::new(|| {
     });
     Zone::new(&DnsInputs {
         domain: "cluster.local".into(),
-        services,
-        slices: vec![slice],
+        services: node::service_objects::service_map(&services, &[slice]),
         ..DnsInputs::default()
     })
 });

@@ -13,7 +13,7 @@ use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::quic::Endpoint;
 use node::network::address::Cidr;
-use node::service_proxy::table::ServicePort;
+use node::service_proxy::table::{PortTable, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;
@@ -48,6 +48,13 @@ impl ServiceProxy for RecordingProxy {
         let found = table.iter().any(|port| port.service == service && !port.endpoints.is_empty());
         self.has_endpoint.store(found, Ordering::Relaxed);
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
+        match changed.get(&format!("{PROBE_NAMESPACE}/{READINESS_NAME}")) {
+            Some(ports) => self.apply(ports),
+            None => Box::pin(async { Ok(Vec::new()) }),
+        }
     }
 
     fn remove(&self) -> ProxyFuture<'_> {

@@ -29,8 +29,7 @@ fn zone(endpoints: usize) -> Zone {
     ];
     Zone::new(&DnsInputs {
         domain: "cluster.local".into(),
-        services,
-        slices: vec![slice],
+        services: node::service_objects::service_map(&services, &[slice]),
         ..DnsInputs::default()
     })
 }

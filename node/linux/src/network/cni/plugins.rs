@@ -13,7 +13,7 @@ use crate::nft;
 use crate::shim::protocol;
 use node::network::address::Cidr;
 use node::network::cni::CniError;
-use node::network::routes::{DesiredRoutes, Routes, RoutesError};
+use node::network::routes::{DesiredRoutes, RouteChanges, Routes, RoutesError};
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
@@ -373,6 +373,13 @@ impl Routes for CniRoutes {
             self.network.configuration().map_err(NetworkError::from)?;
             Ok(warning)
         })
+    }
+
+    fn update<'a>(
+        &'a self,
+        changed: &'a RouteChanges,
+    ) -> NetworkFuture<'a, Result<bool, RoutesError>> {
+        self.routes.update(changed)
     }
 
     fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {

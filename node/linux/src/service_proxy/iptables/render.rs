@@ -4,7 +4,7 @@
 //! The table `nat` cannot drop or reject a packet. It sets a mark, on which `filter` acts.
 use crate::limits::SERVICE_NAME_SHOWN;
 use crate::service_proxy::kernel::NodeNetwork;
-use node::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
+use node::service_proxy::table::{Endpoint, PortTable, ServicePort, TrafficPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -34,13 +34,13 @@ pub(super) fn filter_chains(prefix: &str) -> Chains {
     [(format!("{prefix}{FILTER}"), rules)].into()
 }
 
-pub(super) fn nat_chains(prefix: &str, table: &[ServicePort], network: &NodeNetwork) -> Chains {
+pub(super) fn nat_chains(prefix: &str, table: &PortTable, network: &NodeNetwork) -> Chains {
     let mut builder = ChainBuilder { prefix, network, chains: Chains::new() };
     builder.add_fixed_chains();
 
     let (mut cluster, mut balancer, mut external) = (Vec::new(), Vec::new(), Vec::new());
     let mut node_ports = Vec::new();
-    for port in table {
+    for port in table.values().flatten() {
         let jumps = builder.add_port(port);
         let matches = |number: u16| {
             format!("-p {} --dport {number} {}", port.protocol.text(), comment(&port.service))
@@ -56,7 +56,8 @@ pub(super) fn nat_chains(prefix: &str, table: &[ServicePort], network: &NodeNetw
     }
 
     // Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
-    let addresses: BTreeSet<_> = table.iter().flat_map(|port| &port.cluster_addresses).collect();
+    let addresses: BTreeSet<_> =
+        table.values().flatten().flat_map(|port| &port.cluster_addresses).collect();
     cluster.extend(addresses.iter().map(|ip| format!("-d {ip} ! -p icmp -j {prefix}{REFUSE}")));
     let node_ports = builder.add(NODE_PORTS, node_ports);
     let local = vec![format!("! -d 127.0.0.0/8 -m addrtype --dst-type LOCAL {node_ports}")];

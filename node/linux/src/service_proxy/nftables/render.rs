@@ -1,49 +1,117 @@
 //! Renders Service ports as nftables rules. Pure. Text from objects must be parsed or sanitized
 //! before it enters a rule, to prevent injection.
+//!
+//! `nft` reads all chains before each transaction. So a cluster IP has no chain of its own: all
+//! ports with the same number of endpoints share a chain and a map. Only session affinity and
+//! addresses for external clients need chains.
 use super::ruleset::{Chain, Ruleset};
+use super::shared::{SharedPart, source_set};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
-use crate::nft::{MARK, interval_set};
+use crate::nft::MARK;
 use crate::service_proxy::kernel::NodeNetwork;
-use node::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
-use std::collections::BTreeMap;
+use node::service_proxy::table::{Endpoint, PortTable, ServicePort, TrafficPolicy};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
 
+/// The verdict maps for cluster IPs, for external and load balancer addresses, and for node ports.
 pub(super) const SERVERS: &str = "servers";
+pub(super) const EXTERNAL_SERVERS: &str = "external_servers";
 pub(super) const NODE_PORTS: &str = "node_ports";
 const CLUSTER_ADDRESSES: &str = "cluster_addresses";
+const HAIRPINS: &str = "hairpins";
 const REFUSE: &str = "goto refuse";
+/// The key of `SERVERS` and `EXTERNAL_SERVERS`.
+const DESTINATION: &str = "ip daddr . meta l4proto . th dport";
 
-#[must_use]
-pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
-    let mut ruleset = base_ruleset(node_network);
-    let sources = add_source_sets(&mut ruleset, servers);
-    let verdicts: Vec<_> = servers
-        .iter()
-        .map(|port| add_chains(&mut ruleset, port, node_network, sources.get(&*port.service)))
-        .collect();
-    // Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
-    for (service_port, verdict) in servers.iter().zip(&verdicts) {
-        for ip in &service_port.cluster_addresses {
-            ruleset.elements.insert((CLUSTER_ADDRESSES, ip.to_string()), String::new());
-            add_address(&mut ruleset, service_port, ip.to_string(), &verdict.cluster);
-        }
+/// The rules of some Services, together with those that exist without any.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct ServiceRules {
+    pub(super) ruleset: Ruleset,
+    /// The elements of the shared maps: the endpoints for each key of `SERVERS`.
+    choices: BTreeMap<String, Vec<Endpoint>>,
+}
+
+impl ServiceRules {
+    /// The transaction that replaces the whole table.
+    pub(super) fn replace_script(&self, table: &str) -> String {
+        let mut text = self.ruleset.replace_script(table);
+        self.write_choices(&Self::default(), ChoiceCommand::Add, table, &mut text);
+        text
     }
-    for (service_port, verdict) in servers.iter().zip(&verdicts) {
-        service_port.balancer_addresses.iter().for_each(|ip| {
-            add_address(&mut ruleset, service_port, ip.to_string(), &verdict.balancer)
-        });
-        if let Some(port) = service_port.node_port {
-            let key = format!("{} . {port}", service_port.protocol.text());
-            ruleset.elements.entry((NODE_PORTS, key)).or_insert_with(|| verdict.external.clone());
-        }
+
+    /// The transaction from `before` to these rules.
+    pub(super) fn diff_script(&self, before: &Self, table: &str) -> String {
+        let mut text = String::new();
+        before.write_choices(self, ChoiceCommand::Delete, table, &mut text);
+        text += &self.ruleset.diff_script(&before.ruleset, table);
+        self.write_choices(before, ChoiceCommand::Add, table, &mut text);
+        text
     }
-    for (service_port, verdict) in servers.iter().zip(&verdicts) {
-        for ip in service_port.external_addresses.iter().map(ToString::to_string) {
-            if !ruleset.elements.contains_key(&(CLUSTER_ADDRESSES, ip.clone())) {
-                add_address(&mut ruleset, service_port, ip, &verdict.external);
+
+    /// Writes a command for each of the choices that `other` lacks.
+    fn write_choices(&self, other: &Self, command: ChoiceCommand, table: &str, text: &mut String) {
+        let verb = if command == ChoiceCommand::Add { "add" } else { "delete" };
+        for (key, endpoints) in &self.choices {
+            if other.choices.get(key) == Some(endpoints) {
+                continue;
             }
+            let _ = write!(text, "{verb} element ip {table} endpoints-{} {{", endpoints.len());
+            for (index, Endpoint { ip, port }) in endpoints.iter().enumerate() {
+                let _ = write!(text, "{} {key} . {index}", if index == 0 { "" } else { "," });
+                if command == ChoiceCommand::Add {
+                    let _ = write!(text, " : {ip} . {port}");
+                }
+            }
+            text.push_str(" }\n");
         }
     }
-    ruleset
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChoiceCommand {
+    Add,
+    Delete,
+}
+
+/// If several Services claim a destination, the first by name gets it, but a load balancer address
+/// comes before an external IP.
+pub(super) fn render(
+    table: &PortTable,
+    shared: &BTreeSet<SharedPart>,
+    node_network: &NodeNetwork,
+) -> ServiceRules {
+    let mut rules = ServiceRules { ruleset: base_ruleset(node_network), choices: BTreeMap::new() };
+    for part in shared {
+        add_shared_part(&mut rules.ruleset, part);
+    }
+
+    let mut external_ips = Vec::new();
+    for ports in table.values() {
+        let sources = source_set(ports).map(|set| source_set_name(&set));
+        for port in ports {
+            add_cluster_addresses(&mut rules, port);
+            let ruleset = &mut rules.ruleset;
+            let Some(verdicts) = add_external_chains(ruleset, port, node_network, sources.as_ref())
+            else {
+                continue;
+            };
+            for ip in &port.balancer_addresses {
+                let key = (EXTERNAL_SERVERS, destination(port, *ip));
+                ruleset.elements.entry(key).or_insert_with(|| verdicts.balancer.clone());
+            }
+            if let Some(number) = port.node_port {
+                let key = (NODE_PORTS, format!("{} . {number}", port.protocol.text()));
+                ruleset.elements.entry(key).or_insert_with(|| verdicts.external.clone());
+            }
+            let keys = port.external_addresses.iter().map(|ip| destination(port, *ip));
+            external_ips.extend(keys.map(|key| (key, verdicts.external.clone())));
+        }
+    }
+    for (key, verdict) in external_ips {
+        rules.ruleset.elements.entry((EXTERNAL_SERVERS, key)).or_insert(verdict);
+    }
+    rules
 }
 
 /// Moves the translation of destinations before the usual priority -100, which kube-proxy has.
@@ -56,29 +124,64 @@ pub(super) fn precede_others(ruleset: &mut Ruleset) {
     }
 }
 
-/// Adds one set for the `loadBalancerSourceRanges` of each Service, and returns the names. A set is
-/// named after its elements, so it never changes.
-fn add_source_sets<'a>(
-    ruleset: &mut Ruleset,
-    servers: &'a [ServicePort],
-) -> BTreeMap<&'a str, String> {
-    let mut names = BTreeMap::new();
-    for port in servers.iter().filter(|port| !port.balancer_addresses.is_empty()) {
-        let Some(sources) = &port.sources else { continue };
-        names.entry(port.service.as_str()).or_insert_with(|| {
-            let set = interval_set(sources.iter().map(|(ip, length)| format!("{ip}/{length}")));
-            let digest = node::image::digest_of(set.as_bytes());
-            let name = format!("sources-{}", digest.trim_start_matches("sha256:"));
-            ruleset.sets.insert(name.clone(), ("set", set));
-            name
-        });
+fn add_shared_part(ruleset: &mut Ruleset, part: &SharedPart) {
+    match part {
+        SharedPart::ClusterAddress(ip) => {
+            ruleset.elements.insert((CLUSTER_ADDRESSES, ip.to_string()), String::new());
+        }
+        SharedPart::Hairpin(ip) => {
+            ruleset.elements.insert((HAIRPINS, format!("{ip} . {ip}")), String::new());
+        }
+        SharedPart::Sources(set) => {
+            ruleset.sets.insert(source_set_name(set), ("set", set.clone()));
+        }
+        // The chain must never change: nft 1.0.6 refuses a new rule for an existing map of this
+        // type.
+        SharedPart::Chooser(count) => {
+            let key = format!("{DESTINATION} . numgen random mod {count}");
+            let declaration = format!("typeof {key} : ip daddr . th dport;");
+            ruleset.sets.insert(format!("endpoints-{count}"), ("map", declaration));
+            let rules = vec![
+                format!(
+                    "meta l4proto {{ tcp, udp, sctp }} dnat ip to {key} map @endpoints-{count}"
+                ),
+                // A transaction has moved the port meanwhile. The client repeats the packet.
+                "drop".into(),
+            ];
+            ruleset.chains.insert(format!("choose-{count}"), Chain { hook: None, rules });
+        }
     }
-    names
 }
 
-fn add_address(ruleset: &mut Ruleset, service_port: &ServicePort, ip: String, verdict: &str) {
-    let key = format!("{ip} . {} . {}", service_port.protocol.text(), service_port.port);
-    ruleset.elements.entry((SERVERS, key)).or_insert_with(|| verdict.to_owned());
+/// A set is named after its elements, so it never changes.
+fn source_set_name(declaration: &str) -> String {
+    let digest = node::image::digest_of(declaration.as_bytes());
+    format!("sources-{}", digest.trim_start_matches("sha256:"))
+}
+
+fn destination(port: &ServicePort, ip: Ipv4Addr) -> String {
+    format!("{ip} . {} . {}", port.protocol.text(), port.port)
+}
+
+fn add_cluster_addresses(rules: &mut ServiceRules, port: &ServicePort) {
+    let endpoints = port.endpoints_for(port.internal_policy);
+    let is_shared = !endpoints.is_empty() && port.affinity.is_none();
+    let verdict = if port.endpoints.is_empty() {
+        REFUSE.into()
+    } else if is_shared {
+        format!("goto choose-{}", endpoints.len())
+    } else {
+        add_balancing_chain(&mut rules.ruleset, port, port.internal_policy)
+    };
+    for ip in &port.cluster_addresses {
+        let key = (SERVERS, destination(port, *ip));
+        if !rules.ruleset.elements.contains_key(&key) {
+            if is_shared {
+                rules.choices.insert(key.1.clone(), endpoints.to_vec());
+            }
+            rules.ruleset.elements.insert(key, verdict.clone());
+        }
+    }
 }
 
 /// The chains and sets that exist without any Service.
@@ -86,6 +189,8 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
     let mut ruleset = Ruleset::default();
     for (name, kind, declaration) in [
         (SERVERS, "map", "type ipv4_addr . inet_proto . inet_service : verdict;"),
+        (EXTERNAL_SERVERS, "map", "type ipv4_addr . inet_proto . inet_service : verdict;"),
+        (HAIRPINS, "set", "type ipv4_addr . ipv4_addr;"),
         (NODE_PORTS, "map", "type inet_proto . inet_service : verdict;"),
         (CLUSTER_ADDRESSES, "set", "type ipv4_addr;"),
     ] {
@@ -95,6 +200,7 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
         // Clear the mark, because an encapsulated packet would inherit it.
         "meta mark and 0x4000 == 0x4000 meta mark set meta mark xor 0x4000 masquerade fully-random"
             .to_owned(),
+        format!("ct status dnat ip saddr . ip daddr @{HAIRPINS} masquerade fully-random"),
     ];
     if !node_network.bridge_netfilter {
         let hidden = |range| {
@@ -108,7 +214,7 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
         // The name `dstnat` is refused on this hook.
         ("output", Some("type nat hook output priority -100"), jump),
         ("postrouting", Some("type nat hook postrouting priority srcnat - 1"), post),
-        ("dispatch", None, dispatch()),
+        ("dispatch", None, dispatch(node_network)),
         ("refuse", None, refuse()),
     ] {
         ruleset.chains.insert(name.into(), Chain { hook, rules });
@@ -116,15 +222,24 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
     ruleset
 }
 
-fn dispatch() -> Vec<String> {
-    vec![
-        format!("ip daddr . meta l4proto . th dport vmap @{SERVERS}"),
+/// Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
+fn dispatch(node_network: &NodeNetwork) -> Vec<String> {
+    let mut rules = Vec::new();
+    if !node_network.pod_ranges.is_empty() {
+        let not_from_pods: String =
+            node_network.pod_ranges.iter().map(|range| format!("ip saddr != {range} ")).collect();
+        rules.push(format!("ip daddr @{CLUSTER_ADDRESSES} {not_from_pods}{MARK}"));
+    }
+    rules.extend([
+        format!("{DESTINATION} vmap @{SERVERS}"),
         format!("ip daddr @{CLUSTER_ADDRESSES} meta l4proto {{ tcp, udp, sctp }} {REFUSE}"),
+        format!("{DESTINATION} vmap @{EXTERNAL_SERVERS}"),
         format!(
             "fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap \
              @{NODE_PORTS}"
         ),
-    ]
+    ]);
+    rules
 }
 
 fn refuse() -> Vec<String> {
@@ -133,113 +248,92 @@ fn refuse() -> Vec<String> {
         .to_vec()
 }
 
-/// The verdict for each type of destination address.
+/// The verdict for each type of address for external clients.
 struct Verdicts {
-    cluster: String,
     external: String,
     balancer: String,
 }
 
-fn add_chains(
+/// `None` if the port has only cluster IPs. Pods and local processes reach all endpoints, whatever
+/// `externalTrafficPolicy` says.
+fn add_external_chains(
     ruleset: &mut Ruleset,
-    service_port: &ServicePort,
+    port: &ServicePort,
     node_network: &NodeNetwork,
     sources: Option<&String>,
-) -> Verdicts {
-    if service_port.endpoints.is_empty() {
-        return Verdicts {
-            cluster: REFUSE.into(),
-            external: REFUSE.into(),
-            balancer: REFUSE.into(),
-        };
+) -> Option<Verdicts> {
+    let has_addresses = !port.balancer_addresses.is_empty() || !port.external_addresses.is_empty();
+    if port.node_port.is_none() && !has_addresses {
+        return None;
     }
-    let name = name(service_port);
-    let anywhere =
-        add_balancing_chain(ruleset, service_port, "anywhere", &name, &service_port.endpoints);
-    let here = if service_port.internal_policy == TrafficPolicy::Local
-        || service_port.external_policy == TrafficPolicy::Local
-    {
-        add_balancing_chain(ruleset, service_port, "here", &name, &service_port.local_endpoints)
-    } else {
-        String::new()
-    };
-    let internal =
-        if service_port.internal_policy == TrafficPolicy::Local { &here } else { &anywhere };
-    let mut cluster = Vec::new();
-    if !node_network.pod_ranges.is_empty() {
-        // Avoid an anonymous set: see `random_choice`.
-        let not_from_pods: String =
-            node_network.pod_ranges.iter().map(|range| format!("ip saddr != {range} ")).collect();
-        cluster.push(format!("{not_from_pods}{MARK}"));
+    if port.endpoints.is_empty() {
+        return Some(Verdicts { external: REFUSE.into(), balancer: REFUSE.into() });
     }
-    cluster.push(internal.clone());
-    let external = external(service_port, node_network, &anywhere, &here);
-    let chain = |ruleset: &mut Ruleset, kind: &str, rules: Vec<String>| {
-        let name = format!("{kind}-{name}");
-        let verdict = format!("goto {name}");
-        ruleset.chains.insert(name, Chain { hook: None, rules });
-        verdict
-    };
-    let cluster = chain(ruleset, "cluster", cluster);
-    let has_others =
-        !service_port.balancer_addresses.is_empty() || !service_port.external_addresses.is_empty();
-    if service_port.node_port.is_none() && !has_others {
-        return Verdicts { cluster, external: String::new(), balancer: String::new() };
-    }
-    let external = chain(ruleset, "external", external);
-    let balancer = match sources {
-        Some(set) => {
-            chain(ruleset, "balancer", vec![format!("ip saddr @{set} {external}"), "drop".into()])
-        }
-        None => external.clone(),
-    };
-    Verdicts { cluster, external, balancer }
-}
 
-/// Rules for external addresses. Pods and local processes reach all endpoints, whatever
-/// `externalTrafficPolicy` says.
-fn external(
-    service_port: &ServicePort,
-    node_network: &NodeNetwork,
-    anywhere: &str,
-    here: &str,
-) -> Vec<String> {
-    match service_port.external_policy {
-        TrafficPolicy::Cluster => vec![MARK.to_owned(), anywhere.to_owned()],
+    let anywhere = add_balancing_chain(ruleset, port, TrafficPolicy::Cluster);
+    let rules = match port.external_policy {
+        TrafficPolicy::Cluster => vec![MARK.to_owned(), anywhere],
         TrafficPolicy::Local => {
             let internal =
                 node_network.pod_ranges.iter().map(|range| format!("ip saddr {range} {anywhere}"));
             let mut rules: Vec<String> = internal.collect();
             rules.push(format!("fib saddr type local {MARK} {anywhere}"));
-            rules.push(here.to_owned());
+            rules.push(add_balancing_chain(ruleset, port, TrafficPolicy::Local));
             rules
         }
-    }
+    };
+    let name = name(port);
+    let external = add_chain(ruleset, format!("external-{name}"), rules);
+    let balancer = match sources {
+        Some(set) => {
+            let rules = vec![format!("ip saddr @{set} {external}"), "drop".into()];
+            add_chain(ruleset, format!("balancer-{name}"), rules)
+        }
+        None => external.clone(),
+    };
+    Some(Verdicts { external, balancer })
 }
 
-/// Adds a chain that picks one of the endpoints, and returns the verdict that jumps to it.
-fn add_balancing_chain(
-    ruleset: &mut Ruleset,
-    service_port: &ServicePort,
-    kind: &str,
-    name: &str,
-    endpoints: &[Endpoint],
-) -> String {
+/// Returns the verdict that leads to the new chain.
+fn add_chain(ruleset: &mut Ruleset, name: String, rules: Vec<String>) -> String {
+    let verdict = format!("goto {name}");
+    ruleset.chains.insert(name, Chain { hook: None, rules });
+    verdict
+}
+
+/// Adds a chain that picks one of the endpoints that the policy allows, and returns its verdict.
+fn add_balancing_chain(ruleset: &mut Ruleset, port: &ServicePort, policy: TrafficPolicy) -> String {
+    let endpoints = port.endpoints_for(policy);
     if endpoints.is_empty() {
         return "drop".into();
     }
+    let name = name(port);
+    let protocol = port.protocol.text();
+    let translate =
+        |Endpoint { ip, port }: &Endpoint| format!("meta l4proto {protocol} dnat to {ip}:{port}");
     let mut rules = Vec::new();
-    let mut verdicts = Vec::new();
-    for endpoint in endpoints {
-        let (verdict, clients) = add_endpoint_chain(ruleset, service_port, name, *endpoint);
-        rules.extend(clients.map(|clients| format!("ip saddr @{clients} {verdict}")));
-        verdicts.push(verdict);
+    if let Some(seconds) = port.affinity {
+        let mut verdicts = Vec::new();
+        for endpoint in endpoints {
+            let suffix = format!("{}-{}-{name}", endpoint.ip, endpoint.port);
+            let clients = format!("clients-{seconds}-{suffix}");
+            let set = format!("type ipv4_addr; flags dynamic,timeout; timeout {seconds}s;");
+            ruleset.sets.insert(clients.clone(), ("set", set));
+            // A separate rule, so that a full set does not block the client.
+            let own = vec![format!("update @{clients} {{ ip saddr }}"), translate(endpoint)];
+            let verdict = add_chain(ruleset, format!("to-{suffix}"), own);
+            rules.push(format!("ip saddr @{clients} {verdict}"));
+            verdicts.push(verdict);
+        }
+        rules.extend(random_choice(&verdicts));
+    } else if endpoints.len() > SERVICE_CHOICES_BY_RULE {
+        let targets = endpoints.iter().map(|Endpoint { ip, port }| format!("{ip} . {port}"));
+        rules.push(format!("meta l4proto {protocol} dnat ip to {}", random_lookup("map", targets)));
+    } else {
+        rules = random_choice(&endpoints.iter().map(translate).collect::<Vec<_>>());
     }
-    rules.extend(random_choice(&verdicts));
-    let chain = format!("{kind}-{name}");
-    let verdict = format!("goto {chain}");
-    ruleset.chains.insert(chain, Chain { hook: None, rules });
-    verdict
+    let kind = if policy == TrafficPolicy::Local { "here" } else { "anywhere" };
+    add_chain(ruleset, format!("{kind}-{name}"), rules)
 }
 
 /// Picks a verdict uniformly at random. Few verdicts use rules instead of an anonymous map: the
@@ -247,12 +341,7 @@ fn add_balancing_chain(
 fn random_choice(verdicts: &[String]) -> Vec<String> {
     let count = verdicts.len();
     if count > SERVICE_CHOICES_BY_RULE {
-        let elements: Vec<String> = verdicts
-            .iter()
-            .enumerate()
-            .map(|(index, verdict)| format!("{index} : {verdict}"))
-            .collect();
-        return vec![format!("numgen random mod {count} vmap {{ {} }}", elements.join(", "))];
+        return vec![random_lookup("vmap", verdicts.iter().cloned())];
     }
     let rule = |(index, verdict): (usize, &String)| match count - index {
         1 => verdict.clone(),
@@ -261,31 +350,11 @@ fn random_choice(verdicts: &[String]) -> Vec<String> {
     verdicts.iter().enumerate().map(rule).collect()
 }
 
-/// Adds the chain of one endpoint. Returns its verdict and its session affinity set.
-fn add_endpoint_chain(
-    ruleset: &mut Ruleset,
-    service_port: &ServicePort,
-    name: &str,
-    endpoint: Endpoint,
-) -> (String, Option<String>) {
-    let Endpoint { ip, port } = endpoint;
-    let chain = format!("to-{ip}-{port}-{name}");
-    let mut rules = Vec::new();
-    let clients = service_port.affinity.map(|seconds| {
-        let set = format!("clients-{seconds}-{ip}-{port}-{name}");
-        ruleset.sets.insert(
-            set.clone(),
-            ("set", format!("type ipv4_addr; flags dynamic,timeout; timeout {seconds}s;")),
-        );
-        // A separate rule, so that a full set does not block the client.
-        rules.push(format!("update @{set} {{ ip saddr }}"));
-        set
-    });
-    rules.push(format!("ip saddr {ip} {MARK}"));
-    rules.push(format!("meta l4proto {} dnat to {ip}:{port}", service_port.protocol.text()));
-    let verdict = format!("goto {chain}");
-    ruleset.chains.insert(chain, Chain { hook: None, rules });
-    (verdict, clients)
+/// A lookup of a random value in an anonymous `map` or `vmap`.
+fn random_lookup(kind: &str, values: impl Iterator<Item = String>) -> String {
+    let elements: Vec<String> =
+        values.enumerate().map(|(index, value)| format!("{index} : {value}")).collect();
+    format!("numgen random mod {} {kind} {{ {} }}", elements.len(), elements.join(", "))
 }
 
 /// A unique chain suffix that is still readable in `nft list table`.

@@ -140,6 +140,31 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
 }
 
 #[test]
+fn many_services_are_saved_in_a_second_file_and_return_after_a_reboot() {
+    simulate(|mut cluster| async move {
+        let labels: BTreeMap<_, _> = (0..800).map(|n| (format!("l{n}"), "x".repeat(60))).collect();
+        let create = async |cluster: &mut TestCluster, name: &str| {
+            let metadata = json!({"name": name, "labels": labels});
+            let service = json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}});
+            cluster.send("POST", "services", service).await;
+            sleep(3).await;
+        };
+        for name in ["wide-a", "wide-b", "wide-c"] {
+            create(&mut cluster, name).await;
+        }
+        cluster.start_pod("web", "run").await;
+        let changes = cluster.file().lock().changes;
+        create(&mut cluster, "wide-d").await;
+        assert!(!cluster.file_mentions("wide-a") && cluster.file().lock().changes == changes);
+
+        let rules = cluster.harness.services()["n1"].applied();
+        assert!(rules.iter().any(|port| port.service == "default/wide-d"));
+        cluster.reboot_without_members().await;
+        assert_eq!((cluster.harness.services()["n1"].applied(), cluster.starts("web")), (rules, 2));
+    });
+}
+
+#[test]
 fn a_pod_that_was_deleted_by_force_returns_only_while_no_leader_answers() {
     simulate(|mut cluster| async move {
         // A single member answers but cannot lead, so the node waits longer.

@@ -1,0 +1,155 @@
+//! Decides what the Service proxy and DNS get in each update: all Services at the start, after a
+//! failure and after a change that concerns them all, and otherwise only the changed ones.
+use super::object_cache::ObjectCache;
+use crate::dns::{ClusterDns, DnsInputs};
+use crate::network::address::Cidr;
+use crate::network::routes::Route;
+use crate::service_objects::{API_SERVICE, DNS_SERVICE};
+use crate::service_proxy::protected::ClusterAddresses;
+use crate::service_proxy::table::{Host, ServicePort, TableInputs};
+use crate::service_proxy::{ServiceProxy, UnservedPort};
+use futures::future::BoxFuture;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// What the ports of all Services depend on.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct ProxySettings {
+    pub(super) node: String,
+    pub(super) address: Option<Ipv4Addr>,
+    /// The node's podCIDR.
+    pub(super) own: Option<Cidr>,
+    /// The other nodes with the same address.
+    pub(super) others: Vec<Route>,
+    /// Those of `others` with which the node shares the machine's ports.
+    pub(super) neighbours: Vec<String>,
+    pub(super) dns_address: Option<Ipv4Addr>,
+    pub(super) service_ranges: BTreeSet<Cidr>,
+    pub(super) api_slices: Vec<Arc<str>>,
+}
+
+#[derive(Default)]
+pub(super) struct ProxySync {
+    /// `None`: the next update replaces the whole table.
+    applied: Option<ProxySettings>,
+    /// The Services for the next update.
+    pub(super) pending: BTreeSet<String>,
+    cluster: Arc<ClusterAddresses>,
+    /// A route has changed since `cluster` was built.
+    cluster_is_outdated: bool,
+}
+
+impl ProxySync {
+    pub(super) fn reset(&mut self) {
+        self.applied = None;
+    }
+
+    /// Records that a route was added, changed or removed. `range` is its new podCIDR.
+    pub(super) fn record_route(&mut self, range: Option<Cidr>) {
+        self.cluster_is_outdated = true;
+        // Only such a range can contain cluster IPs.
+        let mut ranges = self.cluster.services.iter();
+        if range.is_some_and(|range| ranges.any(|services| services.overlaps(range))) {
+            self.reset();
+        }
+    }
+
+    /// Returns the call that updates the proxy. Its result lists all unserved ports, given those of
+    /// the last update.
+    pub(super) fn update(
+        &mut self,
+        proxy: Arc<dyn ServiceProxy>,
+        settings: ProxySettings,
+        cache: &ObjectCache,
+        unserved: &[UnservedPort],
+    ) -> BoxFuture<'static, Result<Vec<UnservedPort>, String>> {
+        let is_whole = self.applied.replace(settings.clone()).as_ref() != Some(&settings);
+        let mut pending = std::mem::take(&mut self.pending);
+        let mut unserved = unserved.to_vec();
+        let count = unserved.len();
+        unserved.retain(|port| !is_whole && !pending.contains(&port.service));
+        let needs_routes = unserved.len() < count || !pending.is_disjoint(cache.services.exposed());
+        if is_whole || (self.cluster_is_outdated && needs_routes) {
+            let (mut pods, nodes): (BTreeSet<_>, _) =
+                cache.routes().map(|route| (route.range, route.address)).unzip();
+            pods.extend(settings.own);
+            let services = settings.service_ranges.clone();
+            self.cluster = Arc::new(ClusterAddresses { pods, nodes, services });
+            self.cluster_is_outdated = false;
+        }
+        if is_whole {
+            // The members' addresses are served even without their Service.
+            let all = cache.services.services().map(|(key, _)| key.clone());
+            pending = all.chain([API_SERVICE.to_owned()]).collect();
+        }
+
+        let inputs = TableInputs {
+            services: cache.services.select(pending),
+            api_slices: settings.api_slices.clone(),
+            wide_counts: cache.services.wide_counts(),
+        };
+        let cluster = self.cluster.clone();
+        Box::pin(async move {
+            let ProxySettings { node, address, own, others, dns_address, .. } = &settings;
+            let neighbours: Vec<&str> = settings.neighbours.iter().map(String::as_str).collect();
+            let host = Host {
+                node,
+                address: *address,
+                neighbours: &neighbours,
+                dns_address: *dns_address,
+            };
+            let (table, left_out) = inputs.build(host, &cluster);
+            let result = if is_whole {
+                let others = others.iter().map(|route| route.range);
+                proxy.set_pod_ranges(&own.iter().copied().chain(others).collect::<Vec<_>>());
+                let ports: Vec<ServicePort> = table.into_values().flatten().collect();
+                proxy.apply(&ports).await
+            } else {
+                proxy.update(&table).await
+            };
+            unserved.extend(left_out);
+            unserved.extend(result.map_err(|error| error.to_string())?);
+            unserved.sort_by(|first, second| first.service.cmp(&second.service));
+            Ok(unserved)
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct NameSync {
+    /// The last inputs, with the Service `kube-dns` alone. `None`: the next update replaces all
+    /// records.
+    applied: Option<DnsInputs>,
+    /// The Services for the next update.
+    pub(super) pending: BTreeSet<String>,
+}
+
+impl NameSync {
+    pub(super) fn reset(&mut self) {
+        self.applied = None;
+        self.pending.clear();
+    }
+
+    /// Returns the call that updates the records. `inputs` has no Services.
+    pub(super) fn update(
+        &mut self,
+        names: Arc<dyn ClusterDns>,
+        mut inputs: DnsInputs,
+        cache: &ObjectCache,
+    ) -> BoxFuture<'static, Result<Option<String>, String>> {
+        inputs.services.entry(DNS_SERVICE.into()).or_default().service =
+            cache.services.service(DNS_SERVICE).cloned();
+        let is_whole = self.applied.replace(inputs.clone()).as_ref() != Some(&inputs);
+        let pending = std::mem::take(&mut self.pending);
+        inputs.services =
+            if is_whole { cache.services.all() } else { cache.services.select(pending) };
+        Box::pin(async move {
+            let call = if is_whole { names.apply(&inputs) } else { names.update(&inputs.services) };
+            call.await.map_err(|error| error.to_string())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;
