@@ -62,6 +62,8 @@ pub(crate) const BATCH_WRITES_MIN: usize = 64;
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
+/// A new leader waits this much longer for each node, because all of them reconnect at once.
+pub(crate) const RECONNECT_PER_NODE: Duration = Duration::from_millis(8);
 /// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
 /// being Ready `NODE_GRACE` later.
 pub const NODE_LEASE_DEFAULT: Duration = Duration::from_secs(40);
@@ -145,9 +147,25 @@ pub const HEALTH_POLL: Duration = Duration::from_millis(500);
 /// directory.
 pub const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 pub const RELEASE_POLL: Duration = Duration::from_millis(20);
-/// The shortest pause before a node gets a new revision without any change. Each change of a Node
-/// advances the revision of all nodes.
-pub const THROUGH_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Each session sends the shared feed once in a round, which lasts this long for each session: a
+/// second with 5,000 nodes. So sending takes at most a fixed share of a core.
+pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_micros(200);
+/// Steps of the shared feed in a round.
+pub(crate) const SHARED_STEPS_PER_ROUND: u32 = 4;
+/// The shortest pause between two steps of the shared feed, and the pause without sessions.
+pub(crate) const SHARED_PAUSE_MIN: Duration = Duration::from_millis(10);
+pub(crate) const SHARED_IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// The steps that are kept for slow sessions, and their bytes. A session that is further behind
+/// gets the changed objects whole.
+pub(crate) const SHARED_STEPS_KEPT: usize = 64;
+pub(crate) const SHARED_BYTES_KEPT: usize = 8 * 1024 * 1024;
+/// The deleted Services, EndpointSlices and Nodes that are remembered. A node that has missed more
+/// gets all objects.
+pub(crate) const SHARED_DELETIONS_MAX: usize = 32_768;
+/// A returning node gets exactly the objects that it has missed if they are no more than this.
+pub(crate) const CATCH_UP_EXACT_MAX: usize = 32;
+/// A snapshot of the shared feed is used while it is this many times as large as the later steps.
+pub(crate) const SNAPSHOT_REUSE_RATIO: usize = 10;
 /// Queued messages for a node are sent in one write until it has this many bytes.
 pub const NODE_WRITE_BYTES: usize = 16 * 1024;
 /// How long a leader that shuts down tries to transfer its leadership.

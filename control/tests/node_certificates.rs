@@ -1,5 +1,5 @@
 //! Which certificates of a node count, over link and over HTTPS, with open sessions and new ones.
-use crate::nodes::{Agent, hello, node_object, pod, put, write};
+use crate::nodes::{Agent, hello, node_object, pod, put, running, write};
 use apiserver::authentication::agent::{AgentCertificate, JOIN_ANNOTATION};
 use apiserver::authentication::x509;
 use apiserver::http::request::{Content, Request, Response};
@@ -44,7 +44,7 @@ impl Cluster {
         let member = Member::standalone();
         let authority = Arc::new(Authority::generate("c", rt::wall()).expect("founds"));
         let current = CurrentAuthority::new(authority.clone());
-        let nodes = Nodes::new(member.clone(), "m1", None).signing(current);
+        let nodes = running(Nodes::new(member.clone(), "m1", None).signing(current));
         Self { api: ApiServer::new(ServerConfig::new(member.clone())), member, authority, nodes }
     }
 

@@ -1,5 +1,5 @@
 //! One table of a node's requests, sent over HTTPS and over link. Both must give the same answer.
-use crate::nodes::{Agent, raw};
+use crate::nodes::{Agent, raw, running};
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
@@ -219,7 +219,8 @@ impl Cluster {
 #[tokio::test]
 async fn a_node_has_the_same_rights_over_https_and_link() {
     let (https, link) = (Cluster::new().await, Cluster::new().await);
-    let mut agent = Agent::connect(&Nodes::new(link.member.clone(), "m1", None), "n1", 0).await;
+    let mut agent =
+        Agent::connect(&running(Nodes::new(link.member.clone(), "m1", None)), "n1", 0).await;
     for (attempt, allowed) in TABLE {
         assert_eq!(https.allows_over_https(attempt).await, allowed, "HTTPS: {attempt:?}");
         assert_eq!(link.allows_over_link(&mut agent, attempt).await, allowed, "link: {attempt:?}");

@@ -3,7 +3,7 @@
 use apiserver::state::metrics_source::MetricsSource as _;
 use apiserver::state::nodes::{Nodes as _, PodStream, StreamKind};
 use consensus::Member;
-use control::limits::{NODE_GRACE, NODE_POLL, POD_STREAMS_MAX};
+use control::limits::{NODE_GRACE, NODE_POLL, NODE_QUEUE_MAX, POD_STREAMS_MAX};
 use control::nodes::Nodes;
 use control::stop::Stop;
 use link::error::LinkError;
@@ -60,6 +60,11 @@ fn settings(data: &str) -> Value {
     })
 }
 
+pub fn running(nodes: Nodes) -> Nodes {
+    rt::spawn("nodes", nodes.clone().run(Stop::default()));
+    nodes
+}
+
 pub fn hello(node: &str, seen: u64) -> FromNode {
     FromNode::Hello {
         position: None,
@@ -98,15 +103,16 @@ impl Agent {
     }
 
     pub async fn receive(&mut self) -> String {
-        let message = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>())
-            .await
-            .expect("in time");
-        match message.expect("reads").expect("a message") {
+        let message =
+            rt::timeout(Duration::from_secs(5), self.receiver.frame()).await.expect("in time");
+        match ToNode::decode(&message.expect("reads").expect("a message")).expect("decodes") {
             ToNode::Welcome { full, .. } => format!("welcome full={full}"),
             ToNode::Set { resource, object } => {
                 let object: Value = serde_json::from_str(object.get()).expect("JSON");
                 format!("set {resource} {}", object["metadata"]["name"].as_str().expect("a name"))
             }
+            ToNode::Edit { resource, name, .. } => format!("edit {resource} {name}"),
+            ToNode::Batch(messages) => format!("batch of {}", messages.len()),
             ToNode::Gone { resource, name, .. } => format!("gone {resource} {name}"),
             ToNode::Through { .. } => "through".into(),
             ToNode::Reported { id, result, .. } => {
@@ -153,7 +159,7 @@ pub fn node_object(name: &str) -> Box<RawValue> {
 #[tokio::test]
 async fn a_node_receives_its_objects_and_reports_status() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "configmaps", settings("1")).await;
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     put(&member, "pods", pod("theirs", "n2")).await;
@@ -187,9 +193,9 @@ async fn a_node_receives_its_objects_and_reports_status() {
 }
 
 #[tokio::test]
-async fn only_a_node_that_gains_a_feature_gets_a_full_resync() {
+async fn an_older_agent_or_one_that_gains_a_feature_gets_a_full_resync() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "pods", pod("mine", "n1")).await;
     let older = json!({"node": "n1", "seen": member.view().revision().0, "version": "test"});
     let with = |features: Value, seen_features: Value| {
@@ -199,14 +205,17 @@ async fn only_a_node_that_gains_a_feature_gets_a_full_resync() {
         hello
     };
 
-    let resumed: &[&str] = &["welcome full=false", "through"];
+    let all = json!(["networkPolicies", "sharedFeed"]);
     for (hello, expected) in [
-        (older.clone(), resumed),
-        (with(json!(["networkPolicies", "later"]), json!(["networkPolicies"])), resumed),
-        (with(json!(["networkPolicies"]), json!([])), &["welcome full=true", "set pods mine"]),
+        (older.clone(), "welcome full=true"),
+        (
+            with(json!(["networkPolicies", "sharedFeed", "later"]), all.clone()),
+            "welcome full=false",
+        ),
+        (with(all, json!(["sharedFeed"])), "welcome full=true"),
     ] {
         let mut agent = Agent::connect_with(&nodes, "n1", &json!({"hello": hello})).await;
-        agent.receive_all(expected).await;
+        agent.receive_all(&[expected, "set pods mine"]).await;
     }
 }
 
@@ -214,7 +223,7 @@ async fn only_a_node_that_gains_a_feature_gets_a_full_resync() {
 async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
     const POLICIES: &str = "networkpolicies.networking.k8s.io";
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     let peer = |name, app, phase| {
         let mut pod = pod(name, "n2");
         pod["metadata"]["labels"] = json!({"app": app});
@@ -251,7 +260,7 @@ async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
 #[tokio::test]
 async fn the_node_of_an_older_agent_says_whether_policies_are_not_enforced() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
     let node = put(&member, "nodes", node).await;
     put(&member, "pods", pod("mine", "n1")).await;
@@ -280,7 +289,7 @@ async fn the_node_of_an_older_agent_says_whether_policies_are_not_enforced() {
 #[tokio::test]
 async fn a_remote_node_cannot_report_a_loopback_address() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     let uid = member.view().get_key(&mine).expect("there").uid.to_string();
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
@@ -293,38 +302,86 @@ async fn a_remote_node_cannot_report_a_loopback_address() {
     assert!(reply.starts_with("reported 1 \"127.0.0.1\" is not a valid address"), "{reply}");
 }
 
+fn service(name: &str, filler_bytes: usize) -> Value {
+    // The filler cannot be compressed much.
+    let filler: String = (0..filler_bytes / 32).map(|_| format!("{:032x}", rt::unique())).collect();
+    json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {"namespace": "ns", "name": name}, "spec": {"externalName": filler},
+    })
+}
+
 #[tokio::test]
-async fn a_reconnecting_node_receives_only_changes() {
+async fn a_reconnecting_node_receives_its_own_objects_and_the_changes_of_shared_ones() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
-    put(&member, "configmaps", settings("1")).await;
-    put(&member, "pods", pod("old", "n1")).await;
-    let deleted = put(&member, "pods", pod("deleted", "n1")).await;
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
+    put(&member, "pods", pod("mine", "n1")).await;
+    put(&member, "services", service("kept", 0)).await;
+    let key = put(&member, "services", service("deleted", 0)).await;
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    agent.receive_all(&["welcome full=true", "set services deleted", "set services kept"]).await;
     let seen = member.view().revision().0;
-    write(&member, Write { key: deleted, condition: Condition::Exists, change: Change::Delete })
-        .await;
-    put(
-        &member,
-        "services",
-        json!({
-            "apiVersion": "v1", "kind": "Service",
-            "metadata": {"namespace": "ns", "name": "s"},
-        }),
-    )
-    .await;
+    write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
+    put(&member, "services", service("new", 0)).await;
+
     let mut agent = Agent::connect(&nodes, "n1", seen).await;
-    agent
-        .receive_all(&["welcome full=false", "gone pods deleted", "set services s", "through"])
-        .await;
+    agent.receive_all(&["welcome full=false", "gone services deleted", "set services new"]).await;
+    let no_slice = "gone endpointslices.discovery.k8s.io kube-dns-n1";
+    agent.receive_all(&["set pods mine", no_slice, "through"]).await;
+    agent.send(FromNode::Resync).await;
+    assert_eq!(agent.closed().await, "the node asks for all objects");
     // An unknown revision causes a full resync.
     let mut agent = Agent::connect(&nodes, "n1", seen + 1_000).await;
     assert_eq!(agent.receive().await, "welcome full=true");
 }
 
 #[tokio::test]
+async fn a_service_arrives_before_a_later_pod_of_its_namespace() {
+    let member = Member::standalone();
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    agent.receive_all(&["welcome full=true", "through"]).await;
+    for name in ["a", "b", "c"] {
+        put(&member, "services", service(name, 0)).await;
+        put(&member, "pods", pod(name, "n1")).await;
+        for resource in ["services", "pods"] {
+            let mut message = agent.receive().await;
+            while message == "through" {
+                message = agent.receive().await;
+            }
+            assert_eq!(message, format!("set {resource} {name}"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_node_delays_no_other_and_has_a_bounded_backlog() {
+    const CHANGES: usize = 2 * NODE_QUEUE_MAX;
+    let member = Member::standalone();
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
+    let mut stalled = Agent::connect(&nodes, "n1", 0).await;
+    let mut healthy = Agent::connect(&nodes, "n2", 0).await;
+    for agent in [&mut stalled, &mut healthy] {
+        agent.receive_all(&["welcome full=true", "through"]).await;
+    }
+    for _ in 0..CHANGES {
+        put(&member, "services", service("large", 16 * 1024)).await;
+        healthy.receive_all(&["batch of 1", "through"]).await;
+    }
+
+    put(&member, "services", service("small", 0)).await;
+    put(&member, "pods", pod("last", "n1")).await;
+    let mut messages = 0;
+    while stalled.receive().await != "set pods last" {
+        messages += 1;
+    }
+    assert!(messages < CHANGES, "{messages} of {} messages were queued", 2 * CHANGES);
+}
+
+#[tokio::test]
 async fn a_node_has_one_session_and_cannot_claim_another_name() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     let mut first = Agent::connect(&nodes, "n1", 0).await;
     first.receive_all(&["welcome full=true", "through"]).await;
     let mut second = Agent::connect(&nodes, "n1", 0).await;
@@ -355,7 +412,7 @@ async fn a_node_has_one_session_and_cannot_claim_another_name() {
 #[tokio::test]
 async fn streams_reach_the_node() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.receive_all(&["welcome full=true", "through"]).await;
     let session = agent.session.clone();
@@ -401,7 +458,7 @@ async fn streams_reach_the_node() {
 
 #[tokio::test]
 async fn the_streams_of_one_namespace_do_not_block_another() {
-    let nodes = Nodes::new(Member::standalone(), "m1", None);
+    let nodes = running(Nodes::new(Member::standalone(), "m1", None));
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.receive_all(&["welcome full=true", "through"]).await;
     let (session, (accepted, mut at_node)) =
@@ -481,7 +538,7 @@ async fn a_node_becomes_unknown_without_its_session_or_when_its_lease_expires() 
 
 #[tokio::test]
 async fn an_older_agent_is_not_asked_for_metrics() {
-    let nodes = Nodes::new(Member::standalone(), "m1", None);
+    let nodes = running(Nodes::new(Member::standalone(), "m1", None));
     let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "old"}});
     let mut agent = Agent::connect_with(&nodes, "n1", &hello).await;
     agent.receive_all(&["welcome full=true", "through"]).await;
@@ -492,7 +549,7 @@ async fn an_older_agent_is_not_asked_for_metrics() {
 #[tokio::test]
 async fn a_node_reports_the_usage_of_its_own_pods_only() {
     let member = Member::standalone();
-    let nodes = Nodes::new(member.clone(), "m1", None);
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "nodes", json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}))
         .await;
     let (mut report, mut subjects) = (UsageReport::default(), Vec::new());

@@ -45,13 +45,17 @@ fn node_of(slice: &Object) -> Option<Key> {
     }
 }
 
-/// Whether `object` is the `kube-dns` EndpointSlice of another node than `node`. The Service's
-/// traffic policy is `Local`, so `node` does not need it.
+/// The key of the `kube-dns` EndpointSlice of `node`.
 #[must_use]
-pub fn is_slice_of_other_node(object: &Object, node: &str) -> bool {
-    let owner = object.key.name.strip_prefix(NAME).and_then(|rest| rest.strip_prefix('-'));
-    owner.is_some_and(|owner| owner != node)
-        && (&*object.key.resource, &*object.key.namespace) == (EndpointSlice::RESOURCE, NAMESPACE)
+pub fn slice_key(node: &str) -> Key {
+    Key::new(EndpointSlice::RESOURCE, NAMESPACE, &slice_name(&Key::new(Node::RESOURCE, "", node)))
+}
+
+/// Whether `object` is the `kube-dns` EndpointSlice of one node. The Service's traffic policy is
+/// `Local`, so no other node needs it.
+#[must_use]
+pub fn is_slice_of_one_node(object: &Object) -> bool {
+    (&*object.key.resource, &*object.key.namespace) == (EndpointSlice::RESOURCE, NAMESPACE)
         && object.facet.label(MANAGER_LABEL) == Some(MANAGER)
 }
 

@@ -20,6 +20,7 @@ mod node_address;
 mod node_object;
 mod node_settings;
 mod object_cache;
+mod object_updates;
 mod observe;
 mod offline;
 mod orphan_worker;
@@ -140,6 +141,8 @@ pub struct Agent {
     generation_file: Option<GenerationFile>,
     /// `None`: the node serves no metrics.
     kubelet_port: Option<Arc<dyn KubeletPort>>,
+    /// The features that the agent announces. The simulator removes some, to act as an older agent.
+    pub features: Features,
     /// The name of the container runtime, for display.
     pub runtime: String,
     interfaces: Arc<PodInterfaces>,
@@ -194,6 +197,7 @@ impl Agent {
             renewal: None,
             generation_file: None,
             kubelet_port: None,
+            features: Features::supported(),
             runtime,
             interfaces: Arc::new(interfaces),
             network,
@@ -354,7 +358,8 @@ impl Agent {
                     self.renew_certificate(&session, &addresses, events);
                     let mut connected = false;
                     let revision = revision.load(Ordering::SeqCst);
-                    let seen = Seen { revision, features: &mut features, log };
+                    let seen =
+                        Seen { revision, supported: &self.features, features: &mut features, log };
                     let ended =
                         run_session(&session, self.name(), seen, inbox, outgoing, |shared| {
                             self.set_leader(&session, shared);

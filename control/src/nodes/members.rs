@@ -1,5 +1,6 @@
 //! Tells a node the link addresses of the members, so that it finds the cluster after those that it
 //! joined have been replaced or have moved.
+use super::frames;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
@@ -21,9 +22,9 @@ pub(super) async fn send(
     loop {
         members = member.members_other_than(&members).await;
         let links = members.iter().map(|entry| entry.info.link.clone()).collect();
-        let frame = serde_json::to_vec(&ToNode::Members { links }).expect("it has a JSON form");
-        if outbox.send(frame.into()).await.is_err() {
-            return LinkError::Closed("the node has disconnected".into());
+        let frame = frames::json(&ToNode::Members { links });
+        if let Err(error) = frames::enqueue(outbox, frame).await {
+            return error;
         }
     }
 }

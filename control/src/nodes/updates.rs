@@ -1,36 +1,30 @@
-//! Computes the updates for one node from a view and the changed keys. Pure. A node receives the
-//! current state of its objects, not each intermediate version.
-use crate::nodes::routes::{ROUTES, RouteCache};
+//! Computes the updates of one node's own objects from a view and the changed keys. Pure. A node
+//! receives the current state of its objects, not each intermediate version.
 use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
 use api::kinds::core::pod::references::needed_by_node;
-use api::typed::core_v1::{
-    ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service,
-};
-use api::typed::discovery_v1::EndpointSlice;
+use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::typed::networking_v1::ServiceCIDR;
 use api::typed::node_v1::RuntimeClass;
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use bytes::Bytes;
-use controllers::cluster_dns::is_slice_of_other_node;
-use model::object::Object;
+use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
 use model::object::key::Key;
+use model::object::{Object, Uid};
 use model::revision::Revision;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use store::view::View;
 
 pub(crate) const PODS: &str = Pod::RESOURCE;
 pub(crate) const NODES: &str = Node::RESOURCE;
-pub(crate) const VOLUMES: &str = PersistentVolume::RESOURCE;
-pub(crate) const ATTACHMENTS: &str = VolumeAttachment::RESOURCE;
+const VOLUMES: &str = PersistentVolume::RESOURCE;
+const ATTACHMENTS: &str = VolumeAttachment::RESOURCE;
 const CLAIMS: &str = PersistentVolumeClaim::RESOURCE;
-/// Resources that every node receives in full. Of other Nodes it receives only routes, because
-/// sending all Nodes to all nodes is quadratic work.
-pub(crate) const SHARED: [&str; 4] =
-    [Service::RESOURCE, EndpointSlice::RESOURCE, ServiceCIDR::RESOURCE, CSIDriver::RESOURCE];
-/// Resources that a node receives only if one of its pods refers to them.
-pub(crate) const REFERENCED: [&str; 5] =
-    [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES, RuntimeClass::RESOURCE];
+/// Resources with few objects, which every node receives in full.
+pub(crate) const CLUSTER_WIDE: [&str; 2] = [ServiceCIDR::RESOURCE, CSIDriver::RESOURCE];
+/// Resources whose objects name their node.
+pub(crate) const BOUND: [&str; 3] = [PODS, VOLUMES, ATTACHMENTS];
 
 /// The ConfigMaps that every node receives: the upstream DNS servers and the selection of parts.
 static SETTINGS: LazyLock<[Key; 2]> =
@@ -40,8 +34,6 @@ static SETTINGS: LazyLock<[Key; 2]> =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodeUpdate {
     Set(Arc<Object>),
-    /// The route to another node, as JSON.
-    Route(Bytes),
     /// A pod or a namespace that a NetworkPolicy selects: the resource name, and JSON.
     Peer(&'static str, Bytes),
     Delete(Key),
@@ -51,7 +43,6 @@ impl NodeUpdate {
     pub(crate) fn resource(&self) -> &str {
         match self {
             Self::Set(object) => &object.key.resource,
-            Self::Route(_) => ROUTES,
             Self::Peer(resource, _) => resource,
             Self::Delete(key) => &key.resource,
         }
@@ -62,83 +53,66 @@ impl NodeUpdate {
 #[derive(Debug)]
 pub(crate) struct Feed {
     node: String,
-    routes: Arc<RouteCache>,
-    /// The routes that the node has.
-    sent_routes: BTreeMap<Arc<str>, Bytes>,
+    /// The keys of its Node and of its `kube-dns` EndpointSlice.
+    node_key: Key,
+    slice_key: Key,
     /// The objects that the node has, with their revisions.
     sent: BTreeMap<Key, Revision>,
     /// The objects to which each of its pods, claims and volumes refers.
     named: BTreeMap<Key, BTreeSet<Key>>,
     /// The number of references to each object.
     counts: BTreeMap<Key, usize>,
+    references_changed: bool,
+    /// The uid and the generation of each pod when its references were read.
+    specs: BTreeMap<Key, (Uid, u64)>,
+    /// The namespaces in which the node has got a pod.
+    new_namespaces: BTreeSet<Arc<str>>,
 }
 
 impl Feed {
-    pub(crate) fn new(node: &str, routes: &Arc<RouteCache>) -> Self {
-        let sent_routes = BTreeMap::new();
+    pub(crate) fn new(node: &str) -> Self {
         Self {
             node: node.to_owned(),
-            routes: routes.clone(),
-            sent_routes,
+            node_key: Key::new(NODES, "", node),
+            slice_key: slice_key(node),
             sent: BTreeMap::new(),
             named: BTreeMap::new(),
             counts: BTreeMap::new(),
+            references_changed: false,
+            specs: BTreeMap::new(),
+            new_namespaces: BTreeSet::new(),
         }
     }
 
-    /// The updates for a full resync.
+    /// The first updates: all objects of the node.
     pub(crate) fn full(&mut self, view: &View) -> Vec<NodeUpdate> {
-        *self = Self::new(&self.node, &self.routes);
-        let mine = [PODS, VOLUMES, ATTACHMENTS]
-            .map(|resource| view.list_by_field(resource, "spec.nodeName", &self.node));
-        let mine = mine.into_iter().flatten().map(|object| object.key.clone());
-        let shared = SHARED
-            .iter()
-            .flat_map(|resource| view.list(resource, None))
-            .map(|object| object.key.clone());
-        let nodes = view.list(NODES, None).map(|node| node.key.clone());
-        let keys: BTreeSet<Key> = shared.chain(mine).chain(nodes).chain(SETTINGS.clone()).collect();
+        let mine = BOUND.map(|resource| view.list_by_field(resource, "spec.nodeName", &self.node));
+        let whole = CLUSTER_WIDE.iter().flat_map(|resource| view.list(resource, None));
+        let listed = mine.into_iter().flatten().chain(whole).map(|object| &object.key);
+        let keys = listed.chain(self.named_keys()).cloned().collect();
         self.changed(view, keys)
     }
 
-    /// The updates for a node that has the state of an earlier revision. `since` has the keys that
-    /// changed after it.
-    pub(crate) fn resume(&mut self, view: &View, since: BTreeSet<Key>) -> Vec<NodeUpdate> {
-        // Mark everything as sent; the changed keys are unmarked below.
-        drop(self.full(view));
-        let mut updates = Vec::new();
-        let mut again = BTreeSet::new();
-        for key in since {
-            if self.is_other_node(&key) {
-                if self.sent_routes.remove(&key.name).is_none() {
-                    updates.push(NodeUpdate::Delete(Key::new(ROUTES, "", &key.name)));
-                }
-                again.insert(key);
-                continue;
-            }
-            if self.sent.remove(&key).is_none() {
-                // Do not reveal the names of Secrets that no pod of this node uses. A volume must
-                // go, because the node may hold a request to delete it that has been cancelled.
-                if &*key.resource == VOLUMES
-                    || !REFERENCED.contains(&&*key.resource)
-                    || SETTINGS.contains(&key)
-                {
-                    updates.push(NodeUpdate::Delete(key));
-                }
-                continue;
-            }
-            // A new pod may refer to objects that the node has never received, its claims to
-            // volumes, and those to Secrets.
-            let mut pending: Vec<&Key> = self.named.get(&key).into_iter().flatten().collect();
-            while let Some(named) = pending.pop() {
-                self.sent.remove(named);
-                again.insert(named.clone());
-                pending.extend(self.named.get(named).into_iter().flatten());
-            }
-            again.insert(key);
-        }
-        updates.extend(self.changed(view, again));
-        updates
+    /// The keys that concern the node, apart from those of `BOUND` and `CLUSTER_WIDE`.
+    pub(crate) fn named_keys(&self) -> impl Iterator<Item = &Key> {
+        SETTINGS.iter().chain([&self.node_key, &self.slice_key]).chain(self.counts.keys())
+    }
+
+    /// Whether [`Self::named_keys`] has changed since the last call.
+    pub(crate) fn take_references_changed(&mut self) -> bool {
+        std::mem::take(&mut self.references_changed)
+    }
+
+    /// The namespaces of the pods that are new since the last call.
+    pub(crate) fn take_new_namespaces(&mut self) -> BTreeSet<Arc<str>> {
+        std::mem::take(&mut self.new_namespaces)
+    }
+
+    /// A node that resumes keeps its EndpointSlices, so it must be told if it has no slice of its
+    /// own.
+    pub(crate) fn missing_slice(&self, view: &View) -> Option<NodeUpdate> {
+        let is_missing = view.get_key(&self.slice_key).is_none();
+        is_missing.then(|| NodeUpdate::Delete(self.slice_key.clone()))
     }
 
     /// The updates after `keys` have changed. Referenced objects are sent before their pods.
@@ -157,10 +131,6 @@ impl Feed {
         let (mut sets, mut pods, mut deleted_pods, mut deleted) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for key in affected {
-            if self.is_other_node(&key) {
-                sets.extend(self.route_update(view, &key));
-                continue;
-            }
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {
                 None if self.sent.remove(&key).is_some() => {
@@ -186,29 +156,6 @@ impl Feed {
         keys.take_while(|key| &*key.resource == PODS).map(|key| key.namespace.clone()).collect()
     }
 
-    fn is_other_node(&self, key: &Key) -> bool {
-        &*key.resource == NODES && *key.name != *self.node
-    }
-
-    /// The update for the route to another node, if it has changed.
-    fn route_update(&mut self, view: &View, key: &Key) -> Option<NodeUpdate> {
-        let node = view.get_key(key);
-        if node.is_none() {
-            self.routes.forget(&key.name);
-        }
-        match node.and_then(|node| self.routes.to(node)) {
-            Some(route) if self.sent_routes.get(&key.name) == Some(&route) => None,
-            Some(route) => {
-                self.sent_routes.insert(key.name.clone(), route.clone());
-                Some(NodeUpdate::Route(route))
-            }
-            None => self
-                .sent_routes
-                .remove(&key.name)
-                .map(|_| NodeUpdate::Delete(Key::new(ROUTES, "", &key.name))),
-        }
-    }
-
     fn concerns(&self, object: &Object) -> bool {
         match &*object.key.resource {
             PODS | ATTACHMENTS => object.facet.field("spec.nodeName") == Some(&*self.node),
@@ -219,8 +166,9 @@ impl Feed {
             VOLUMES if self.counts.contains_key(&object.key) => bound_claim(&object.value())
                 .and_then(|claim| self.named.get(&claim))
                 .is_some_and(|volumes| volumes.contains(&object.key)),
-            NODES => *object.key.name == *self.node,
-            resource if SHARED.contains(&resource) => !is_slice_of_other_node(object, &self.node),
+            NODES => object.key == self.node_key,
+            resource if CLUSTER_WIDE.contains(&resource) => true,
+            _ if object.key == self.slice_key => is_slice_of_one_node(object),
             _ => self.counts.contains_key(&object.key) || SETTINGS.contains(&object.key),
         }
     }
@@ -228,16 +176,23 @@ impl Feed {
     /// Records the references of the pod or claim at `key`, and returns those that were added or
     /// removed.
     fn track_references(&mut self, key: &Key, object: Option<&Arc<Object>>) -> BTreeSet<Key> {
+        if &*key.resource == PODS && !self.track_spec(key, object) {
+            return BTreeSet::new();
+        }
+
         let now = object.map(|object| named_by(object)).unwrap_or_default();
         let before = self.named.remove(key).unwrap_or_default();
         for named in now.difference(&before) {
-            *self.counts.entry(named.clone()).or_default() += 1;
+            let count = self.counts.entry(named.clone()).or_default();
+            self.references_changed |= *count == 0;
+            *count += 1;
         }
         for named in before.difference(&now) {
             if let Some(count) = self.counts.get_mut(named) {
                 *count -= 1;
                 if *count == 0 {
                     self.counts.remove(named);
+                    self.references_changed = true;
                 }
             }
         }
@@ -247,6 +202,17 @@ impl Feed {
         }
         touched
     }
+
+    /// Returns whether the pod's spec may have changed, which a status write does not do.
+    fn track_spec(&mut self, key: &Key, pod: Option<&Arc<Object>>) -> bool {
+        let Some(pod) = pod else { return self.specs.remove(key).is_some() };
+        let spec = (pod.uid, pod.facet.generation);
+        let before = self.specs.insert(key.clone(), spec);
+        if before.is_none_or(|(uid, _)| uid != pod.uid) {
+            self.new_namespaces.insert(key.namespace.clone());
+        }
+        before != Some(spec) || pod.facet.generation == 0
+    }
 }
 
 /// Pods refer to other objects, a claim to its volume, and a volume to Secrets.
@@ -255,13 +221,17 @@ fn has_references(key: &Key) -> bool {
 }
 
 fn named_by(object: &Object) -> BTreeSet<Key> {
-    let value = object.value();
     if &*object.key.resource == PODS {
+        let annotations = object.value_at(&["metadata", "annotations"]);
+        let mut value =
+            json!({"metadata": {"namespace": &*object.key.namespace, "annotations": annotations}});
+        value["spec"] = object.value_at(&["spec"]);
         let class = Pod::new(&value).spec().runtime_class_name();
         let mut named = needed_by_node(&value);
         named.extend((!class.is_empty()).then(|| Key::new(RuntimeClass::RESOURCE, "", class)));
         return named;
     }
+    let value = object.value();
     if &*object.key.resource == VOLUMES {
         return node_secrets(&value).collect();
     }
@@ -274,7 +244,7 @@ mod tests {
     use super::*;
     use model::command::{Change, Condition, Write};
     use model::revision::Millis;
-    use serde_json::{Value, json};
+    use serde_json::Value;
     use store::testing::ViewBuilder;
 
     struct World {
@@ -326,7 +296,6 @@ mod tests {
     fn describe(updates: &[NodeUpdate]) -> Vec<String> {
         let line = |update: &NodeUpdate| match update {
             NodeUpdate::Set(object) => format!("set {}", object.key),
-            NodeUpdate::Route(route) => format!("route {}", String::from_utf8_lossy(route)),
             NodeUpdate::Peer(resource, _) => format!("set {resource}"),
             NodeUpdate::Delete(key) => format!("gone {key}"),
         };
@@ -338,61 +307,6 @@ mod tests {
     }
 
     #[test]
-    fn a_node_receives_only_the_routes_of_other_nodes() {
-        let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
-        let node = |ready: &str, address: &str| {
-            let addresses = json!([
-                {"type": "Hostname", "address": "n"},
-                {"type": "InternalIP", "address": address},
-            ]);
-            Some(json!({
-                "apiVersion": "v1", "kind": "Node",
-                "spec": {"podCIDR": "10.244.1.0/24"},
-                "status": {
-                    "addresses": addresses,
-                    "conditions": [{"type": "Ready", "status": ready}],
-                },
-            }))
-        };
-        let mine = world.write(NODES, "", "n1", node("True", "10.0.0.1"));
-        let other = world.write(NODES, "", "n2", Some(json!({"apiVersion": "v1", "kind": "Node"})));
-        let route = |address: &str| {
-            let route =
-                json!({"metadata": {"name": "n2"}, "range": "10.244.1.0/24", "address": address});
-            format!("route {route}")
-        };
-        assert_eq!(
-            describe(&feed.full(&world.state.view())),
-            ["set nodes/n1"],
-            "n2 has no range yet"
-        );
-        let both = BTreeSet::from([mine.clone(), other.clone()]);
-        world.write(NODES, "", "n2", node("True", "10.0.0.2"));
-        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.2")]);
-        world.write(NODES, "", "n2", node("False", "10.0.0.2"));
-        assert_eq!(
-            describe(&feed.changed(&world.state.view(), both.clone())),
-            Vec::<String>::new(),
-            "the route is unchanged"
-        );
-        world.write(NODES, "", "n2", node("True", "10.0.0.3"));
-        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.3")]);
-        let resumed = describe(&feed.resume(&world.state.view(), both.clone()));
-        assert_eq!(resumed, ["set nodes/n1".to_owned(), route("10.0.0.3")]);
-        world.write(NODES, "", "n1", None);
-        world.write(NODES, "", "n2", None);
-        assert_eq!(
-            describe(&feed.changed(&world.state.view(), both.clone())),
-            ["gone routes/n2", "gone nodes/n1"]
-        );
-        assert_eq!(
-            describe(&feed.resume(&world.state.view(), both)),
-            ["gone nodes/n1", "gone routes/n2"]
-        );
-    }
-
-    #[test]
     fn a_node_receives_only_its_pods_and_their_references() {
         let mut world = World::new();
         world.map("used", "1");
@@ -400,12 +314,9 @@ mod tests {
         world.pod("mine", "n1", "used");
         world.pod("theirs", "n2", "unused");
         world.write("services", "ns", "s", Some(json!({"apiVersion": "v1", "kind": "Service"})));
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         let updates = feed.full(&world.state.view());
-        assert_eq!(
-            describe(&updates),
-            ["set configmaps/ns/used", "set services/ns/s", "set pods/ns/mine"]
-        );
+        assert_eq!(describe(&updates), ["set configmaps/ns/used", "set pods/ns/mine"]);
         // Only changes to referenced objects are sent.
         let unused = world.map("unused", "2");
         assert_eq!(feed.changed(&world.state.view(), one(&unused)), []);
@@ -426,7 +337,7 @@ mod tests {
             "kube-dns",
             Some(json!({"apiVersion": "v1", "kind": "ConfigMap"})),
         );
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         assert_eq!(
             describe(&feed.full(&world.state.view())),
             ["set configmaps/kube-system/kube-dns"]
@@ -436,16 +347,12 @@ mod tests {
             describe(&feed.changed(&world.state.view(), one(&settings))),
             ["gone configmaps/kube-system/kube-dns"]
         );
-        assert_eq!(
-            describe(&feed.resume(&world.state.view(), one(&settings))),
-            ["gone configmaps/kube-system/kube-dns"]
-        );
     }
 
     #[test]
     fn a_reference_precedes_its_first_pod_and_is_removed_after_its_last() {
         let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         world.map("m", "1");
         let first = world.pod("a", "n1", "m");
         assert_eq!(
@@ -466,7 +373,7 @@ mod tests {
     #[test]
     fn a_reference_stays_when_its_pod_is_replaced_in_one_step() {
         let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         world.map("m", "1");
         let first = world.pod("a", "n1", "m");
         feed.changed(&world.state.view(), one(&first));
@@ -482,7 +389,7 @@ mod tests {
     #[test]
     fn a_config_map_created_after_its_pod_is_sent() {
         let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         let pod = world.pod("a", "n1", "late");
         assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/a"]);
         let map = world.map("late", "1");
@@ -495,7 +402,7 @@ mod tests {
     #[test]
     fn a_node_receives_the_volume_of_its_pods_claim_and_its_secrets() {
         let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         let bound_to = |claim: &str| {
             let secret = |name: &str| json!({"namespace": "driver", "name": name});
             let spec = json!({
@@ -533,55 +440,18 @@ mod tests {
                 "set secrets/driver/node"
             ]
         );
-        let resumed = describe(&feed.resume(&world.state.view(), one(&pod)));
-        assert_eq!(
-            resumed,
-            [
-                "set persistentvolumeclaims/ns/c",
-                "set persistentvolumes/pv",
-                "set secrets/driver/node",
-                "set pods/ns/p"
-            ]
-        );
         // The node must not see a volume that is bound to another claim.
         let volume = world.write(VOLUMES, "", "pv", bound_to("other"));
         assert_eq!(
             describe(&feed.changed(&world.state.view(), one(&volume))),
             ["gone persistentvolumes/pv", "gone secrets/driver/node"]
         );
-        assert_eq!(
-            describe(&feed.resume(&world.state.view(), one(&volume))),
-            ["gone persistentvolumes/pv"]
-        );
-    }
-
-    #[test]
-    fn resuming_sends_only_changes() {
-        let mut world = World::new();
-        world.map("m", "1");
-        world.pod("kept", "n1", "m");
-        let deleted = world.pod("gone", "n1", "m");
-        world.map("fresh", "1");
-        world.write("pods", "ns", "gone", None);
-        let new = world.pod("new", "n1", "fresh");
-        let mut feed = Feed::new("n1", &Arc::default());
-        let updates = feed.resume(&world.state.view(), BTreeSet::from([deleted, new]));
-        assert_eq!(
-            describe(&updates),
-            ["gone pods/ns/gone", "set configmaps/ns/fresh", "set pods/ns/new"]
-        );
-        // Later changes are sent as usual.
-        let map = world.map("m", "2");
-        assert_eq!(
-            describe(&feed.changed(&world.state.view(), one(&map))),
-            ["set configmaps/ns/m"]
-        );
     }
 
     #[test]
     fn a_pod_that_moves_to_another_node_is_removed() {
         let mut world = World::new();
-        let mut feed = Feed::new("n1", &Arc::default());
+        let mut feed = Feed::new("n1");
         let pod = world.pod("a", "n1", "m");
         feed.full(&world.state.view());
         world.pod("a", "n2", "m");

@@ -105,7 +105,10 @@ impl ReportWriter {
                 let request = TokenRequest { namespace, pod, uid, audience, seconds };
                 return Some(ToNode::Token { id, result: self.issue_token(&request) });
             }
-            FromNode::Hello { .. } | FromNode::Ping { .. } | FromNode::Usage(_) => {}
+            FromNode::Hello { .. }
+            | FromNode::Ping { .. }
+            | FromNode::Usage(_)
+            | FromNode::Resync => {}
         }
         None
     }

@@ -1,15 +1,21 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
-//! of JSON; objects are embedded unchanged.
+//! of JSON, except for a compressed batch; objects are embedded unchanged.
+mod batch;
 mod error_field;
 mod features;
 mod kubelet_port;
+mod text_difference;
 
+pub use batch::pack;
 pub use error_field::IssuedToken;
 pub use features::{Feature, Features};
 pub use kubelet_port::{Access, Credential, PortRequest, PortResponse, Subresource};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+pub use text_difference::TextDifference;
+
+use crate::frame::FrameError;
 
 /// Node to member, on the session's first stream.
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,6 +75,9 @@ pub enum FromNode {
     Usage(model::usage::UsageReport),
     /// Keeps the session alive and measures the round trip.
     Ping { sent: u64 },
+    /// An `Edit` did not fit the node's copy of the object. The member ends the session, and the
+    /// node asks for all objects in its next one.
+    Resync,
 }
 
 impl FromNode {
@@ -86,6 +95,7 @@ impl FromNode {
             | Self::Usage(_)
             | Self::Ping { .. } => None,
             Self::CsiDrivers { .. } | Self::Expanded { .. } => Some(Feature::VolumePlugins),
+            Self::Resync => Some(Feature::SharedFeed),
         }
     }
 }
@@ -152,7 +162,8 @@ pub enum RenewalResponse {
 #[serde(rename_all = "camelCase")]
 pub enum ToNode {
     /// The session is established, and the changes after `seen` follow. With `full`, all objects
-    /// follow, and the node drops any others.
+    /// follow, and the node drops any others. With `Feature::SharedFeed`, this is always so for the
+    /// objects other than Services, EndpointSlices and routes.
     Welcome {
         member: String,
         full: bool,
@@ -180,6 +191,17 @@ pub enum ToNode {
         resource: String,
         object: Box<RawValue>,
     },
+    /// The new state of an object, as its difference from the text that the node has. It needs
+    /// `Feature::SharedFeed`.
+    Edit {
+        resource: String,
+        namespace: String,
+        name: String,
+        difference: TextDifference,
+    },
+    /// The messages of a frame that [`pack`] has compressed. It needs `Feature::SharedFeed`.
+    #[serde(skip)]
+    Batch(Vec<ToNode>),
     /// The object was deleted, or this node no longer needs it.
     Gone {
         resource: String,
@@ -209,6 +231,22 @@ pub enum ToNode {
     Pong {
         sent: u64,
     },
+}
+
+impl ToNode {
+    /// Reads one frame.
+    ///
+    /// # Errors
+    /// If the frame is neither a message nor a batch of messages.
+    pub fn decode(frame: &[u8]) -> Result<Self, FrameError> {
+        let parse = |text: &[u8]| {
+            serde_json::from_slice(text).map_err(|error| FrameError::Malformed(error.to_string()))
+        };
+        let Some(lines) = batch::unpack(frame)? else { return parse(frame) };
+        let lines = std::str::from_utf8(&lines)
+            .map_err(|error| FrameError::Malformed(error.to_string()))?;
+        lines.lines().map(|line| parse(line.as_bytes())).collect::<Result<_, _>>().map(Self::Batch)
+    }
 }
 
 /// The first frame of a stream that a member opens to a node. It selects the protocol of the

@@ -74,6 +74,8 @@ pub(crate) struct ObjectCache {
     unconfirmed: BTreeSet<ObjectKey>,
     /// The cache has all changes up to this revision.
     pub(crate) revision: u64,
+    /// A change could not be applied, so the cache has no revision until a full resync.
+    pub(crate) needs_resync: bool,
 }
 
 /// `{"metadata": {"name": "n1"}, "range": "10.244.1.0/24", "address": "192.0.2.7"}`
@@ -90,15 +92,17 @@ struct RouteMetadata {
 }
 
 impl ObjectCache {
-    /// With `full`, the leader sends all objects again. Otherwise it sends only changes, and all
-    /// that policies need. Under a leader that knows no policies, the node keeps those that it has.
+    /// With `full`, the leader sends all objects again. Otherwise it sends the changes of the
+    /// shared feed, and all other objects; an older leader sends changes, and all that policies
+    /// need. Under a leader that knows no policies, the node keeps those that it has.
     pub(crate) fn begin_session(&mut self, full: bool, features: &Features) {
         let is_sent_again = |key: &&ObjectKey| match POLICY_RESOURCES.contains(&&*key.resource) {
             true => features.contains(Feature::NetworkPolicies),
-            false => full,
+            false => full || features.contains(Feature::SharedFeed),
         };
         self.unconfirmed = self.texts.keys().filter(is_sent_again).cloned().collect();
         if full {
+            self.needs_resync = false;
             let key = ObjectKey::from_service_key;
             let services = self.services.services().map(|(name, _)| key(Service::RESOURCE, name));
             let slices = self.services.slices().map(|(name, _)| key(EndpointSlice::RESOURCE, name));
@@ -208,7 +212,7 @@ impl ObjectCache {
     /// Records that all changes up to `revision` have arrived. Removes and returns the keys that a
     /// full resync did not include.
     pub(crate) fn advance(&mut self, revision: u64) -> Vec<ObjectKey> {
-        self.revision = revision;
+        self.revision = if self.needs_resync { 0 } else { revision };
         std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
     }
 
@@ -337,7 +341,7 @@ mod tests {
         assert!(cache.advance(5).is_empty());
         assert_eq!(cache.sources("d").config_maps.keys().collect::<Vec<_>>(), ["m"]);
         assert!(cache.sources("e").config_maps.is_empty());
-        cache.begin_session(false, &Features::supported());
+        cache.begin_session(false, &Features::supported().without(Feature::SharedFeed));
         assert!(cache.advance(6).is_empty(), "only changes were sent");
         cache.begin_session(true, &Features::supported());
         let new = insert(&mut cache, "pods", "b");

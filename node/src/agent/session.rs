@@ -27,6 +27,8 @@ pub(crate) enum SessionEnd {
 /// What the node has received in earlier sessions.
 pub(crate) struct Seen<'a> {
     pub(crate) revision: u64,
+    /// The features that the node announces.
+    pub(crate) supported: &'a Features,
     /// The features of which the node has all objects. The session updates them.
     pub(crate) features: &'a mut Features,
     pub(crate) log: &'a mut KnownLog,
@@ -62,7 +64,7 @@ async fn exchange_messages(
         node: node.into(),
         seen: if seen.log.is_past_position { 0 } else { seen.revision },
         version: env!("CARGO_PKG_VERSION").into(),
-        features: Features::supported(),
+        features: seen.supported.clone(),
         seen_features: seen.features.clone(),
         position: seen.log.position.clone(),
     };
@@ -114,8 +116,12 @@ async fn receive(
     mut on_bookmark: impl FnMut(),
 ) -> LinkError {
     loop {
-        match receiver.json::<ToNode>().await {
-            Ok(Some(message)) => {
+        match receiver.frame().await {
+            Ok(Some(frame)) => {
+                let message = match ToNode::decode(&frame) {
+                    Ok(message) => message,
+                    Err(error) => return error.into(),
+                };
                 log.note(&message);
                 let is_bookmark = matches!(message, ToNode::Through { .. });
                 if inbox.send(message).await.is_err() {
@@ -168,7 +174,8 @@ mod tests {
             }
             theirs.close("done");
         };
-        let seen = Seen { revision: 1, features: seen, log: &mut KnownLog::default() };
+        let supported = &Features::supported();
+        let seen = Seen { revision: 1, supported, features: seen, log: &mut KnownLog::default() };
         futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()), member)
             .await;
     }
@@ -188,7 +195,8 @@ mod tests {
             sender.finish().await.expect("finishes");
             seen
         };
-        let seen = Seen { revision: 1, features: &mut Features::default(), log };
+        let supported = &Features::supported();
+        let seen = Seen { revision: 1, supported, features: &mut Features::default(), log };
         futures::future::join(member, run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()))
             .await
     }

@@ -285,16 +285,15 @@ impl SyncLoop {
                     state.tokens.forget_requests();
                 }
             }
-            ToNode::Set { resource, object } => match cache.insert(resource, object.get()) {
-                Ok(key) => self.handle_change(&key),
-                Err(error) => {
-                    tracing::warn!(error, "cannot parse an object from the leader; ignoring it");
+            ToNode::Set { .. } | ToNode::Edit { .. } | ToNode::Gone { .. } => {
+                if let Some(key) = cache.apply(&self.context.interfaces.node, message) {
+                    self.handle_change(&key);
                 }
-            },
-            ToNode::Gone { resource, namespace, name } => {
-                let key = ObjectKey { resource, namespace, name };
-                cache.remove(&key);
-                self.handle_change(&key);
+            }
+            ToNode::Batch(messages) => {
+                for message in messages {
+                    self.handle_message(message);
+                }
             }
             ToNode::Through { revision, .. } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
@@ -309,6 +308,9 @@ impl SyncLoop {
     fn handle_bookmark(&mut self, revision: u64) {
         for key in self.context.cache.advance(revision) {
             self.handle_change(&key);
+        }
+        if self.context.cache.needs_resync {
+            self.context.outbox.send(FromNode::Resync);
         }
         self.registration.start();
         if !self.context.cache_synced {

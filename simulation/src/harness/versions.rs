@@ -21,6 +21,11 @@ impl Harness {
         if until == Some(Nanos::MAX) { Format::V1 } else { Format::MAX }
     }
 
+    /// The node `n2` has an agent without the shared feed, in every other of its processes.
+    pub(super) fn has_older_agent(&self, node: Node) -> bool {
+        self.node_name(node) == "n2" && self.world.incarnation(node).is_multiple_of(2)
+    }
+
     pub(crate) fn is_upgrading(&self) -> bool {
         self.lock().versions.stage == UpgradeStage::Running
     }

@@ -19,6 +19,8 @@ pub enum Feature {
     NodeMetrics,
     /// `ToNode::Members`.
     Members,
+    /// `ToNode::Edit`, `ToNode::Batch`, `FromNode::Resync`, and the resumption of a session.
+    SharedFeed,
     /// Any feature of a newer version.
     #[serde(other)]
     Unknown,
@@ -37,7 +39,15 @@ impl Features {
             Feature::VolumePlugins,
             Feature::NodeMetrics,
             Feature::Members,
+            Feature::SharedFeed,
         ]))
+    }
+
+    /// This set without `feature`, as an older peer announces it.
+    #[must_use]
+    pub fn without(mut self, feature: Feature) -> Self {
+        self.0.remove(&feature);
+        self
     }
 
     /// The features that both sets have.

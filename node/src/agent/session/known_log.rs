@@ -76,7 +76,9 @@ impl KnownLog {
 
     pub(crate) fn note(&mut self, message: &ToNode) {
         match message {
-            ToNode::Set { .. } | ToNode::Gone { .. } => self.is_past_position = true,
+            ToNode::Set { .. } | ToNode::Edit { .. } | ToNode::Gone { .. } | ToNode::Batch(_) => {
+                self.is_past_position = true
+            }
             ToNode::Through { position, .. } => {
                 self.position.clone_from(position);
                 self.is_past_position = false;

@@ -4,7 +4,7 @@ use super::dns;
 use super::routes::range_and_address;
 use crate::adapters::services::{SimulatedServices, Source};
 use api::unstructured::{list, number, text};
-use controllers::cluster_dns::is_slice_of_other_node;
+use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
 use model::object::Object;
 use node::network::address::Cidr;
 use node::service_proxy::table::{Host, service_ports};
@@ -30,7 +30,9 @@ pub(super) fn check_services(
         let dns_address =
             Cidr::parse(&range).ok().filter(|_| dns_is_off).map(|range| range.gateway());
         let host = Host { address: address.parse().ok(), dns_address, ..Host::from(name.as_str()) };
-        let needed = slices.iter().filter(|(slice, _)| !is_slice_of_other_node(slice, name));
+        let needed = slices
+            .iter()
+            .filter(|(slice, _)| !is_slice_of_one_node(slice) || slice.key == slice_key(name));
         let needed: Vec<Value> = needed.map(|(_, slice)| slice.clone()).collect();
         let (applied, wanted) = (proxy.applied(), service_ports(&services, &needed, host));
         if applied != wanted {

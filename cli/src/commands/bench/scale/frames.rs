@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 
 const SET: &[u8] = br#"{"set":"#;
 const GONE: &[u8] = br#"{"gone":"#;
+const EDIT: &[u8] = br#"{"edit":"#;
 const SET_POD: &[u8] = br#"{"set":{"resource":"pods","object":"#;
 const SET_NODE: &[u8] = br#"{"set":{"resource":"nodes","object":"#;
 const GONE_POD: &[u8] = br#"{"gone":{"resource":"pods","#;
@@ -80,7 +81,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 fn is_needed(prefix: &[u8]) -> bool {
-    if prefix.starts_with(SET) || prefix.starts_with(GONE) {
+    if [SET, EDIT, GONE].iter().any(|start| prefix.starts_with(start)) {
         return [SET_POD, SET_NODE, GONE_POD].iter().any(|own| prefix.starts_with(own));
     }
     prefix.starts_with(b"{")

@@ -1,0 +1,328 @@
+//! Sends one node its own objects as soon as they change, and the shared feed once in each round.
+use super::frames::{self, enqueue};
+use super::guard::{self, NodeGuard};
+use super::outdated_agent::OutdatedAgent;
+use super::policies::PolicyFeed;
+use super::secrets::SecretFeed;
+use super::sessions::SessionTable;
+use super::shared::{self, Recipient, SharedFeed, SharedPosition, SharedStart};
+use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate};
+use super::watches::{self, Watches};
+use super::{members, resume};
+use crate::limits::{SHARED_PAUSE_MIN, THROUGH_EVERY};
+use api::cluster_network::ClusterNetwork;
+use api::typed::core_v1::Service;
+use apiserver::encryption::Keys;
+use bytes::Bytes;
+use consensus::Member;
+use link::error::LinkError;
+use link::message::{Feature, Features, ToNode};
+use model::object::key::Key;
+use model::revision::Revision;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use store::view::View;
+use store::watch::{RevisionTooOld, WatchFilter};
+use tokio::sync::{Notify, Semaphore, mpsc};
+
+/// The sources and the destination of one session's updates.
+pub(super) struct Delivery<'a> {
+    pub(super) member: &'a Member,
+    pub(super) member_name: &'a str,
+    pub(super) keys: &'a Keys,
+    pub(super) table: &'a SessionTable,
+    pub(super) shared: &'a SharedFeed,
+    /// One session at a time reads all its objects, so that thousands of returning nodes leave time
+    /// for other work.
+    pub(super) first_syncs: &'a Semaphore,
+    pub(super) node: &'a str,
+    /// The number of the session, which gives its time in a round.
+    pub(super) number: u64,
+    pub(super) guard: &'a NodeGuard,
+    pub(super) features: &'a Features,
+    pub(super) outbox: mpsc::Sender<Bytes>,
+}
+
+/// Why a feed ends.
+enum FeedError {
+    /// The node needs its objects again, and the shared ones that changed after this revision.
+    Behind(Revision),
+    Lost(LinkError),
+}
+
+impl From<LinkError> for FeedError {
+    fn from(error: LinkError) -> Self {
+        Self::Lost(error)
+    }
+}
+
+/// What the node has received since the last `Welcome`.
+struct Delivered<'a> {
+    own: Feed,
+    policies: PolicyFeed,
+    secrets: SecretFeed<'a>,
+    watches: Watches,
+    /// The resources that are watched for `policies`; `None` before the first watch.
+    policy_resources: Option<&'static [&'static str]>,
+    shared: SharedPosition,
+    /// When to send the steps after `shared`, if there are any.
+    shared_due: Option<rt::Instant>,
+    through: Revision,
+}
+
+/// Why the session's task goes on.
+enum FeedEvent {
+    Changed(Result<BTreeSet<Key>, RevisionTooOld>),
+    SharedDue,
+}
+
+pub(super) fn welcome(member: &Member, name: &str, full: bool, features: &Features) -> ToNode {
+    let view = member.view();
+    ToNode::Welcome {
+        member: name.into(),
+        full,
+        cluster_domain: ClusterNetwork::read(&*view).domain.into(),
+        features: features.clone(),
+        generation: view.cluster().generation,
+    }
+}
+
+impl Delivery<'_> {
+    /// Sends the node's updates after revision `seen`, until the session fails. A node that falls
+    /// behind the history in memory gets its objects again in the same session: if it were
+    /// disconnected, it would try other members first and appear dead meanwhile.
+    pub(super) async fn run(&self, mut seen: Revision) -> LinkError {
+        let welcomed = Notify::new();
+        let objects = async {
+            loop {
+                match self.run_from(seen, &welcomed).await {
+                    Ok(never) => match never {},
+                    Err(FeedError::Behind(revision)) => seen = revision,
+                    Err(FeedError::Lost(error)) => return error,
+                }
+            }
+        };
+        rt::race(objects, members::send(self.member, self.features, &welcomed, &self.outbox)).await
+    }
+
+    async fn run_from(&self, seen: Revision, welcomed: &Notify) -> Result<Infallible, FeedError> {
+        // Every session would otherwise keep the room for this future.
+        let mut state = match Box::pin(self.begin(seen, welcomed)).await {
+            // Only a `Through` completes a full resync.
+            Err(FeedError::Behind(revision)) => return Err(FeedError::Behind(revision.min(seen))),
+            begun => begun?,
+        };
+        let mut outdated = OutdatedAgent::detect(self.node, self.features);
+        loop {
+            if let Some(agent) = &mut outdated {
+                Box::pin(agent.update(self.member, state.policies.has_policies())).await;
+            }
+            let event = rt::timeout(THROUGH_EVERY, self.next_event(&mut state)).await;
+            if state.secrets.has_new_key() {
+                return Err(FeedError::Behind(state.shared.through));
+            }
+
+            let has_sent = match event {
+                Some(FeedEvent::Changed(Ok(keys))) => {
+                    let updates = self.own_updates(&mut state, Some(keys))?;
+                    self.send_own(&mut state, updates).await?
+                }
+                Some(FeedEvent::Changed(Err(_))) => {
+                    return Err(FeedError::Behind(state.shared.through));
+                }
+                Some(FeedEvent::SharedDue) => self.send_shared(&mut state).await?,
+                None => {
+                    self.guard.check(&self.member.view()).map_err(guard::refused)?;
+                    self.through(&mut state) > state.through
+                }
+            };
+            if has_sent {
+                self.send_through(&mut state).await?;
+            }
+        }
+    }
+
+    /// Sends `Welcome`, the shared objects that the node lacks, and all its own objects.
+    async fn begin(&self, seen: Revision, welcomed: &Notify) -> Result<Delivered<'_>, FeedError> {
+        let newest = self.member.linearizable().await.map(|view| view.revision());
+        let newest = newest.map_err(|error| LinkError::Closed(error.0))?;
+        self.shared.reached(newest).await;
+        self.guard.check(&self.member.view()).map_err(guard::refused)?;
+
+        // An older agent would keep those of its own objects that were deleted meanwhile.
+        let resumes = seen > Revision(0) && seen <= newest && self.is_current();
+        let start = if resumes { SharedStart::Revision(seen) } else { SharedStart::Nothing };
+        let read = self.shared.read(start, self.recipient()).await;
+        let (shared_frames, shared) = read.ok_or(FeedError::Behind(Revision(0)))?;
+        let welcome = welcome(self.member, self.member_name, !resumes, self.features);
+        enqueue(&self.outbox, frames::json(&welcome)).await?;
+        welcomed.notify_one();
+        self.send_frames(shared_frames).await?;
+
+        let mut state = Delivered {
+            own: Feed::new(self.node),
+            policies: PolicyFeed::new(self.node),
+            secrets: SecretFeed::new(self.keys),
+            watches: Watches::default(),
+            policy_resources: None,
+            shared,
+            shared_due: None,
+            through: Revision(0),
+        };
+        // The semaphore is never closed.
+        let turn = self.first_syncs.acquire().await;
+        shared::yield_now().await;
+        let mut updates = self.own_updates(&mut state, None)?;
+        drop(turn);
+
+        if resumes {
+            updates.extend(state.own.missing_slice(&self.member.view()));
+        }
+        self.send_own(&mut state, updates).await?;
+        self.send_through(&mut state).await?;
+        Ok(state)
+    }
+
+    async fn next_event(&self, state: &mut Delivered<'_>) -> FeedEvent {
+        let Delivered { watches, shared, shared_due, .. } = state;
+        let due = async {
+            if shared_due.is_none() {
+                self.shared.has_step_after(*shared).await;
+            }
+            let when = *shared_due.get_or_insert_with(|| self.next_turn());
+            if when > rt::now() {
+                rt::sleep_until(when).await;
+            }
+            FeedEvent::SharedDue
+        };
+        let changed = async {
+            let events = watches.next().await;
+            FeedEvent::Changed(
+                events.map(|events| events.iter().map(|event| event.object.key.clone()).collect()),
+            )
+        };
+        rt::race(due, changed).await
+    }
+
+    /// The sessions take their turns evenly over a round, so that sending causes no burst of work.
+    fn next_turn(&self) -> rt::Instant {
+        let (now, round) = (rt::now(), shared::round(self.table.count()));
+        if round <= SHARED_PAUSE_MIN {
+            return now;
+        }
+        // Multiples of the golden ratio are spread evenly. The wait depends only a little on the
+        // length of the round, which changes with each session.
+        let fraction = u128::from(self.number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let round = round.as_nanos().next_multiple_of(SHARED_PAUSE_MIN.as_nanos());
+        let wait = (((fraction * round) >> 64) + round - u128::from(now.0) % round) % round;
+        rt::Instant(now.0.saturating_add(u64::try_from(wait).unwrap_or(u64::MAX)))
+    }
+
+    /// The updates after the `changed` keys, or else all own objects.
+    fn own_updates(
+        &self,
+        state: &mut Delivered<'_>,
+        changed: Option<BTreeSet<Key>>,
+    ) -> Result<Vec<NodeUpdate>, FeedError> {
+        // The newest view includes everything that the watches have delivered.
+        let view = self.member.view();
+        self.guard.check(&view).map_err(guard::refused)?;
+        let mut updates = match changed {
+            Some(keys) => state.own.changed(&view, keys),
+            None => state.own.full(&view),
+        };
+        state.policies.extend(&view, &state.own, &mut updates);
+
+        let resources = Some(state.policies.resources());
+        if state.own.take_references_changed() || state.policy_resources != resources {
+            state.policy_resources = resources;
+            let followed = state.watches.follow(self.member, self.filters(state), view.revision());
+            followed.map_err(|_| FeedError::Behind(state.shared.through))?;
+        }
+        Ok(updates)
+    }
+
+    fn filters(&self, state: &Delivered<'_>) -> BTreeSet<WatchFilter> {
+        let field = Some(("spec.nodeName".into(), self.node.into()));
+        let bound = BOUND
+            .map(|resource| WatchFilter { field: field.clone(), ..watches::of_resource(resource) });
+        let whole = CLUSTER_WIDE.iter().chain(state.policies.resources());
+        let whole = whole.map(|resource| watches::of_resource(resource));
+        state.own.named_keys().map(watches::of_key).chain(bound).chain(whole).collect()
+    }
+
+    /// Returns whether there was anything to send.
+    async fn send_own(
+        &self,
+        state: &mut Delivered<'_>,
+        mut updates: Vec<NodeUpdate>,
+    ) -> Result<bool, FeedError> {
+        // A pod's environment names the Services of its namespace, so they must arrive first.
+        let needed = newest_service(&self.member.view(), &state.own.take_new_namespaces());
+        if needed > self.shared.refresh(state.shared).through {
+            self.shared.reached(needed).await;
+            self.send_shared(state).await?;
+        }
+
+        let has_updates = !updates.is_empty();
+        state.secrets.open(&mut updates).await;
+        updates.retain(|update| self.features.allow_resource(update.resource()));
+        for update in updates {
+            let frame = match update {
+                NodeUpdate::Set(object) => frames::set(&object.key.resource, &object.bytes),
+                NodeUpdate::Peer(resource, peer) => frames::set(resource, &peer),
+                NodeUpdate::Delete(key) => frames::gone(&key.resource, &key),
+            };
+            enqueue(&self.outbox, frame).await?;
+        }
+        Ok(has_updates)
+    }
+
+    /// Returns whether there was anything to send.
+    async fn send_shared(&self, state: &mut Delivered<'_>) -> Result<bool, FeedError> {
+        let start = SharedStart::Position(state.shared);
+        let read = self.shared.read(start, self.recipient()).await;
+        let (frames, position) = read.ok_or(FeedError::Behind(Revision(0)))?;
+        state.shared = position;
+        state.shared_due = None;
+
+        let has_frames = !frames.is_empty();
+        self.send_frames(frames).await?;
+        Ok(has_frames)
+    }
+
+    async fn send_frames(&self, frames: Vec<Bytes>) -> Result<(), LinkError> {
+        for frame in frames {
+            enqueue(&self.outbox, frame).await?;
+        }
+        Ok(())
+    }
+
+    /// The node has all changes up to this revision.
+    fn through(&self, state: &mut Delivered<'_>) -> Revision {
+        state.shared = self.shared.refresh(state.shared);
+        state.watches.through().min(state.shared.through)
+    }
+
+    async fn send_through(&self, state: &mut Delivered<'_>) -> Result<(), LinkError> {
+        state.through = self.through(state);
+        let position = resume::position(self.member, self.member.view().index());
+        let through =
+            ToNode::Through { revision: state.secrets.resumable(state.through), position };
+        enqueue(&self.outbox, frames::json(&through)).await
+    }
+
+    fn is_current(&self) -> bool {
+        self.features.contains(Feature::SharedFeed)
+    }
+
+    fn recipient(&self) -> Recipient<'_> {
+        if self.is_current() { Recipient::Current } else { Recipient::Older(self.node) }
+    }
+}
+
+/// The revision of the last change of a Service in one of `namespaces`.
+fn newest_service(view: &View, namespaces: &BTreeSet<std::sync::Arc<str>>) -> Revision {
+    let services = namespaces.iter().flat_map(|name| view.list(Service::RESOURCE, Some(name)));
+    services.map(|service| service.revision).max().unwrap_or_default()
+}

@@ -1,0 +1,289 @@
+//! The shared feed: the Services, EndpointSlices and routes that all nodes need. One task encodes
+//! each step of changes once, and every session sends the same bytes. It also runs on followers,
+//! so that a new leader knows which objects were deleted while a node had no session.
+mod objects;
+#[cfg(test)]
+mod tests;
+mod texts;
+
+use super::sessions::SessionTable;
+use super::watches::Watches;
+use crate::limits::{
+    CATCH_UP_EXACT_MAX, ROUND_PER_SESSION, SHARED_BYTES_KEPT, SHARED_IDLE_PAUSE, SHARED_PAUSE_MIN,
+    SHARED_STEPS_KEPT, SHARED_STEPS_PER_ROUND, SNAPSHOT_REUSE_RATIO,
+};
+use api::typed::core_v1::Node;
+use bytes::Bytes;
+use consensus::Member;
+use link::message::pack;
+use model::revision::Revision;
+use objects::{SharedChange, SharedObjects, SharedVersion};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Mutex, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+use store::watch::WatchFilter;
+use tokio::sync::Notify;
+
+#[derive(Default)]
+pub(super) struct SharedFeed {
+    /// Locked while frames are encoded, so that sessions which need the same frames wait for them.
+    state: tokio::sync::Mutex<SharedState>,
+    head: Mutex<SharedPosition>,
+    /// Signals each change of `head`.
+    advanced: Notify,
+    /// Signals each step.
+    stepped: Notify,
+}
+
+/// What a node has of the shared feed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SharedPosition {
+    /// The number of the last step.
+    step: u64,
+    /// The node has all changes up to this revision.
+    pub(super) through: Revision,
+}
+
+/// From where a node continues.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SharedStart {
+    Nothing,
+    /// A revision of an earlier session, perhaps with another leader.
+    Revision(Revision),
+    Position(SharedPosition),
+}
+
+/// Who reads the frames.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Recipient<'a> {
+    Current,
+    /// The agent of this node lacks `Feature::SharedFeed`.
+    Older(&'a str),
+}
+
+#[derive(Default)]
+struct SharedState {
+    objects: SharedObjects,
+    position: SharedPosition,
+    /// The frames of the last steps; the last has the number `position.step`.
+    steps: VecDeque<Vec<Bytes>>,
+    step_bytes: usize,
+    /// All objects, as of an earlier step.
+    snapshot: Option<(u64, Vec<Bytes>)>,
+    /// The objects that changed last, by their number. They are valid until the next change.
+    catch_ups: BTreeMap<usize, Vec<Bytes>>,
+}
+
+/// The time in which each of `sessions` sends the shared feed once.
+pub(super) fn round(sessions: usize) -> Duration {
+    ROUND_PER_SESSION * u32::try_from(sessions).unwrap_or(u32::MAX)
+}
+
+impl SharedFeed {
+    /// Follows the log for ever.
+    pub(super) async fn publish(&self, member: &Member, table: &SessionTable) {
+        loop {
+            let (view, mut watches) = (member.view(), Watches::default());
+            let all = BTreeSet::from([WatchFilter::default()]);
+            let watched = watches.follow(member, all, view.revision());
+            self.advance(table.count(), view.revision(), |objects| objects.reset(&view)).await;
+            drop(view);
+
+            while watched.is_ok()
+                && let Ok(events) = watches.next().await
+            {
+                let through = events.last().map_or(Revision(0), |event| event.revision);
+                self.advance(table.count(), through, |objects| objects.apply(&events)).await;
+                drop(events);
+                rt::sleep(match table.count() {
+                    0 => SHARED_IDLE_PAUSE,
+                    sessions => (round(sessions) / SHARED_STEPS_PER_ROUND).max(SHARED_PAUSE_MIN),
+                })
+                .await;
+            }
+            rt::sleep(SHARED_PAUSE_MIN).await;
+        }
+    }
+
+    async fn advance(
+        &self,
+        sessions: usize,
+        through: Revision,
+        change: impl FnOnce(&mut SharedObjects) -> Vec<SharedChange>,
+    ) {
+        let mut state = self.state.lock().await;
+        let (step, changes) = (state.position.step, change(&mut state.objects));
+        if !changes.is_empty() {
+            state.catch_ups.clear();
+            if sessions == 0 {
+                state.skip_step();
+            } else {
+                state.add_step(
+                    encode(changes, |(old, new)| new.message_after(old.as_deref())).await,
+                );
+            }
+        }
+        state.position.through = through;
+
+        *self.head.lock().unwrap_or_else(PoisonError::into_inner) = state.position;
+        self.advanced.notify_waiters();
+        if state.position.step != step {
+            self.stepped.notify_waiters();
+        }
+    }
+
+    fn head(&self) -> SharedPosition {
+        *self.head.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The same position, with the newest revision for which it holds.
+    pub(super) fn refresh(&self, position: SharedPosition) -> SharedPosition {
+        Some(self.head()).filter(|head| head.step == position.step).unwrap_or(position)
+    }
+
+    /// Waits until the feed has the changes up to `revision`.
+    pub(super) async fn reached(&self, revision: Revision) {
+        wait(&self.advanced, || self.head().through >= revision).await;
+    }
+
+    /// Waits until there is a step after `position`.
+    pub(super) async fn has_step_after(&self, position: SharedPosition) {
+        wait(&self.stepped, || self.head().step > position.step).await;
+    }
+
+    /// The frames that bring a node from `start` to the returned position. `None` if the node needs
+    /// all objects, because `start` is too old.
+    pub(super) async fn read(
+        &self,
+        start: SharedStart,
+        recipient: Recipient<'_>,
+    ) -> Option<(Vec<Bytes>, SharedPosition)> {
+        let mut state = self.state.lock().await;
+        let frames = match recipient {
+            Recipient::Current => state.packed(start).await?,
+            Recipient::Older(node) => state.plain(start, node)?,
+        };
+        Some((frames, state.position))
+    }
+}
+
+impl SharedState {
+    fn add_step(&mut self, frames: Vec<Bytes>) {
+        if frames.is_empty() {
+            return;
+        }
+        self.position.step += 1;
+        self.step_bytes += size(&frames);
+        self.steps.push_back(frames);
+        while self.steps.len() > SHARED_STEPS_KEPT || self.step_bytes > SHARED_BYTES_KEPT {
+            self.step_bytes -= size(&self.steps.pop_front().unwrap_or_default());
+        }
+    }
+
+    /// Counts a step that no session needs.
+    fn skip_step(&mut self) {
+        self.position.step += 1;
+        self.steps.clear();
+        self.step_bytes = 0;
+        self.snapshot = None;
+    }
+
+    fn steps_after(&self, step: u64) -> Option<Vec<Bytes>> {
+        let count = usize::try_from(self.position.step - step).ok()?;
+        Some(self.steps.range(self.steps.len().checked_sub(count)?..).flatten().cloned().collect())
+    }
+
+    async fn packed(&mut self, start: SharedStart) -> Option<Vec<Bytes>> {
+        match start {
+            SharedStart::Nothing => Some(self.everything().await),
+            SharedStart::Revision(revision) => self.catch_up(revision).await,
+            SharedStart::Position(position) => match self.steps_after(position.step) {
+                Some(frames) => Some(frames),
+                None => self.catch_up(position.through).await,
+            },
+        }
+    }
+
+    async fn everything(&mut self) -> Vec<Bytes> {
+        if let Some((step, frames)) = &self.snapshot
+            && let Some(later) = self.steps_after(*step)
+            && size(&later) * SNAPSHOT_REUSE_RATIO <= size(frames)
+        {
+            return [&frames[..], &later].concat();
+        }
+        let frames = encode(self.objects.all(), |one| one.message_after(None)).await;
+        self.snapshot = Some((self.position.step, frames.clone()));
+        frames
+    }
+
+    /// The objects that changed after `revision`. A large number is rounded up, so that the nodes
+    /// which return after a change of leader share few encodings.
+    async fn catch_up(&mut self, revision: Revision) -> Option<Vec<Bytes>> {
+        let count = match self.objects.count_after(revision)? {
+            count @ ..=CATCH_UP_EXACT_MAX => count,
+            count => count.next_power_of_two(),
+        };
+        if !self.catch_ups.contains_key(&count) {
+            let newest = self.objects.newest(count);
+            self.catch_ups.insert(count, encode(newest, |one| Some(one.message())).await);
+        }
+        self.catch_ups.get(&count).cloned()
+    }
+
+    /// An older agent gets each changed object whole, and no route to its own node.
+    fn plain(&self, start: SharedStart, node: &str) -> Option<Vec<Bytes>> {
+        let versions = match start {
+            SharedStart::Nothing => {
+                self.objects.all().into_iter().filter(|one| one.is_present()).collect()
+            }
+            SharedStart::Revision(through)
+            | SharedStart::Position(SharedPosition { through, .. }) => {
+                self.objects.newest(self.objects.count_after(through)?)
+            }
+        };
+        let is_own =
+            |one: &SharedVersion| (&*one.key.resource, &*one.key.name) == (Node::RESOURCE, node);
+        Some(versions.iter().filter(|one| !is_own(one)).map(|one| one.message()).collect())
+    }
+}
+
+fn size(frames: &[Bytes]) -> usize {
+    frames.iter().map(Bytes::len).sum()
+}
+
+/// Lets other tasks run after each batch.
+async fn encode<T>(items: Vec<T>, message: fn(T) -> Option<Bytes>) -> Vec<Bytes> {
+    let mut frames = Vec::new();
+    for batch in pack(items.into_iter().filter_map(message)) {
+        if !frames.is_empty() {
+            yield_now().await;
+        }
+        frames.extend(batch);
+    }
+    frames
+}
+
+/// Lets the other tasks that are ready run first.
+pub(super) async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|task| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+async fn wait(signal: &Notify, is_done: impl Fn() -> bool) {
+    loop {
+        // A signal between the check and the wait is not lost, because this comes first.
+        let notified = signal.notified();
+        if is_done() {
+            return;
+        }
+        notified.await;
+    }
+}

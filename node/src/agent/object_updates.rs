@@ -1,0 +1,91 @@
+//! Applies the leader's messages about objects to the cache. Pure.
+use super::object_cache::{ObjectCache, ObjectKey, ROUTES};
+use link::message::ToNode;
+
+impl ObjectCache {
+    /// Returns the key that `message` has changed in the cache of `node`.
+    pub(super) fn apply(&mut self, node: &str, message: ToNode) -> Option<ObjectKey> {
+        let inserted = match message {
+            ToNode::Set { resource, object } => self.insert(resource, object.get()),
+            ToNode::Edit { resource, namespace, name, difference } => {
+                let key = ObjectKey { resource, namespace, name };
+                let Some(text) = self.text(&key).and_then(|old| difference.apply(old)) else {
+                    tracing::warn!(
+                        resource = key.resource,
+                        namespace = key.namespace,
+                        name = key.name,
+                        "a change from the leader does not fit the node's copy; asking for all objects"
+                    );
+                    self.needs_resync = true;
+                    return None;
+                };
+                self.insert(key.resource, &text)
+            }
+            ToNode::Gone { resource, namespace, name } => {
+                let key = ObjectKey { resource, namespace, name };
+                self.remove(&key);
+                return Some(key);
+            }
+            _ => return None,
+        };
+
+        let ignore = |error| {
+            tracing::warn!(error, "cannot parse an object from the leader; ignoring it");
+        };
+        let key = inserted.map_err(ignore).ok()?;
+        // All nodes receive the same routes.
+        if key.resource == ROUTES && key.name == node {
+            self.remove(&key);
+            return None;
+        }
+        Some(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use link::message::{Features, TextDifference};
+    use serde_json::json;
+    use serde_json::value::RawValue;
+
+    fn set(resource: &str, text: &str) -> ToNode {
+        let object = RawValue::from_string(text.into()).expect("JSON");
+        ToNode::Set { resource: resource.into(), object }
+    }
+
+    #[test]
+    fn after_an_edit_that_does_not_fit_the_node_resumes_no_session() {
+        let text = |name: &str, port: u16| {
+            let metadata = json!({"namespace": "d", "name": name});
+            json!({"metadata": metadata, "spec": {"ports": [{"port": port}]}}).to_string()
+        };
+        let edit = |name: &str| {
+            let difference =
+                TextDifference::between(&text(name, 1), &text(name, 2)).expect("ASCII");
+            let (resource, namespace) = ("services".into(), "d".into());
+            ToNode::Edit { resource, namespace, name: name.into(), difference }
+        };
+        let mut cache = ObjectCache::default();
+        cache.apply("n", set("services", &text("a", 1)));
+        let key = cache.apply("n", edit("a")).expect("it fits");
+        assert_eq!(cache.text(&key), Some(&*text("a", 2)));
+
+        assert_eq!(cache.apply("n", edit("b")), None);
+        cache.advance(7);
+        assert_eq!((cache.needs_resync, cache.revision), (true, 0));
+        cache.begin_session(true, &Features::supported());
+        cache.advance(8);
+        assert_eq!((cache.needs_resync, cache.revision), (false, 8));
+    }
+
+    #[test]
+    fn a_node_keeps_no_route_to_itself() {
+        let mut cache = ObjectCache::default();
+        for name in ["own", "other"] {
+            let route = json!({"metadata": {"name": name}, "range": "10.244.1.0/24", "address": "10.0.0.1"});
+            cache.apply("own", set(ROUTES, &route.to_string()));
+        }
+        assert_eq!(cache.routes().map(|route| route.node).collect::<Vec<_>>(), ["other"]);
+    }
+}
