@@ -11,7 +11,6 @@ use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Revision;
-use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use store::view::View;
@@ -221,17 +220,13 @@ fn has_references(key: &Key) -> bool {
 }
 
 fn named_by(object: &Object) -> BTreeSet<Key> {
+    let value = object.value();
     if &*object.key.resource == PODS {
-        let annotations = object.value_at(&["metadata", "annotations"]);
-        let mut value =
-            json!({"metadata": {"namespace": &*object.key.namespace, "annotations": annotations}});
-        value["spec"] = object.value_at(&["spec"]);
         let class = Pod::new(&value).spec().runtime_class_name();
         let mut named = needed_by_node(&value);
         named.extend((!class.is_empty()).then(|| Key::new(RuntimeClass::RESOURCE, "", class)));
         return named;
     }
-    let value = object.value();
     if &*object.key.resource == VOLUMES {
         return node_secrets(&value).collect();
     }
@@ -244,7 +239,7 @@ mod tests {
     use super::*;
     use model::command::{Change, Condition, Write};
     use model::revision::Millis;
-    use serde_json::Value;
+    use serde_json::{Value, json};
     use store::testing::ViewBuilder;
 
     struct World {
@@ -445,6 +440,19 @@ mod tests {
         assert_eq!(
             describe(&feed.changed(&world.state.view(), one(&volume))),
             ["gone persistentvolumes/pv", "gone secrets/driver/node"]
+        );
+    }
+
+    #[test]
+    fn a_node_receives_the_claim_of_an_ephemeral_volume() {
+        let mut world = World::new();
+        let volumes = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": {}}}]);
+        let pod = json!({"kind": "Pod", "spec": {"nodeName": "n1", "volumes": volumes}});
+        world.write("pods", "ns", "p", Some(pod));
+        world.write(CLAIMS, "ns", "p-data", Some(json!({"kind": "PersistentVolumeClaim"})));
+        assert_eq!(
+            describe(&Feed::new("n1").full(&world.state.view())),
+            ["set persistentvolumeclaims/ns/p-data", "set pods/ns/p"]
         );
     }
 
