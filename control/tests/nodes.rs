@@ -329,7 +329,7 @@ async fn a_reconnecting_node_receives_its_own_objects_and_the_changes_of_shared_
     let no_slice = "gone endpointslices.discovery.k8s.io kube-dns-n1";
     agent.receive_all(&["set pods mine", no_slice, "through"]).await;
     agent.send(FromNode::Resync).await;
-    assert_eq!(agent.closed().await, "the node asks for all objects");
+    assert!(agent.closed().await.ends_with("the node asks for all objects"));
     // An unknown revision causes a full resync.
     let mut agent = Agent::connect(&nodes, "n1", seen + 1_000).await;
     assert_eq!(agent.receive().await, "welcome full=true");

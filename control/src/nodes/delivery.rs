@@ -106,7 +106,7 @@ impl Delivery<'_> {
     }
 
     async fn run_from(&self, seen: Revision, welcomed: &Notify) -> Result<Infallible, FeedError> {
-        // Every session would otherwise keep the room for this future.
+        // Every session would otherwise keep the memory of this future.
         let mut state = match Box::pin(self.begin(seen, welcomed)).await {
             // Only a `Through` completes a full resync.
             Err(FeedError::Behind(revision)) => return Err(FeedError::Behind(revision.min(seen))),

@@ -447,9 +447,13 @@ mod tests {
     fn a_node_receives_the_claim_of_an_ephemeral_volume() {
         let mut world = World::new();
         let volumes = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": {}}}]);
-        let pod = json!({"kind": "Pod", "spec": {"nodeName": "n1", "volumes": volumes}});
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "spec": {"nodeName": "n1", "volumes": volumes},
+        });
         world.write("pods", "ns", "p", Some(pod));
-        world.write(CLAIMS, "ns", "p-data", Some(json!({"kind": "PersistentVolumeClaim"})));
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim"});
+        world.write(CLAIMS, "ns", "p-data", Some(claim));
         assert_eq!(
             describe(&Feed::new("n1").full(&world.state.view())),
             ["set persistentvolumeclaims/ns/p-data", "set pods/ns/p"]

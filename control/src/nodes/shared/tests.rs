@@ -1,3 +1,4 @@
+//! Compares what a node has after following the shared feed with a fresh copy.
 use super::*;
 use futures::FutureExt as _;
 use link::message::ToNode;
@@ -73,6 +74,7 @@ fn slice(endpoints: u32, ready: u32) -> Value {
 fn write(log: &mut ViewBuilder, key: Key, value: Option<Value>) -> Vec<Arc<WatchEvent>> {
     let exists = log.view().get_key(&key).is_some();
     let change = value.map_or(Change::Delete, |mut value| {
+        value["apiVersion"] = json!("v1");
         value["metadata"] = json!({"name": &*key.name, "namespace": &*key.namespace});
         Change::Put(api::kinds::body(&key.resource, &value).expect("a body"))
     });
