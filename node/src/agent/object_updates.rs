@@ -14,7 +14,7 @@ impl ObjectCache {
                         resource = key.resource,
                         namespace = key.namespace,
                         name = key.name,
-                        "a change from the leader does not fit the node's copy; asking for all objects"
+                        "a change does not fit the node's copy; asking for all objects"
                     );
                     self.needs_resync = true;
                     return None;
@@ -83,7 +83,9 @@ mod tests {
     fn a_node_keeps_no_route_to_itself() {
         let mut cache = ObjectCache::default();
         for name in ["own", "other"] {
-            let route = json!({"metadata": {"name": name}, "range": "10.244.1.0/24", "address": "10.0.0.1"});
+            let route = json!({
+                "metadata": {"name": name}, "range": "10.244.1.0/24", "address": "10.0.0.1",
+            });
             cache.apply("own", set(ROUTES, &route.to_string()));
         }
         assert_eq!(cache.routes().map(|route| route.node).collect::<Vec<_>>(), ["other"]);
