@@ -107,8 +107,9 @@ impl Publisher {
 fn change(kind: u8, name: u8, value: Option<u32>) -> (Key, Option<Value>) {
     let node = |number: u32| {
         let address = format!("10.0.0.{}", number % 3);
+        let range = if number.is_multiple_of(5) { "" } else { "10.244.1.0/24" };
         json!({
-            "kind": "Node", "spec": {"podCIDR": if number % 5 == 0 { "" } else { "10.244.1.0/24" }},
+            "kind": "Node", "spec": {"podCIDR": range},
             "status": {"addresses": [{"type": "InternalIP", "address": address}], "phase": number},
         })
     };
@@ -156,7 +157,8 @@ proptest! {
             }
 
             members[leader].step(&log, 1);
-            start = SharedStart::Position(read(&members[leader].feed, &mut copy, start, recipient).0);
+            let (position, _) = read(&members[leader].feed, &mut copy, start, recipient);
+            start = SharedStart::Position(position);
             let (mut fresh, mut expected) = (Publisher::default(), NodeCopy::new());
             fresh.reset(&log);
             read(&fresh.feed, &mut expected, SharedStart::Nothing, Recipient::Older("other"));
