@@ -13,6 +13,11 @@ pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
 /// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// After a burst of entries, the leader's own commands wait until this long after the last entry,
+/// unless they have this many writes or a client's command joins them.
+pub(crate) const PACED_ENTRIES_BURST: u32 = 16;
+pub(crate) const PACED_ENTRY_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const PACED_WRITES_MAX: usize = 64;
 /// How long `submit` tries again with the same id before it gives up.
 pub(crate) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a linearizable read waits for a leader and for its own view to catch up.

@@ -204,7 +204,8 @@ impl Member {
     }
 
     /// Like `submit`, but only while this member is the leader of `term`. This refuses the
-    /// decisions of a deposed leader.
+    /// decisions of a deposed leader. A busy leader may delay the command by a few milliseconds, to
+    /// put it into one entry with others.
     ///
     /// # Errors
     /// `Unavailable` if this member no longer leads in that term.

@@ -1,12 +1,13 @@
 //! Submits commands to the log. Any member accepts them and batches them; the leader proposes the
 //! batch, and a follower forwards it. While an outcome is unknown, the command is retried with the
 //! same id. A command that may have been applied is never reported as refused.
+mod pace;
 pub(crate) mod pending;
 pub(crate) mod timestamps;
 
 use crate::limits::{
     BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX,
-    LARGE_BATCHES_IN_FLIGHT_MAX, QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
+    LARGE_BATCHES_IN_FLIGHT_MAX, PACED_WRITES_MAX, QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
 };
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
@@ -23,6 +24,8 @@ use model::record;
 use model::revision::Millis;
 use openraft::impls::ProgressResponder;
 use openraft_rt::WatchReceiver;
+use pace::EntryPace;
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -103,7 +106,8 @@ impl Submitter {
             raft,
             peers,
             queue: receiver,
-            deferred: None,
+            taken: VecDeque::new(),
+            pace: EntryPace::default(),
             timestamps: Timestamps::default(),
         };
         rt::spawn("submit", batcher.run());
@@ -338,8 +342,9 @@ struct Batcher {
     raft: Raft,
     peers: Peers,
     queue: mpsc::Receiver<QueuedCommands>,
-    /// Commands that did not fit into the previous batch.
-    deferred: Option<QueuedCommands>,
+    /// Commands that have left the queue, but are in no batch yet.
+    taken: VecDeque<QueuedCommands>,
+    pace: EntryPace,
     timestamps: Timestamps,
 }
 
@@ -347,16 +352,17 @@ impl Batcher {
     async fn run(mut self) {
         let mut in_flight: FuturesUnordered<InFlightBatch> = FuturesUnordered::new();
         loop {
-            let first = match self.deferred.take() {
-                Some(group) => Some(group),
-                None => self.next(&mut in_flight).await,
-            };
-            let Some(first) = first else { break };
+            if self.taken.is_empty() {
+                let Some(first) = self.next(&mut in_flight).await else { break };
+                self.taken.push_back(first);
+                self.collect(&mut in_flight).await;
+            }
+            self.pace.count_entry(rt::now());
             if in_flight.is_empty() {
                 self.timestamps.reset();
             }
             let lead = self.shared.leadership();
-            let batch = self.gather(lead, first);
+            let batch = self.gather(lead);
             let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
             in_flight.extend(self.send(lead, batch).await);
             // An entry costs as much CPU as a dozen commands, so the next one collects commands
@@ -381,14 +387,33 @@ impl Batcher {
         .await
     }
 
-    /// Collects `first` and as many queued commands as fit into one entry. Refuses those that
-    /// cannot be sent under `lead`.
-    fn gather(&mut self, lead: Leadership, first: QueuedCommands) -> Vec<QueuedCommands> {
-        assert!(self.deferred.is_none(), "deferred commands are sent before later ones");
+    /// Takes more commands until the pace allows an entry, a client's command arrives, or there are
+    /// enough for an entry.
+    async fn collect(&mut self, in_flight: &mut FuturesUnordered<InFlightBatch>) {
+        let pause = self.pace.pause(rt::now());
+        if pause.is_zero() {
+            return;
+        }
+        let collecting = async {
+            let (mut writes, mut bytes) = (0, 0);
+            while let Some(last) = self.taken.back().filter(|last| last.epoch.is_some()) {
+                writes += last.commands.iter().map(|command| command.writes.len()).sum::<usize>();
+                bytes += last.bytes;
+                if writes >= PACED_WRITES_MAX || bytes >= BATCH_BYTES_LARGE {
+                    return;
+                }
+                let Some(group) = self.next(in_flight).await else { return };
+                self.taken.push_back(group);
+            }
+        };
+        rt::timeout(pause, collecting).await;
+    }
 
+    /// Collects as many waiting commands as fit into one entry. Refuses those that
+    /// cannot be sent under `lead`.
+    fn gather(&mut self, lead: Leadership) -> Vec<QueuedCommands> {
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
-        let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
-        for group in std::iter::once(first).chain(waiting) {
+        while let Some(group) = self.taken.pop_front().or_else(|| self.queue.try_recv().ok()) {
             if let Some(error) = group.refusal(self.me, lead) {
                 notify(vec![group.result], &ProposalResult::NotAccepted(error.into()));
                 continue;
@@ -396,7 +421,7 @@ impl Batcher {
             bytes += group.bytes;
             commands += group.commands.len();
             if !batch.is_empty() && (bytes > BATCH_BYTES_MAX || commands > ENTRY_COMMANDS_MAX) {
-                self.deferred = Some(group);
+                self.taken.push_front(group);
                 break;
             }
             batch.push(group);

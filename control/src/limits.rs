@@ -62,7 +62,9 @@ pub(crate) const BATCH_WRITES_MIN: usize = 64;
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
-/// A new leader waits this much longer for each node, because all of them reconnect at once.
+/// A new leader waits this much longer, because a node may notice the loss of its session late, and
+/// longer for each node, because all of them reconnect at once.
+pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(1);
 pub(crate) const RECONNECT_PER_NODE: Duration = Duration::from_millis(8);
 /// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
 /// being Ready `NODE_GRACE` later.
@@ -147,9 +149,14 @@ pub const HEALTH_POLL: Duration = Duration::from_millis(500);
 /// directory.
 pub const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 pub const RELEASE_POLL: Duration = Duration::from_millis(20);
-/// Each session sends the shared feed once in a round, which lasts this long for each session: a
-/// second with 5,000 nodes. So sending takes at most a fixed share of a core.
-pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_micros(200);
+/// Each session sends the shared feed once in a round, which lasts this long for each session. So
+/// sending takes at most a fixed share of a core.
+pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_micros(500);
+/// A round lasts at most this long, unless less than the minimum would be left for a session.
+pub(crate) const ROUND_USUAL_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ROUND_PER_SESSION_MIN: Duration = Duration::from_micros(200);
+/// A session reads how far its watches are once in this many rounds.
+pub(crate) const ROUNDS_PER_WATCH_POSITION: u32 = 8;
 /// Steps of the shared feed in a round.
 pub(crate) const SHARED_STEPS_PER_ROUND: u32 = 4;
 /// The shortest pause between two steps of the shared feed, and the pause without sessions.

@@ -54,7 +54,7 @@ use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
 use requests::NodeRequests;
 use rt::fair::Slots;
-use rt::race;
+use rt::{race, when_woken};
 use sessions::SessionTable;
 use shared::SharedFeed;
 use std::sync::{Arc, OnceLock};
@@ -226,14 +226,15 @@ impl Nodes {
             shared: &self.shared,
             first_syncs: &self.first_syncs,
             node,
+            seen: Revision(seen),
             number: generation,
             guard: &guard,
             features: &features,
             outbox: outbox.clone(),
         };
-        let feeding = std::pin::pin!(delivery.run(Revision(seen)));
+        let feeding = std::pin::pin!(delivery.run());
         let error = self.exchange(node, (sender, receiver), (outbox, queue), author, feeding);
-        let error = race(std::pin::pin!(error), session.closed()).await;
+        let error = race(std::pin::pin!(error), when_woken(session.closed())).await;
         self.table.remove(node, generation, rt::now());
         Ok(error)
     }
@@ -252,7 +253,8 @@ impl Nodes {
         let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
         let sending = std::pin::pin!(frames::send(sender, queue));
-        race(race(feeding, receiving), race(writing, sending)).await
+        let incoming = race(when_woken(feeding), when_woken(receiving));
+        race(incoming, race(when_woken(writing), when_woken(sending))).await
     }
 
     /// Why the session's certificate does not count, if it does not.

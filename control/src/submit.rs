@@ -11,6 +11,14 @@ pub(crate) struct Actor<'a> {
     pub(crate) agent: &'a str,
 }
 
+impl Actor<'_> {
+    /// A new command of this actor, who has read the revision `read`.
+    pub(crate) fn command(self, read: Revision, writes: Vec<Write>) -> Command {
+        let (id, actor, agent) = (CommandId(rt::unique()), self.actor.into(), self.agent.into());
+        Command { id, actor, agent, read, writes, ..Command::default() }
+    }
+}
+
 /// Records who requested a membership change, because Raft's own entry has no actor.
 ///
 /// # Errors
@@ -47,8 +55,5 @@ pub(crate) async fn command(
     note: &str,
     writes: Vec<Write>,
 ) -> Result<Outcome, SubmitError> {
-    let id = CommandId(rt::unique());
-    let (actor, agent) = (by.actor.into(), by.agent.into());
-    let note = note.into();
-    member.submit(Command { id, actor, agent, read, note, writes, ..Command::default() }).await
+    member.submit(Command { note: note.into(), ..by.command(read, writes) }).await
 }

@@ -114,6 +114,9 @@ impl Agent {
             ToNode::Edit { resource, name, .. } => format!("edit {resource} {name}"),
             ToNode::Batch(messages) => format!("batch of {}", messages.len()),
             ToNode::Gone { resource, name, .. } => format!("gone {resource} {name}"),
+            ToNode::Unchanged { pods } => {
+                format!("unchanged {:?}", pods.iter().map(|pod| &pod.name).collect::<Vec<_>>())
+            }
             ToNode::Through { .. } => "through".into(),
             ToNode::Reported { id, result, .. } => {
                 format!("reported {id} {}", result.err().unwrap_or_default())
@@ -312,7 +315,7 @@ fn service(name: &str, filler_bytes: usize) -> Value {
 }
 
 #[tokio::test]
-async fn a_reconnecting_node_receives_its_own_objects_and_the_changes_of_shared_ones() {
+async fn a_reconnecting_node_receives_only_the_pods_and_shared_objects_that_have_changed() {
     let member = Member::standalone();
     let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "pods", pod("mine", "n1")).await;
@@ -323,11 +326,12 @@ async fn a_reconnecting_node_receives_its_own_objects_and_the_changes_of_shared_
     let seen = member.view().revision().0;
     write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
     put(&member, "services", service("new", 0)).await;
+    put(&member, "pods", pod("later", "n1")).await;
 
     let mut agent = Agent::connect(&nodes, "n1", seen).await;
     agent.receive_all(&["welcome full=false", "gone services deleted", "set services new"]).await;
     let no_slice = "gone endpointslices.discovery.k8s.io kube-dns-n1";
-    agent.receive_all(&["set pods mine", no_slice, "through"]).await;
+    agent.receive_all(&[r#"unchanged ["mine"]"#, "set pods later", no_slice, "through"]).await;
     agent.send(FromNode::Resync).await;
     assert!(agent.closed().await.ends_with("the node asks for all objects"));
     // An unknown revision causes a full resync.

@@ -24,7 +24,6 @@ use model::object::{Object, raw};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Map, Value};
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;
@@ -43,10 +42,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         _ if view.count(PodDisruptionBudget::RESOURCE, Some(namespace)) == 0 => Vec::new(),
         Pod::RESOURCE if is_minor_update(event) => Vec::new(),
         Pod::RESOURCE => {
-            let after = selecting(view, namespace, &[object]);
+            let after = selecting(view, &[object]);
             let relabeled =
                 event.before.as_ref().filter(|pod| pod.facet.labels != object.facet.labels);
-            match (relabeled.map(|pod| selecting(view, namespace, &[pod])), binds::is_bind(event)) {
+            match (relabeled.map(|pod| selecting(view, &[pod])), binds::is_bind(event)) {
                 (Some(before), true) => before.symmetric_difference(&after).cloned().collect(),
                 (Some(before), false) => before.union(&after).cloned().collect(),
                 (None, true) => Vec::new(),
@@ -60,25 +59,30 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let owned = view.list_by_owner(object.uid);
             let all = owned.flat_map(|owned| view.list_by_owner(owned.uid).chain([owned]));
             let pods: Vec<_> = all.filter(|one| &*one.key.resource == Pod::RESOURCE).collect();
-            selecting(view, namespace, &pods).into_iter().collect()
+            selecting(view, &pods).into_iter().collect()
         }
         _ => Vec::new(),
     }
 }
 
 /// Returns the budgets that select any of the pods.
-fn selecting(view: &View, namespace: &str, pods: &[&Arc<Object>]) -> BTreeSet<Key> {
-    let selects = |budget: &&Arc<Object>| {
-        let json = SELECTOR.of(budget);
-        let labels = raw::get(json.as_bytes(), &meta_v1::LabelSelector::FIELD.match_labels());
-        // Most budgets need no parsing, because the pods lack their labels.
-        let parsed =
-            LazyCell::new(|| selector(&model::json::value(json.as_bytes()).unwrap_or_default()));
-        pods.iter()
-            .any(|pod| has_labels(pod, labels.unwrap_or_default()) && parsed.matches(&pod.facet))
-    };
-    let budgets = view.list(PodDisruptionBudget::RESOURCE, Some(namespace));
-    budgets.filter(selects).map(|budget| budget.key.clone()).collect()
+fn selecting(view: &View, pods: &[&Arc<Object>]) -> BTreeSet<Key> {
+    let mut keys = BTreeSet::new();
+    // Most pods of one owner have the same labels.
+    for alike in pods.chunk_by(|one, next| one.facet.labels == next.facet.labels) {
+        let pod = alike[0];
+        for budget in view.list_selecting(PodDisruptionBudget::RESOURCE, pod) {
+            let json = SELECTOR.of(budget);
+            let json = json.as_bytes();
+            let labels = raw::get(json, &meta_v1::LabelSelector::FIELD.match_labels());
+            if has_labels(pod, labels.unwrap_or_default())
+                && selector(&model::json::value(json).unwrap_or_default()).matches(&pod.facet)
+            {
+                keys.insert(budget.key.clone());
+            }
+        }
+    }
+    keys
 }
 
 fn resized(event: &WatchEvent) -> bool {

@@ -24,8 +24,7 @@ use model::object::{Object, raw};
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use store::context::Context;
 use store::view::View;
 
@@ -54,14 +53,16 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if is_minor_update(event) && states().all(|pod| has_same_address(pod, object)) {
                 return Vec::new();
             }
-            let services = view.list(Service::RESOURCE, Some(&object.key.namespace));
             let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
-            let selects = |service: &&Arc<Object>| {
-                let selector = SELECTOR.of(service);
-                let mut pods = [object].into_iter().chain(relabeled);
-                pods.any(|pod| has_labels(pod, selector.as_bytes())) && has_selector(service)
-            };
-            services.filter(selects).map(|service| service.key.clone()).collect()
+            let mut keys = BTreeSet::new();
+            for pod in [object].into_iter().chain(relabeled) {
+                for service in view.list_selecting(Service::RESOURCE, pod) {
+                    if has_labels(pod, SELECTOR.of(service).as_bytes()) && has_selector(service) {
+                        keys.insert(service.key.clone());
+                    }
+                }
+            }
+            keys.into_iter().collect()
         }
         _ => Vec::new(),
     }

@@ -1,16 +1,18 @@
 //! Deletes Kubernetes Events in batches, an hour after their last occurrence (upstream:
-//! `--event-ttl`).
+//! `--event-ttl`), or earlier if there are too many for a member's memory.
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{
-    EVENT_BACKLOG_MILLIS, EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, EVENT_SWEEP_WRITES, SWEEP_WRITES,
+    EVENT_BACKLOG_MILLIS, EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, EVENT_SWEEP_WRITES,
+    EVENTS_AFTER_SWEEP, EVENTS_MAX, SWEEP_WRITES,
 };
 use api::typed::core_v1::Event;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
-use model::watch_event::WatchEvent;
+use model::watch_event::{EventType, WatchEvent};
+use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -21,9 +23,15 @@ pub(crate) const CONTROLLER: Controller = Controller {
     decide: |context, key| Ok(decide(context, key)),
 };
 
-/// Only timers drive this controller: each sweep schedules the next.
-fn keys(_event: &WatchEvent, _view: &View) -> Vec<Key> {
-    Vec::new()
+/// Each sweep schedules the next. Only a surplus of Events starts one earlier.
+fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let is_new =
+        event.event_type == EventType::Added && &*event.object.key.resource == Event::RESOURCE;
+    if is_new && has_surplus(view) { all(view) } else { Vec::new() }
+}
+
+fn has_surplus(view: &View) -> bool {
+    view.count(Event::RESOURCE, None) > EVENTS_MAX
 }
 
 fn all(_view: &View) -> Vec<Key> {
@@ -46,12 +54,42 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
             break;
         }
     }
+
+    let mut note = "the Events have expired";
+    if has_surplus(view) {
+        decision.wake(Millis(now.0.saturating_add(EVENT_BACKLOG_MILLIS)));
+        if view.count(Event::RESOURCE, None) - old.len() > EVENTS_MAX {
+            old = surplus(view, EVENTS_AFTER_SWEEP).take(EVENT_SWEEP_WRITES).collect();
+            note = "the cluster has too many Events";
+        }
+    }
     for some in old.chunks(SWEEP_WRITES) {
-        decision
-            .push(some.iter().map(|object| remove(object)).collect(), "the Events have expired");
+        decision.push(some.iter().map(|object| remove(object)).collect(), note);
     }
     decision.wake(next.max(Millis(now.0.saturating_add(EVENT_SWEEP_MILLIS))));
     decision
+}
+
+/// The oldest Events of the namespaces that have the most, so that at most `kept` remain. A
+/// namespace that floods the cluster therefore loses only its own.
+fn surplus(view: &View, kept: usize) -> impl Iterator<Item = &Arc<Object>> {
+    let count = |namespace| (view.count(Event::RESOURCE, Some(namespace)), namespace);
+    let mut counts: Vec<_> = view.namespaces(Event::RESOURCE).map(count).collect();
+    counts.sort_unstable();
+
+    let mut left = kept;
+    let waiting = (1..=counts.len()).rev();
+    counts.into_iter().zip(waiting).flat_map(move |((count, namespace), waiting)| {
+        let share = count.min(left / waiting);
+        left -= share;
+        let mut events = Vec::new();
+        if share < count {
+            events.extend(view.list(Event::RESOURCE, Some(namespace)));
+            events.sort_by_cached_key(|event| event.revision);
+            events.truncate(count - share);
+        }
+        events
+    })
 }
 
 /// Returns the earliest time at which the Event can expire. An Event younger than an hour is not
@@ -66,4 +104,32 @@ fn expires_at(view: &View, object: &Object, now: Millis) -> Millis {
     let times = [event.last_timestamp(), event.series().last_observed_time(), event.event_time()];
     let last = times.iter().filter_map(|time| time.millis()).max();
     kept(last.unwrap_or(object.created)).max(kept(object.created))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::framework::writes::create;
+    use serde_json::json;
+    use store::testing::ViewBuilder;
+
+    #[test]
+    fn a_surplus_is_taken_from_the_oldest_events_of_the_largest_namespaces() {
+        let mut builder = ViewBuilder::default();
+        for (namespace, count) in [("quiet", 2), ("flood", 9), ("busy", 5)] {
+            for number in (0..count).rev() {
+                let metadata = json!({"namespace": namespace, "name": number.to_string()});
+                let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": metadata});
+                builder.apply(Millis(0), vec![create(Event::RESOURCE, &event).expect("encodes")]);
+            }
+        }
+        let view = builder.view();
+        let deleted = |kept| {
+            let name = |event: &Arc<Object>| format!("{}/{}", event.key.namespace, event.key.name);
+            surplus(&view, kept).map(name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(deleted(16), "");
+        assert_eq!(deleted(14), "flood/8 flood/7");
+        assert_eq!(deleted(10), "busy/4 flood/8 flood/7 flood/6 flood/5 flood/4");
+    }
 }

@@ -344,11 +344,12 @@ impl Agent {
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
         // Since the last session with a leader: rounds over all members, and redirects.
-        let (mut rounds, mut redirects) = (0_u32, 0_u32);
+        let (mut rounds, mut redirects, mut is_redirected) = (0_u32, 0_u32, false);
         loop {
             // The last session's final membership may arrive here after that session has ended.
             self.members.add_to(&mut addresses);
-            let (index, dialled) = dial(&*self.sessions, &addresses, next).await;
+            let (index, dialled) = dial(&*self.sessions, &addresses, next, is_redirected).await;
+            is_redirected = false;
             let address = addresses.get(index).cloned().unwrap_or_default();
             next = index;
             let ended = match dialled {
@@ -393,6 +394,7 @@ impl Agent {
                     // Back off, because two members may each name the other as the leader.
                     let pause = doubling(REDIRECT_WAIT_FIRST, redirects, REDIRECT_WAIT_MAX);
                     redirects = redirects.saturating_add(1);
+                    is_redirected = true;
                     rt::sleep(pause).await;
                     continue;
                 }

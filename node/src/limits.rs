@@ -34,6 +34,8 @@ pub const REDIRECT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a
 /// QUIC handshake takes two round trips more on a bad network).
 pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
+/// That delay after a member has named the leader.
+pub const CONNECT_STAGGER_REDIRECTED: Duration = Duration::from_secs(3);
 /// How long a starting agent waits for a leader before it uses its state file: if no member
 /// answers, and if one does.
 pub const LEADER_WAIT: Duration = Duration::from_secs(10);
@@ -54,6 +56,9 @@ pub const ROUTE_BYTES: usize = 80;
 pub const SAVE_SLOW: Duration = Duration::from_secs(30);
 /// A status report that is not acknowledged within this time is sent again.
 pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// How long a status waits that tells only of progress before a pod's first container. A pod that
+/// starts quickly then causes two writes instead of five.
+pub const PREPARATION_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a refused service account token is requested again.
 pub const TOKEN_ASK_AGAIN: Duration = Duration::from_secs(5);
 /// A service account token is renewed after this time, even if it is valid for longer.

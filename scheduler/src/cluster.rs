@@ -37,7 +37,8 @@ pub(crate) struct Summary {
     pub(crate) domains: BTreeMap<Id, BTreeMap<Id, BTreeSet<Id>>>,
     /// The number of nodes that have each image.
     pub(crate) images: BTreeMap<Id, i64>,
-    pub(crate) cohorts: BTreeMap<(Id, Presence), Cohort>,
+    /// By namespace.
+    pub(crate) cohorts: BTreeMap<Arc<str>, BTreeMap<(Id, Presence), Cohort>>,
     /// The affinity terms of the pods on nodes, and how often each occurs.
     pub(crate) terms: BTreeMap<Id, (AffinityTerm, i64)>,
     /// The number of bound and assumed pods that use each claim.
@@ -226,14 +227,14 @@ impl Summary {
 
     fn count_pod(&mut self, node: Id, pod: &Arc<PodInfo>, presence: Presence, sign: i64) {
         let key = (pod.cohort, presence);
-        let cohort = self
-            .cohorts
-            .entry(key)
-            .or_insert_with(|| Cohort { sample: pod.clone(), by_node: BTreeMap::new() });
-        add_population(&mut cohort.by_node, node, sign);
-        if cohort.by_node.is_empty() {
-            self.cohorts.remove(&key);
-        }
+        edit_entry(&mut self.cohorts, pod.object.key.namespace.clone(), |cohorts| {
+            let new = || Cohort { sample: pod.clone(), by_node: BTreeMap::new() };
+            let cohort = cohorts.entry(key).or_insert_with(new);
+            add_population(&mut cohort.by_node, node, sign);
+            if cohort.by_node.is_empty() {
+                cohorts.remove(&key);
+            }
+        });
         for claim in &pod.claims {
             add_population(&mut self.claim_users, claim.clone(), sign);
         }

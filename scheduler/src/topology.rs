@@ -119,6 +119,15 @@ impl Query {
         )
     }
 
+    /// The namespace of all pods that count, if a selector allows only one.
+    fn only_namespace(&self) -> Option<&str> {
+        match &self.counted {
+            Counted::Matching(all, _) => all.iter().find_map(|selector| selector.only_namespace()),
+            Counted::Holding(_) => None,
+            Counted::Spread { selector, .. } => selector.only_namespace(),
+        }
+    }
+
     /// Returns `None` if the node lacks the label.
     pub(crate) fn domain(&self, node: &NodeInfo) -> Option<Id> {
         node.label(self.key.id).map(|value| if self.is_by_node() { node.id } else { value })
@@ -180,7 +189,7 @@ impl Counter {
         counter
     }
 
-    /// Looks at one pod of each cohort.
+    /// Looks at one pod of each cohort that may count.
     pub(crate) fn count(query: &Query, cluster: &Cluster) -> Self {
         let mut counter = Self::default();
         if query.is_required_spread() {
@@ -189,7 +198,12 @@ impl Counter {
                 .filter_map(|row| cluster.at(row))
                 .for_each(|node| counter.add_node(query, node.info, 1));
         }
-        for ((_, presence), cohort) in &cluster.summary.cohorts {
+        let cohorts = &cluster.summary.cohorts;
+        let searched: Vec<_> = match query.only_namespace() {
+            Some(namespace) => cohorts.get(namespace).into_iter().collect(),
+            None => cohorts.values().collect(),
+        };
+        for ((_, presence), cohort) in searched.into_iter().flatten() {
             let weight = query.weight(&cohort.sample, *presence, &cluster.summary.namespaces);
             if weight == 0 {
                 continue;

@@ -1,6 +1,6 @@
 //! The state that log entries change: the newest view, and the outcomes that are stored for
 //! retries. One writer owns it, and readers get its views.
-use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, map_key};
+use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, map_key, selector_hash};
 use model::command::{CommandId, Refusal};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use model::object::facet::Owner;
@@ -213,21 +213,26 @@ fn index_fields(kind: &mut ResourceObjects, at: &str, old: Option<&Object>, new:
     }
 }
 
-/// Like `index_fields`, for labels.
+/// Like `index_fields`, for labels and selectors.
 fn index_labels(
     kind: &mut ResourceObjects,
     at: &Arc<str>,
     old: Option<&Object>,
     new: Option<&Object>,
 ) {
-    if old.map(|old| &old.facet.labels) == new.map(|new| &new.facet.labels) {
+    let [old_selector, new_selector] = [old, new].map(|object| selector_hash(object?));
+    if old_selector == new_selector
+        && old.map(|old| &old.facet.labels) == new.map(|new| &new.facet.labels)
+    {
         return;
     }
     let hashes = |object: &Object| -> BTreeSet<u32> {
         let labels = object.facet.labels.iter();
         labels.map(|(key, value)| label_hash(&object.key.namespace, key, value)).collect()
     };
-    let [old, new] = [old, new].map(|object| object.map(hashes).unwrap_or_default());
+    let [mut old, mut new] = [old, new].map(|object| object.map(hashes).unwrap_or_default());
+    old.extend(old_selector);
+    new.extend(new_selector);
 
     for hash in old.difference(&new) {
         kind.labels.remove(&(*hash, at.clone()));

@@ -4,8 +4,9 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::cluster::{self, Cluster};
 use model::object::key::Key;
-use model::object::{Object, Uid};
+use model::object::{Object, Uid, raw};
 use model::revision::{Millis, Revision};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};
 
@@ -53,7 +54,8 @@ pub(crate) struct ResourceObjects {
     /// One index for each of `INDEXED_FIELDS`. A key is the field's value, NUL, and the object's
     /// map key.
     pub(crate) fields: [OrdMap<Arc<str>, ()>; INDEXED_FIELDS.len()],
-    /// For each label of each object: its `label_hash`, and the object's map key.
+    /// For each label of each object, and for its `selector_hash`: the `label_hash`, and the
+    /// object's map key.
     pub(crate) labels: OrdMap<(u32, Arc<str>), ()>,
     pub(crate) counts: OrdMap<Arc<str>, usize>,
 }
@@ -67,6 +69,39 @@ pub const INDEXED_FIELDS: [&str; 2] = ["spec.nodeName", "spec.type"];
 pub(crate) fn label_hash(namespace: &str, key: &str, value: &str) -> u32 {
     let parts = [namespace, "\0", key, "=", value];
     parts.iter().fold(0, |hash, part| crc32c::crc32c_append(hash, part.as_bytes()))
+}
+
+/// Resources whose `spec.selector` is compared with each changed pod.
+const SELECTING: [&str; 2] = ["services", "poddisruptionbudgets.policy"];
+
+/// The position in the index of labels of the selectors that require this label. Those that require
+/// none have that of the empty label.
+fn required_label_hash(namespace: &str, key: &str, value: &str) -> u32 {
+    !label_hash(namespace, key, value)
+}
+
+/// Returns the position of the object's selector, by the first label that it requires.
+pub(crate) fn selector_hash(object: &Object) -> Option<u32> {
+    if !SELECTING.contains(&&*object.key.resource) {
+        return None;
+    }
+    let selector = raw::get(&object.bytes, &["spec", "selector"])?;
+    let nested = raw::get(selector, &["matchLabels"]).filter(|json| json.starts_with(b"{"));
+    // Valid labels need no escapes.
+    let first = raw::fields(nested.unwrap_or(selector)).find_map(|(key, quoted)| {
+        let value = quoted.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
+        str::from_utf8(key).ok().zip(str::from_utf8(value).ok())
+    });
+    let (key, value) = first.unwrap_or_default();
+    Some(required_label_hash(&object.key.namespace, key, value))
+}
+
+impl ResourceObjects {
+    /// The map keys at one position of the index of labels.
+    fn labeled(&self, hash: u32) -> impl Iterator<Item = &Arc<str>> {
+        let from = self.labels.range((hash, Arc::from(""))..);
+        from.map_while(move |((found, at), ())| (*found == hash).then_some(at))
+    }
 }
 
 /// Returns an object's key in the map of its resource. Names cannot contain NUL, so keys sort by
@@ -210,15 +245,11 @@ impl View {
         labels: &[(&str, &str)],
     ) -> Vec<&Arc<Object>> {
         let Some(kind) = self.kinds.get(resource) else { return Vec::new() };
-        let entries = |(key, value): &(&str, &str)| {
-            let hash = label_hash(namespace, key, value);
-            let from = kind.labels.range((hash, Arc::from(""))..);
-            from.map_while(move |((found, at), ())| (*found == hash).then_some(at))
-        };
         let mut rarest: Option<Vec<&Arc<str>>> = None;
-        for label in labels {
+        for (key, value) in labels {
             let fewest = rarest.as_ref().map_or(usize::MAX, Vec::len);
-            let found: Vec<_> = entries(label).take(fewest).collect();
+            let found: Vec<_> =
+                kind.labeled(label_hash(namespace, key, value)).take(fewest).collect();
             if found.len() < fewest {
                 rarest = Some(found);
             }
@@ -230,6 +261,22 @@ impl View {
                 && labels.iter().all(|(key, value)| object.facet.label(key) == Some(value))
         };
         rarest.into_iter().filter_map(|at| kind.objects.get(at)).filter(matches).collect()
+    }
+
+    /// The Services or PodDisruptionBudgets that may select `pod`, ordered by name. The caller must
+    /// still compare their selectors. The cost follows the pod's labels and the result.
+    #[must_use]
+    pub fn list_selecting(&self, resource: &str, pod: &Object) -> Vec<&Arc<Object>> {
+        let namespace = &pod.key.namespace;
+        let kind = self.kinds.get(resource).filter(|kind| kind.counts.contains_key(namespace));
+        let Some(kind) = kind else { return Vec::new() };
+
+        let labels = pod.facet.labels.iter().map(|(key, value)| (&**key, &**value));
+        let hashes = labels.chain([("", "")]);
+        let hashes = hashes.map(|(key, value)| required_label_hash(namespace, key, value));
+        let found: BTreeSet<_> = hashes.flat_map(|hash| kind.labeled(hash)).collect();
+        let objects = found.into_iter().filter_map(|at| kind.objects.get(at));
+        objects.filter(|object| object.key.namespace == *namespace).collect()
     }
 
     /// Everything that names `owner` in its ownerReferences, of any kind.
@@ -256,8 +303,7 @@ impl View {
         &'a self,
         newer: &'a Self,
     ) -> impl Iterator<Item = (Option<&'a Arc<Object>>, Option<&'a Arc<Object>>)> {
-        let resources: std::collections::BTreeSet<&Arc<str>> =
-            self.kinds.keys().chain(newer.kinds.keys()).collect();
+        let resources: BTreeSet<&Arc<str>> = self.kinds.keys().chain(newer.kinds.keys()).collect();
         resources.into_iter().flat_map(move |resource| {
             let (old, new) = (self.kinds.get(resource), newer.kinds.get(resource));
             let objects =

@@ -3,10 +3,13 @@
 mod random_log;
 
 use model::command::{Change, Condition, Entry, Outcome, Write};
-use model::object::{Object, Uid};
+use model::object::facet::Facet;
+use model::object::key::Key;
+use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
 use proptest::prelude::*;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::apply::{Applied, apply};
@@ -19,6 +22,7 @@ use store::log_replay::HistoryError;
 use store::replay::{Lines, replay};
 use store::snapshot;
 use store::state::State;
+use store::testing::ViewBuilder;
 use store::view::View;
 
 fn fold(entries: &[Entry]) -> (State, Vec<Applied>) {
@@ -415,4 +419,37 @@ fn a_repeated_read_inside_an_entry_does_not_read_the_log_again() {
         store::disk::Disk::remove(&disk, name).expect("it exists");
     }
     assert_eq!(objects(), Some(1));
+}
+
+#[test]
+fn the_index_of_selectors_follows_their_changes() {
+    const BUDGETS: &str = "poddisruptionbudgets.policy";
+    let mut builder = ViewBuilder::default();
+    let mut put = |resource: &str, name: &str, labels: Value, selector: Value| {
+        let metadata = json!({"namespace": "a", "name": name, "labels": labels});
+        let value = json!({
+            "apiVersion": "v1", "kind": "K", "metadata": metadata, "spec": {"selector": selector},
+        });
+        let body = Body::new(&value, Facet::from_metadata(&metadata)).expect("a body");
+        let key = Key::new(resource, "a", name);
+        let exists = builder.view().get_key(&key).is_some();
+        let condition = if exists { Condition::Exists } else { Condition::Absent };
+        builder.apply(Millis(0), vec![Write { key, condition, change: Change::Put(body) }]);
+
+        let view = builder.view();
+        let pod = view.get("pods", "a", "p").expect("it is written first");
+        let found = view.list_selecting(resource, pod);
+        found.iter().map(|one| &*one.key.name).collect::<Vec<_>>().join(" ")
+    };
+
+    let (web, db) = (|| json!({"app": "web"}), || json!({"app": "db"}));
+    put("pods", "p", json!({"app": "web", "matchLabels": "x"}), Value::Null);
+    assert_eq!(put("services", "b", db(), web()), "b");
+    assert_eq!(put("services", "a", web(), db()), "b");
+    assert_eq!(put("services", "a", web(), json!({"matchLabels": "x"})), "a b");
+    assert_eq!(put("services", "b", db(), db()), "a");
+    assert_eq!(put(BUDGETS, "a", db(), json!({"matchLabels": db()})), "");
+    assert_eq!(put(BUDGETS, "b", db(), json!({"matchLabels": web()})), "b");
+    assert_eq!(put(BUDGETS, "c", db(), json!({"matchExpressions": [{"key": "app"}]})), "b c");
+    assert_eq!(put(BUDGETS, "d", db(), json!({"matchLabels": {}})), "b c d");
 }

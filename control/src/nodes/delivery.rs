@@ -6,22 +6,20 @@ use super::policies::PolicyFeed;
 use super::secrets::SecretFeed;
 use super::sessions::SessionTable;
 use super::shared::{self, Recipient, SharedFeed, SharedPosition, SharedStart};
-use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate};
+use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate, PODS};
 use super::watches::{self, Watches};
 use super::{members, resume};
-use crate::limits::{SHARED_PAUSE_MIN, THROUGH_EVERY};
+use crate::limits::{ROUNDS_PER_WATCH_POSITION, SHARED_PAUSE_MIN, THROUGH_EVERY};
 use api::cluster_network::ClusterNetwork;
-use api::typed::core_v1::Service;
 use apiserver::encryption::Keys;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
-use link::message::{Feature, Features, ToNode};
+use link::message::{Feature, Features, PodVersion, ToNode};
 use model::object::key::Key;
 use model::revision::Revision;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use store::view::View;
 use store::watch::{RevisionTooOld, WatchFilter};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
@@ -36,6 +34,8 @@ pub(super) struct Delivery<'a> {
     /// for other work.
     pub(super) first_syncs: &'a Semaphore,
     pub(super) node: &'a str,
+    /// The revision that the node had when the session began.
+    pub(super) seen: Revision,
     /// The number of the session, which gives its time in a round.
     pub(super) number: u64,
     pub(super) guard: &'a NodeGuard,
@@ -68,6 +68,8 @@ struct Delivered<'a> {
     /// When to send the steps after `shared`, if there are any.
     shared_due: Option<rt::Instant>,
     through: Revision,
+    /// How far `watches` were, and when that was read.
+    own_through: Option<(Revision, rt::Instant)>,
 }
 
 /// Why the session's task goes on.
@@ -88,11 +90,11 @@ pub(super) fn welcome(member: &Member, name: &str, full: bool, features: &Featur
 }
 
 impl Delivery<'_> {
-    /// Sends the node's updates after revision `seen`, until the session fails. A node that falls
-    /// behind the history in memory gets its objects again in the same session: if it were
-    /// disconnected, it would try other members first and appear dead meanwhile.
-    pub(super) async fn run(&self, mut seen: Revision) -> LinkError {
-        let welcomed = Notify::new();
+    /// Sends the node's updates, until the session fails. A node that falls behind the history in
+    /// memory gets its objects again in the same session: if it were disconnected, it would try
+    /// other members first and appear dead meanwhile.
+    pub(super) async fn run(&self) -> LinkError {
+        let (welcomed, mut seen) = (Notify::new(), self.seen);
         let objects = async {
             loop {
                 match self.run_from(seen, &welcomed).await {
@@ -102,7 +104,8 @@ impl Delivery<'_> {
                 }
             }
         };
-        rt::race(objects, members::send(self.member, self.features, &welcomed, &self.outbox)).await
+        let members = members::send(self.member, self.features, &welcomed, &self.outbox);
+        rt::race(objects, rt::when_woken(members)).await
     }
 
     async fn run_from(&self, seen: Revision, welcomed: &Notify) -> Result<Infallible, FeedError> {
@@ -168,15 +171,20 @@ impl Delivery<'_> {
             shared,
             shared_due: None,
             through: Revision(0),
+            own_through: None,
         };
         // The semaphore is never closed.
         let turn = self.first_syncs.acquire().await;
-        shared::yield_now().await;
+        rt::yield_now().await;
         let mut updates = self.own_updates(&mut state, None)?;
         drop(turn);
 
         if resumes {
             updates.extend(state.own.missing_slice(&self.member.view()));
+        }
+        if resumes && self.features.contains(Feature::UnchangedPods) {
+            let pods = take_unchanged_pods(&mut updates, self.seen);
+            enqueue(&self.outbox, frames::json(&ToNode::Unchanged { pods })).await?;
         }
         self.send_own(&mut state, updates).await?;
         self.send_through(&mut state).await?;
@@ -258,7 +266,7 @@ impl Delivery<'_> {
         mut updates: Vec<NodeUpdate>,
     ) -> Result<bool, FeedError> {
         // A pod's environment names the Services of its namespace, so they must arrive first.
-        let needed = newest_service(&self.member.view(), &state.own.take_new_namespaces());
+        let needed = self.shared.needed_by(&self.member.view(), &state.own.take_new_namespaces());
         if needed > self.shared.refresh(state.shared).through {
             self.shared.reached(needed).await;
             self.send_shared(state).await?;
@@ -284,9 +292,10 @@ impl Delivery<'_> {
         let read = self.shared.read(start, self.recipient()).await;
         let (frames, position) = read.ok_or(FeedError::Behind(Revision(0)))?;
         state.shared = position;
-        state.shared_due = None;
 
+        // While steps keep coming, they need not wake every session before its turn.
         let has_frames = !frames.is_empty();
+        state.shared_due = Some(self.next_turn()).filter(|turn| has_frames && *turn > rt::now());
         self.send_frames(frames).await?;
         Ok(has_frames)
     }
@@ -301,7 +310,16 @@ impl Delivery<'_> {
     /// The node has all changes up to this revision.
     fn through(&self, state: &mut Delivered<'_>) -> Revision {
         state.shared = self.shared.refresh(state.shared);
-        state.watches.through().min(state.shared.through)
+        let (now, round) = (rt::now(), shared::round(self.table.count()));
+        // Reading every watch costs as much as sending. An earlier revision only makes the next
+        // session repeat a few changes.
+        let is_recent = |(_, at): &(Revision, rt::Instant)| {
+            round > SHARED_PAUSE_MIN && now.since(*at) < round * ROUNDS_PER_WATCH_POSITION
+        };
+        let own = state.own_through.filter(is_recent);
+        let (own, _) =
+            state.own_through.insert(own.unwrap_or_else(|| (state.watches.through(), now)));
+        state.shared.through.min(*own)
     }
 
     async fn send_through(&self, state: &mut Delivered<'_>) -> Result<(), LinkError> {
@@ -321,8 +339,16 @@ impl Delivery<'_> {
     }
 }
 
-/// The revision of the last change of a Service in one of `namespaces`.
-fn newest_service(view: &View, namespaces: &BTreeSet<std::sync::Arc<str>>) -> Revision {
-    let services = namespaces.iter().flat_map(|name| view.list(Service::RESOURCE, Some(name)));
-    services.map(|service| service.revision).max().unwrap_or_default()
+/// Removes the pods that a node with all changes up to `seen` already has.
+fn take_unchanged_pods(updates: &mut Vec<NodeUpdate>, seen: Revision) -> Vec<PodVersion> {
+    let mut pods = Vec::new();
+    updates.retain(|update| match update {
+        NodeUpdate::Set(pod) if &*pod.key.resource == PODS && pod.revision <= seen => {
+            let (namespace, name) = (pod.key.namespace.to_string(), pod.key.name.to_string());
+            pods.push(PodVersion { namespace, name, revision: pod.revision.0 });
+            false
+        }
+        _ => true,
+    });
+    pods
 }

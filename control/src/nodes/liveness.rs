@@ -2,7 +2,7 @@
 //! expired. It runs on the leader, which has the sessions. A new leader first gives nodes time to
 //! reconnect.
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_PER_NODE};
+use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_MIN, RECONNECT_PER_NODE};
 use crate::nodes::leases::LeaseMonitor;
 use crate::nodes::report::{mark_unknown, uses_link};
 use crate::nodes::sessions::SessionTable;
@@ -110,7 +110,7 @@ async fn check_nodes(
     let now = rt::now();
     monitored.follow(&view);
     let nodes = u32::try_from(monitored.names.len()).unwrap_or(u32::MAX);
-    let reconnected = leading.1.after(RECONNECT_PER_NODE * nodes);
+    let reconnected = leading.1.after(RECONNECT_MIN + RECONNECT_PER_NODE * nodes);
     let is_silent = |name: &&Arc<str>| {
         table.absent_since(name, reconnected).is_some_and(|since| now.since(since) >= NODE_GRACE)
     };

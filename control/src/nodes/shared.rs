@@ -1,6 +1,7 @@
 //! The shared feed: the Services, EndpointSlices and routes that all nodes need. One task encodes
 //! each step of changes once, and every session sends the same bytes. It also runs on followers,
 //! so that a new leader knows which objects were deleted while a node had no session.
+mod newest_services;
 mod objects;
 #[cfg(test)]
 mod tests;
@@ -9,19 +10,21 @@ mod texts;
 use super::sessions::SessionTable;
 use super::watches::Watches;
 use crate::limits::{
-    CATCH_UP_EXACT_MAX, ROUND_PER_SESSION, SHARED_BYTES_KEPT, SHARED_IDLE_PAUSE, SHARED_PAUSE_MIN,
-    SHARED_STEPS_KEPT, SHARED_STEPS_PER_ROUND, SNAPSHOT_REUSE_RATIO,
+    CATCH_UP_EXACT_MAX, ROUND_PER_SESSION, ROUND_PER_SESSION_MIN, ROUND_USUAL_MAX,
+    SHARED_BYTES_KEPT, SHARED_IDLE_PAUSE, SHARED_PAUSE_MIN, SHARED_STEPS_KEPT,
+    SHARED_STEPS_PER_ROUND, SNAPSHOT_REUSE_RATIO,
 };
 use api::typed::core_v1::Node;
 use bytes::Bytes;
 use consensus::Member;
 use link::message::pack;
 use model::revision::Revision;
+use newest_services::NewestServices;
 use objects::{SharedChange, SharedObjects, SharedVersion};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, PoisonError};
-use std::task::Poll;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use store::view::View;
 use store::watch::WatchFilter;
 use tokio::sync::Notify;
 
@@ -30,6 +33,7 @@ pub(super) struct SharedFeed {
     /// Locked while frames are encoded, so that sessions which need the same frames wait for them.
     state: tokio::sync::Mutex<SharedState>,
     head: Mutex<SharedPosition>,
+    newest_services: Mutex<NewestServices>,
     /// Signals each change of `head`.
     advanced: Notify,
     /// Signals each step.
@@ -77,7 +81,8 @@ struct SharedState {
 
 /// The time in which each of `sessions` sends the shared feed once.
 pub(super) fn round(sessions: usize) -> Duration {
-    ROUND_PER_SESSION * u32::try_from(sessions).unwrap_or(u32::MAX)
+    let sessions = u32::try_from(sessions).unwrap_or(u32::MAX);
+    (ROUND_PER_SESSION * sessions).min(ROUND_USUAL_MAX).max(ROUND_PER_SESSION_MIN * sessions)
 }
 
 impl SharedFeed {
@@ -140,6 +145,15 @@ impl SharedFeed {
     /// The same position, with the newest revision for which it holds.
     pub(super) fn refresh(&self, position: SharedPosition) -> SharedPosition {
         Some(self.head()).filter(|head| head.step == position.step).unwrap_or(position)
+    }
+
+    /// The revision that a node needs before it gets new pods of `namespaces`.
+    pub(super) fn needed_by(&self, view: &View, namespaces: &BTreeSet<Arc<str>>) -> Revision {
+        if namespaces.is_empty() {
+            return Revision(0);
+        }
+        let mut newest = self.newest_services.lock().unwrap_or_else(PoisonError::into_inner);
+        newest.revision(view, namespaces)
     }
 
     /// Waits until the feed has the changes up to `revision`.
@@ -257,24 +271,11 @@ async fn encode<T>(items: Vec<T>, message: fn(T) -> Option<Bytes>) -> Vec<Bytes>
     let mut frames = Vec::new();
     for batch in pack(items.into_iter().filter_map(message)) {
         if !frames.is_empty() {
-            yield_now().await;
+            rt::yield_now().await;
         }
         frames.extend(batch);
     }
     frames
-}
-
-/// Lets the other tasks that are ready run first.
-pub(super) async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|task| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        task.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 async fn wait(signal: &Notify, is_done: impl Fn() -> bool) {

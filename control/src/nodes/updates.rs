@@ -1,7 +1,7 @@
 //! Computes the updates of one node's own objects from a view and the changed keys. Pure. A node
 //! receives the current state of its objects, not each intermediate version.
 use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
-use api::kinds::core::pod::references::needed_by_node;
+use api::kinds::core::pod::references::{excerpt, needed_by_node};
 use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::typed::networking_v1::ServiceCIDR;
 use api::typed::node_v1::RuntimeClass;
@@ -220,13 +220,14 @@ fn has_references(key: &Key) -> bool {
 }
 
 fn named_by(object: &Object) -> BTreeSet<Key> {
-    let value = object.value();
     if &*object.key.resource == PODS {
+        let value = excerpt(object);
         let class = Pod::new(&value).spec().runtime_class_name();
         let mut named = needed_by_node(&value);
         named.extend((!class.is_empty()).then(|| Key::new(RuntimeClass::RESOURCE, "", class)));
         return named;
     }
+    let value = object.value();
     if &*object.key.resource == VOLUMES {
         return node_secrets(&value).collect();
     }

@@ -28,11 +28,10 @@ pub(crate) fn created(resource: &str, value: &mut Value) -> Result<(), String> {
     api::validation::create(kind, value).map_err(message)
 }
 
-/// Validates an object whose status is new. The quality of service of a pod stays, if the node does
-/// not report it.
+/// Validates an object whose status is new, and has passed `check_types`. The quality of service of
+/// a pod stays, if the node does not report it.
 pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
-    schema::check_fields(kind, new).map_err(message)?;
     (api::kinds::strategy(kind).subresource("status").reset_fields)(old, new);
     api::validation::update(kind, old, new, "status").map_err(message)
 }

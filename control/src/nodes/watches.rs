@@ -6,28 +6,35 @@ use model::object::key::Key;
 use model::revision::Revision;
 use model::watch_event::WatchEvent;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use store::watch::{RevisionTooOld, WatchFilter};
 
 #[derive(Default)]
 pub(super) struct Watches {
     list: BTreeMap<WatchFilter, Watch>,
-    signal: Arc<EventSignal>,
+    woken: Arc<WokenWatches>,
 }
 
-/// Records that a watch has events, so that the task's other wake-ups do not poll the watches.
+/// The watches that may have events. A node has dozens, and an event concerns one.
 #[derive(Default)]
-struct EventSignal {
-    is_set: AtomicBool,
+struct WokenWatches {
+    filters: Mutex<BTreeSet<WatchFilter>>,
     task: AtomicWaker,
 }
 
-impl Wake for EventSignal {
+impl WokenWatches {
+    fn filters(&self) -> MutexGuard<'_, BTreeSet<WatchFilter>> {
+        self.filters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct WatchWaker(WatchFilter, Arc<WokenWatches>);
+
+impl Wake for WatchWaker {
     fn wake(self: Arc<Self>) {
-        self.is_set.store(true, Ordering::SeqCst);
-        self.task.wake();
+        self.1.filters().insert(self.0.clone());
+        self.1.task.wake();
     }
 }
 
@@ -55,8 +62,8 @@ impl Watches {
         self.list.retain(|filter, _| filters.contains(filter));
         for filter in filters {
             if !self.list.contains_key(&filter) {
-                self.list.insert(filter.clone(), member.watch(filter, from)?);
-                self.signal.is_set.store(true, Ordering::SeqCst);
+                self.list.insert(filter.clone(), member.watch(filter.clone(), from)?);
+                self.woken.filters().insert(filter);
             }
         }
         Ok(())
@@ -65,10 +72,7 @@ impl Watches {
     /// Waits for events, and returns all that there are. Cancelling loses none.
     pub(super) async fn next(&mut self) -> Result<Vec<Arc<WatchEvent>>, RevisionTooOld> {
         std::future::poll_fn(|task| {
-            self.signal.task.register(task.waker());
-            if !self.signal.is_set.swap(false, Ordering::SeqCst) {
-                return Poll::Pending;
-            }
+            self.woken.task.register(task.waker());
             match self.take_events() {
                 Ok(events) if events.is_empty() => Poll::Pending,
                 taken => Poll::Ready(taken),
@@ -78,9 +82,11 @@ impl Watches {
     }
 
     fn take_events(&mut self) -> Result<Vec<Arc<WatchEvent>>, RevisionTooOld> {
-        let waker = Waker::from(self.signal.clone());
-        let (mut context, mut events) = (Context::from_waker(&waker), Vec::new());
-        for watch in self.list.values_mut() {
+        let (woken, mut events) = (std::mem::take(&mut *self.woken.filters()), Vec::new());
+        for filter in woken {
+            let Some(watch) = self.list.get_mut(&filter) else { continue };
+            let waker = Waker::from(Arc::new(WatchWaker(filter, self.woken.clone())));
+            let mut context = Context::from_waker(&waker);
             while watch.in_memory() {
                 let Poll::Ready(batch) = std::pin::pin!(watch.next()).poll(&mut context) else {
                     break;

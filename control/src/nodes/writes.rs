@@ -6,7 +6,7 @@ use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::nodes::volumes;
 use crate::operator::join_tokens;
-use crate::submit::{Actor, submit};
+use crate::submit::Actor;
 use api::admission::configuration::Configuration;
 use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
 use apiserver::admission::node_restriction::addresses;
@@ -205,7 +205,11 @@ impl ReportWriter {
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
             let by = Actor { actor: &actor, agent: &agent };
-            match submit(&self.member, by, view.revision(), vec![write]).await {
+            let command = by.command(view.revision(), vec![write]);
+            // A view keeps replaced objects in memory.
+            drop(view);
+            let term = self.member.leading().ok_or("this member is no longer the leader")?;
+            match self.member.submit_as_leader(term, command).await {
                 Ok(Outcome::Done { last, .. }) => return Ok(last),
                 Ok(Outcome::Refused { .. }) => {}
                 Err(error) => return Err(format!("cannot commit the report: {error:?}")),

@@ -19,7 +19,7 @@ pub const MEMBER_STREAMS_MAX: u32 = 256;
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub const SESSION_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The keep-alive interval of the connecting side, and the idle timeout.
-pub const KEEP_ALIVE: Duration = Duration::from_secs(2);
+pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
 pub const IDLE_MAX: Duration = Duration::from_secs(7);
 /// How long connecting to one address, handshake included, may take.
 pub const CONNECT_MAX: Duration = Duration::from_secs(5);

@@ -107,6 +107,14 @@ pub struct LogPosition {
     pub chain: String,
 }
 
+/// A pod and its `resourceVersion`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PodVersion {
+    pub namespace: String,
+    pub name: String,
+    pub revision: u64,
+}
+
 /// What a CSI driver says about its node (CSI: `NodeGetInfo`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -202,6 +210,11 @@ pub enum ToNode {
     /// The messages of a frame that [`pack`] has compressed. It needs `Feature::SharedFeed`.
     #[serde(skip)]
     Batch(Vec<ToNode>),
+    /// These pods are as the node has them, so a session that resumes does not send them again. It
+    /// needs `Feature::UnchangedPods`.
+    Unchanged {
+        pods: Vec<PodVersion>,
+    },
     /// The object was deleted, or this node no longer needs it.
     Gone {
         resource: String,

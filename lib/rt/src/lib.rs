@@ -5,11 +5,13 @@
 #![warn(missing_docs)]
 pub mod fair;
 pub mod monitor;
+mod polling;
 pub mod process;
 mod race;
 mod runtime;
 mod spawner;
 pub mod turns;
+pub use polling::{when_woken, yield_now};
 pub use race::race;
 pub use runtime::{
     Instant, JoinError, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep,

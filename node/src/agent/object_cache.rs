@@ -145,6 +145,17 @@ impl ObjectCache {
         Ok(key)
     }
 
+    /// Keeps an object that the leader does not send again. If the cache has another version, it
+    /// needs a full resync, and until then it keeps what it has.
+    pub(crate) fn confirm(&mut self, key: &ObjectKey, revision: u64) {
+        self.unconfirmed.remove(key);
+        let version = self.get(key).map(|one| AnyObject::new(one).metadata().resource_version());
+        if version != Some(&revision.to_string()) {
+            tracing::warn!(?key, "the node lacks a version of an object; asking for all objects");
+            self.needs_resync = true;
+        }
+    }
+
     /// Adds the saved objects that no leader has sent, and returns their keys. The next
     /// [`Self::advance`] removes them unless a leader has sent them by then.
     pub(crate) fn restore(&mut self, saved: Vec<(String, Arc<str>)>) -> Vec<ObjectKey> {

@@ -1,6 +1,7 @@
 //! Applies the leader's messages about objects to the cache. Pure.
 use super::object_cache::{ObjectCache, ObjectKey, ROUTES};
-use link::message::ToNode;
+use api::typed::core_v1::Pod;
+use link::message::{PodVersion, ToNode};
 
 impl ObjectCache {
     /// Returns the key that `message` has changed in the cache of `node`.
@@ -25,6 +26,12 @@ impl ObjectCache {
                 let key = ObjectKey { resource, namespace, name };
                 self.remove(&key);
                 return Some(key);
+            }
+            ToNode::Unchanged { pods } => {
+                for PodVersion { namespace, name, revision } in pods {
+                    self.confirm(&ObjectKey::new(Pod::RESOURCE, &namespace, &name), revision);
+                }
+                return None;
             }
             _ => return None,
         };
@@ -89,5 +96,22 @@ mod tests {
             cache.apply("own", set(ROUTES, &route.to_string()));
         }
         assert_eq!(cache.routes().map(|route| route.node).collect::<Vec<_>>(), ["other"]);
+    }
+
+    #[test]
+    fn a_resumed_session_keeps_the_unchanged_pods_and_notices_another_version() {
+        let mut cache = ObjectCache::default();
+        for name in ["kept", "deleted"] {
+            let metadata = json!({"namespace": "d", "name": name, "resourceVersion": "3"});
+            cache.apply("n", set("pods", &json!({"metadata": metadata}).to_string()));
+        }
+        let mut resume = |revision| {
+            cache.begin_session(false, &Features::supported());
+            let pod = PodVersion { namespace: "d".into(), name: "kept".into(), revision };
+            cache.apply("n", ToNode::Unchanged { pods: vec![pod] });
+            (cache.advance(9), cache.needs_resync)
+        };
+        assert_eq!(resume(3), (vec![ObjectKey::new("pods", "d", "deleted")], false));
+        assert_eq!(resume(4), (vec![], true));
     }
 }

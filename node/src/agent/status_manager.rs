@@ -6,9 +6,10 @@ use super::events::back_offs;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::save_schedule::SaveSchedule;
-use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, REPORT_AGAIN_AFTER};
+use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PREPARATION_REPORT_DELAY, REPORT_AGAIN_AFTER};
 use crate::pod::status::{self, HostInfo};
-use api::typed::core_v1::{Pod, PodStatus};
+use api::typed::PodPhase;
+use api::typed::core_v1::{ContainerStatus, Pod, PodStatus};
 use link::message::FromNode;
 use model::backoff::doubling;
 use model::injected_bugs::{Bug, injected};
@@ -36,8 +37,8 @@ impl StatusManager {
         ip.clone_into(&mut self.host.ip);
     }
 
-    /// Sends the pod's status if it has changed. The end of a pod waits while the state file could
-    /// start that pod again.
+    /// Sends the pod's status if it has changed. A step of its preparation waits for the next ones.
+    /// The end of a pod waits while the state file could start that pod again.
     pub(super) fn report(
         &mut self,
         state: &mut PodState,
@@ -67,12 +68,19 @@ impl StatusManager {
         {
             return;
         }
+        if let (Some(status), Ok(pod)) = (&status, &state.pod)
+            && let Some(until) = reports.delay(PodStatus::new(status), pod.status(), now)
+        {
+            state.sync_at = state.sync_at.min(until);
+            return;
+        }
 
         let id = context.outbox.next_request_id();
         let Ok(message) = report_message(id, state, status.as_ref()) else { return };
         // If the outbox is full, the next sync sends the status.
         if context.outbox.send(message) {
             reports.sent = Some(SentReport { id, status, at: now });
+            reports.delayed_until = None;
         }
     }
 
@@ -151,6 +159,14 @@ fn report_message(
     Ok(FromNode::Status { id, resource: Pod::RESOURCE.into(), namespace, name, uid, status })
 }
 
+/// Whether no container has started, and nothing has failed.
+fn is_preparing(status: PodStatus<'_>) -> bool {
+    let waits = |container: ContainerStatus<'_>| {
+        matches!(container.state().waiting().reason(), "ContainerCreating" | "PodInitializing")
+    };
+    status.phase() == PodPhase::Pending && status::container_statuses(status).all(waits)
+}
+
 /// The reports of one pod. A report without a status tells of the pod's removal.
 #[derive(Default)]
 struct Reports {
@@ -158,6 +174,7 @@ struct Reports {
     acknowledged: Option<Value>,
     sent: Option<SentReport>,
     refused: Option<RefusedReport>,
+    delayed_until: Option<Millis>,
 }
 
 /// A report that has no response yet.
@@ -185,6 +202,23 @@ impl Reports {
             (_, Some(refused)) if refused.status.as_ref() == status && now < refused.until => false,
             _ => status.is_none() || self.acknowledged.as_ref() != status,
         }
+    }
+
+    /// Returns until when `status` waits, if it tells only of progress before the first container.
+    /// A new address does not wait, because NetworkPolicies on other nodes need it.
+    fn delay(
+        &mut self,
+        status: PodStatus<'_>,
+        stored: PodStatus<'_>,
+        now: Millis,
+    ) -> Option<Millis> {
+        let sent = self.sent.as_ref().and_then(|sent| sent.status.as_ref());
+        let last = sent.or(self.acknowledged.as_ref()).map_or(stored, PodStatus::new);
+        if !is_preparing(last) || !is_preparing(status) || last.pod_ip() != status.pod_ip() {
+            return None;
+        }
+        let until = *self.delayed_until.get_or_insert(now + PREPARATION_REPORT_DELAY);
+        (now < until).then_some(until)
     }
 
     fn awaits(&self, id: u64) -> bool {
@@ -234,6 +268,32 @@ mod tests {
             assert_eq!(reports.refuse(Millis(now)), Millis(again), "the pause doubles");
             assert!(!reports.is_due(None, Millis(again - 1)));
             assert!(reports.is_due(Some(&failed), Millis(again - 1)));
+        }
+    }
+
+    #[test]
+    fn only_progress_before_the_first_container_is_delayed() {
+        let pending = |ip: &str, state: Value| {
+            let containers = json!([{"state": state}]);
+            json!({"phase": "Pending", "podIP": ip, "containerStatuses": containers})
+        };
+        let waiting = |ip, reason: &str| pending(ip, json!({"waiting": {"reason": reason}}));
+        let (new, creating) = (json!({"phase": "Pending"}), waiting("", "ContainerCreating"));
+        let delay = |reports: &mut Reports, status: &Value, stored: &Value, now| {
+            reports.delay(PodStatus::new(status), PodStatus::new(stored), Millis(now))
+        };
+
+        let mut reports = Reports::default();
+        let delays = [0, 999, 1_000].map(|now| delay(&mut reports, &creating, &new, now));
+        assert_eq!(delays, [Some(Millis(1_000)), Some(Millis(1_000)), None]);
+        for (status, stored) in [
+            (waiting("10.0.0.2", "ContainerCreating"), &new),
+            (waiting("", "ErrImagePull"), &new),
+            (pending("", json!({"running": {}})), &new),
+            (json!({"phase": "Failed"}), &new),
+            (creating.clone(), &json!({"phase": "Running"})),
+        ] {
+            assert_eq!(delay(&mut Reports::default(), &status, stored, 0), None, "{status}");
         }
     }
 }

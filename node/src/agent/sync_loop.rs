@@ -290,11 +290,8 @@ impl SyncLoop {
                     self.handle_change(&key);
                 }
             }
-            ToNode::Batch(messages) => {
-                for message in messages {
-                    self.handle_message(message);
-                }
-            }
+            ToNode::Unchanged { .. } => drop(cache.apply(&self.context.interfaces.node, message)),
+            ToNode::Batch(messages) => messages.into_iter().for_each(|it| self.handle_message(it)),
             ToNode::Through { revision, .. } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
                 self.statuses.handle_response(id, result, &mut self.pods);

@@ -74,6 +74,13 @@ impl PodSelector {
         }
     }
 
+    pub(crate) fn only_namespace(&self) -> Option<&str> {
+        match (&*self.namespaces, &self.namespace_labels) {
+            ([namespace], None) => Some(namespace),
+            _ => None,
+        }
+    }
+
     pub(crate) fn matches(&self, pod: &Object, namespaces: &Namespaces) -> bool {
         let selected = |selector: &LabelSelector| match namespaces.get(&pod.key.namespace) {
             Some(namespace) => selector.matches(&namespace.facet),

@@ -124,6 +124,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("control/src/authority/csr_signer.rs",
         "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
+    ("control/src/nodes/delivery.rs", "Pod", "a resumed session leaves out the unchanged pods"),
     ("control/src/nodes/leases.rs", "Lease Node", "follows the changes of Nodes and their Leases"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),
     ("control/src/nodes/policies.rs", "Namespace NetworkPolicy Pod",
@@ -133,6 +134,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/encryption.rs", "Secret", "the only kind that is encrypted, with keys that \
         never enter `api`"),
     ("control/src/encryption/operations.rs", "Secret", "an operation has this name"),
+    ("control/src/nodes/shared/newest_services.rs", "Service", "pods need the Services first"),
     ("control/src/operator.rs", "Secret", "an operation has this name"),
     ("control/src/nodes/updates.rs",
         "CSIDriver Node PersistentVolume PersistentVolumeClaim Pod ServiceCIDR VolumeAttachment",
@@ -163,6 +165,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/endpoint_slice_mirroring.rs", "EndpointSlice Endpoints Service", WATCHES),
     ("controllers/src/endpoints.rs", "EndpointSlice Service", WATCHES),
     ("controllers/src/ephemeral_volume.rs", "PersistentVolumeClaim Pod", WATCHES),
+    ("controllers/src/event_ttl.rs", "Event", WATCHES),
     ("controllers/src/flow_schema.rs", "PriorityLevelConfiguration", WATCHES),
     ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass \
         RuntimeClass ServiceAccount",
@@ -273,6 +276,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet",
         "spreads the pods of these controllers"),
     ("store/src/history/query.rs", "Event", "the history index counts warnings for each minute"),
+    ("store/src/view.rs", "PodDisruptionBudget Service", "indexes the selectors of these kinds"),
 ];
 
 /// Macros and functions that compare their arguments: those of the standard library, then Rutter's

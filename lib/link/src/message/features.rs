@@ -21,6 +21,8 @@ pub enum Feature {
     Members,
     /// `ToNode::Edit`, `ToNode::Batch`, `FromNode::Resync`, and the resumption of a session.
     SharedFeed,
+    /// `ToNode::Unchanged`.
+    UnchangedPods,
     /// Any feature of a newer version.
     #[serde(other)]
     Unknown,
@@ -40,6 +42,7 @@ impl Features {
             Feature::NodeMetrics,
             Feature::Members,
             Feature::SharedFeed,
+            Feature::UnchangedPods,
         ]))
     }
 

@@ -3,7 +3,9 @@
 //!
 //! The node authorizer, the objects sent to a node, admission, the scheduler and storage protection
 //! all use these lists. A name is returned once for each reference.
+use model::object::cursor::JsonCursor;
 use model::object::key::Key;
+use model::object::{Object, raw};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -24,6 +26,35 @@ pub struct VolumeClaim<'a> {
 #[must_use]
 pub fn is_mirror(pod: &Value) -> bool {
     pod["metadata"]["annotations"].get(MIRROR).is_some()
+}
+
+/// Decodes the parts of a stored pod that [`needed_by_node`] reads, and its RuntimeClass.
+#[must_use]
+pub fn excerpt(pod: &Object) -> Value {
+    let container = |cursor: &mut JsonCursor<'_>| {
+        cursor.object(|name, cursor| match name {
+            "envFrom" => cursor.decode(),
+            "env" => {
+                let variables = raw::items(cursor.skip()?);
+                let referring = variables.filter(|one| raw::get(one, &["valueFrom"]).is_some());
+                referring.map(model::json::value).collect()
+            }
+            _ => cursor.omit(),
+        })
+    };
+    let excerpt = JsonCursor::new(&pod.bytes).object(|name, cursor| match name {
+        "metadata" => cursor.object(|name, cursor| match name {
+            "annotations" | "name" | "namespace" => cursor.decode(),
+            _ => cursor.omit(),
+        }),
+        "spec" => cursor.object(|name, cursor| match name {
+            "containers" | "ephemeralContainers" | "initContainers" => cursor.list(container),
+            "imagePullSecrets" | "runtimeClassName" | "volumes" => cursor.decode(),
+            _ => cursor.omit(),
+        }),
+        _ => cursor.omit(),
+    });
+    excerpt.unwrap_or_else(|| pod.value())
 }
 
 /// Returns the Secrets, ConfigMaps and PersistentVolumeClaims that the pod's node needs and may
@@ -182,6 +213,15 @@ mod tests {
             "secrets/ns/s5",
         ];
         assert_eq!(named, expected);
+
+        let mut pod = pod;
+        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+        let body = crate::kinds::body("pods", &pod).expect("a body");
+        let key = Key::new("pods", "ns", "p");
+        let stored = body.join(key, model::object::Uid(1), Default::default(), Default::default());
+        let excerpt = excerpt(&stored);
+        assert_eq!(needed_by_node(&excerpt), needed_by_node(&pod));
+        assert!(!excerpt.to_string().contains("plain"));
     }
 
     #[test]

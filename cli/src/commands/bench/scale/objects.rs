@@ -178,10 +178,7 @@ pub(super) fn node(planned: &PlannedNode, ready: ConditionStatus, since: &str) -
 /// The states that an agent reports for a pod, in the order of its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum PodStage {
-    Accepted,
     SandboxReady,
-    ImagePresent,
-    ContainerCreated,
     Ready,
     Unready,
     /// The agent has seen the deletion, which is a new generation.
@@ -212,12 +209,7 @@ pub(super) fn pod_status(facts: &PodFacts, stage: PodStage) -> Value {
         })
     };
     let (phase, state) = match stage {
-        PodStage::Accepted
-        | PodStage::SandboxReady
-        | PodStage::ImagePresent
-        | PodStage::ContainerCreated => {
-            ("Pending", json!({"waiting": {"reason": "ContainerCreating"}}))
-        }
+        PodStage::SandboxReady => ("Pending", json!({"waiting": {"reason": "ContainerCreating"}})),
         PodStage::Ready | PodStage::Unready | PodStage::Terminating => {
             ("Running", json!({"running": {"startedAt": since}}))
         }
@@ -230,17 +222,15 @@ pub(super) fn pod_status(facts: &PodFacts, stage: PodStage) -> Value {
         }
     };
     let is_ready = matches!(stage, PodStage::Ready | PodStage::Terminating);
-    let has_sandbox = !matches!(stage, PodStage::Accepted | PodStage::Stopped);
+    let has_sandbox = stage != PodStage::Stopped;
 
     let mut container = json!({
         "name": CONTAINER, "image": IMAGE, "imageID": "", "lastState": {}, "restartCount": 0,
         "ready": is_ready, "started": phase == "Running",
     });
     container["state"] = state;
-    if stage >= PodStage::ImagePresent {
+    if stage >= PodStage::Ready {
         container["imageID"] = format!("sha256:{:064}", 1).into();
-    }
-    if stage >= PodStage::ContainerCreated {
         container["containerID"] = format!("hollow://{uid}-0/{CONTAINER}-0").into();
         container["resources"] = json!({"requests": requests()});
         container["allocatedResources"] = requests();

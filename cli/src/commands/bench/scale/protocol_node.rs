@@ -54,9 +54,10 @@ impl ProtocolNode {
 
     /// Runs forever. `members` are the link addresses of all members.
     pub(super) async fn run(mut self, endpoint: Endpoint, members: Arc<[String]>) {
-        let (mut next, mut rounds, mut redirects) = (0, 0, 0);
+        let (mut next, mut rounds, mut redirects, mut is_redirected) = (0, 0, 0, false);
         loop {
-            let (index, dialled) = dial(&endpoint, &members, next).await;
+            let (index, dialled) = dial(&endpoint, &members, next, is_redirected).await;
+            is_redirected = false;
             let result = match dialled {
                 Ok(session) => {
                     let result = self.run_session(&session).await;
@@ -74,6 +75,7 @@ impl ProtocolNode {
                         rt::sleep(doubling(REDIRECT_WAIT_FIRST, redirects, REDIRECT_WAIT_MAX))
                             .await;
                         redirects += 1;
+                        is_redirected = true;
                         continue;
                     }
                 }
@@ -111,8 +113,8 @@ impl ProtocolNode {
 
         // The node must keep reading while a write waits, or it could block the leader's answers.
         let (outbox, queue) = mpsc::unbounded_channel();
-        let working = rt::race(self.work(frames, outbox), send(sender, queue));
-        Ok(SessionResult::Lost(rt::race(working, check_certificate(session)).await))
+        let others = rt::when_woken(rt::race(send(sender, queue), check_certificate(session)));
+        Ok(SessionResult::Lost(rt::race(self.work(frames, outbox), others).await))
     }
 
     async fn work(

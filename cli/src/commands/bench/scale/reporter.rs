@@ -9,7 +9,7 @@ use super::plan::PlannedNode;
 use super::tally::{Tally, print_first};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, Pod};
-use link::message::{Features, FromNode, LogPosition, ToNode};
+use link::message::{Feature, Features, FromNode, LogPosition, ToNode};
 use model::usage::{Sample, Usage, UsageReport};
 use node::limits::{MAKE_WAIT_FIRST, NODE_STATUS_EVERY};
 use node::network::address::Cidr;
@@ -36,7 +36,7 @@ pub(super) struct Reporter {
     range: Option<Cidr>,
     last_address: Option<Ipv4Addr>,
     pods: BTreeMap<PodKey, ReportedPod>,
-    /// The pods that a running full sync has not named yet.
+    /// The pods that a running sync has not named yet.
     unconfirmed: BTreeSet<PodKey>,
     last_id: u64,
     /// The id of the newest report of the phase reports.
@@ -125,12 +125,17 @@ impl Reporter {
         match message {
             ToNode::Welcome { full, features, .. } => {
                 self.seen_features = self.seen_features.shared_with(&features);
-                self.session_features = features;
                 self.register_at = rt::now();
+                self.tally.full_syncs.add(full.into());
                 self.unconfirmed.clear();
-                if full {
-                    self.tally.full_syncs.add(1);
+                if full || features.contains(Feature::SharedFeed) {
                     self.unconfirmed.extend(self.pods.keys().cloned());
+                }
+                self.session_features = features;
+            }
+            ToNode::Unchanged { pods } => {
+                for pod in pods {
+                    self.unconfirmed.remove(&(pod.namespace, pod.name));
                 }
             }
             ToNode::Through { revision, position, .. } => {
@@ -199,7 +204,7 @@ impl Reporter {
 
     fn add_pod(&mut self, key: &PodKey, uid: String, address: Ipv4Addr) {
         let facts = PodFacts { uid, host: self.node.address, address, since: rt::wall().rfc3339() };
-        let pod = ReportedPod { facts, stage: PodStage::Accepted, awaited: None };
+        let pod = ReportedPod { facts, stage: PodStage::SandboxReady, awaited: None };
         self.pods.insert(key.clone(), pod);
     }
 
@@ -212,15 +217,12 @@ impl Reporter {
         self.last_address = Some(address);
         self.add_pod(key, uid.clone(), address);
 
-        self.report(key, PodStage::Accepted);
         let (id, (namespace, pod)) = (self.next_id(), key.clone());
         let audience = String::new();
         self.outbox.push(FromNode::Token { id, namespace, pod, uid, audience, seconds: 3_607 });
         self.report(key, PodStage::SandboxReady);
         let present = "already present on machine and can be accessed by the pod";
         self.record_event(key, "Pulled", &format!("Container image \"{IMAGE}\" {present}"));
-        self.report(key, PodStage::ImagePresent);
-        self.report(key, PodStage::ContainerCreated);
         self.record_event(key, "Created", &format!("Created container: {CONTAINER}"));
         self.record_event(key, "Started", &format!("Started container {CONTAINER}"));
         self.report(key, PodStage::Ready);
