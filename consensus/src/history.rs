@@ -6,7 +6,7 @@ pub(crate) mod fetch;
 pub(crate) mod indexing;
 pub(crate) mod maintenance;
 
-use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
+use crate::limits::{REPLAY_BATCH_EVENTS, REPLAY_STATE_BYTES_MAX, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::MemberState;
 use model::revision::Revision;
@@ -188,10 +188,19 @@ fn start_replay(
     receiver
 }
 
+/// Refuses a replay that would hold a second copy of a large state. Listing again is cheaper.
+fn check_replay(shared: &MemberState, cursor: Revision) -> Result<(), RevisionTooOld> {
+    let is_large = shared.sizes.total_bytes() > REPLAY_STATE_BYTES_MAX;
+    match shared.history().filter(|_| is_large).map(History::oldest_in_memory) {
+        Some(oldest) if cursor < oldest => Err(RevisionTooOld { oldest }),
+        _ => Ok(()),
+    }
+}
+
 /// A watch on one member.
 pub struct Watch {
     shared: Arc<MemberState>,
-    filter: WatchFilter,
+    filter: Arc<WatchFilter>,
     source: EventSource,
 }
 
@@ -216,9 +225,9 @@ impl Watch {
         if from <= floor && floor > Revision(0) {
             return Err(RevisionTooOld { oldest: floor.next() });
         }
-        let source = match shared.hub.watch(filter.clone(), from) {
-            Ok(watcher) => EventSource::Live(watcher),
-            Err(_) if shared.history().is_some() => EventSource::Past(from, None),
+        let (filter, source) = match shared.hub.watch(filter.clone(), from) {
+            Ok(watcher) => (watcher.filter().clone(), EventSource::Live(watcher)),
+            Err(_) if shared.history().is_some() => (filter.into(), EventSource::Past(from, None)),
             Err(behind) => return Err(behind),
         };
         Ok(Self { shared, filter, source })
@@ -228,7 +237,8 @@ impl Watch {
     /// loses neither events nor progress.
     ///
     /// # Errors
-    /// `RevisionTooOld` if retention has passed the cursor, or the log cannot be read.
+    /// `RevisionTooOld` if retention has passed the cursor, if the log cannot be read, or if a large
+    /// state would have to be rebuilt.
     pub async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
         loop {
             match &mut self.source {
@@ -244,12 +254,14 @@ impl Watch {
                     }
                 }
                 EventSource::Past(cursor, replay) => {
-                    self.source = match self.shared.hub.watch(self.filter.clone(), *cursor) {
+                    self.source = match self.shared.hub.watch((*self.filter).clone(), *cursor) {
                         Ok(watcher) => EventSource::Live(watcher),
-                        Err(_) => EventSource::Replaying(
-                            *cursor,
-                            start_replay(self.shared.clone(), *cursor, replay.take()),
-                        ),
+                        Err(_) => {
+                            check_replay(&self.shared, *cursor)?;
+                            let replayed =
+                                start_replay(self.shared.clone(), *cursor, replay.take());
+                            EventSource::Replaying(*cursor, replayed)
+                        }
                     };
                 }
                 EventSource::Replaying(cursor, replayed) => {
@@ -266,6 +278,12 @@ impl Watch {
                 }
             }
         }
+    }
+
+    /// Watches with equal filters share one.
+    #[must_use]
+    pub fn filter(&self) -> &Arc<WatchFilter> {
+        &self.filter
     }
 
     /// Whether the next events are in memory. Otherwise `next` replays the log, which can take
@@ -332,6 +350,24 @@ mod tests {
             rt::sleep(std::time::Duration::from_millis(10)).await;
         }
         panic!("the watch delivered nothing");
+    }
+
+    #[tokio::test]
+    async fn a_watch_does_not_rebuild_a_large_state() {
+        let shared = member_with_two_objects();
+        shared.hub.skip_to(Revision(2));
+        shared.history().expect("the log is kept").forget();
+        let first = async || {
+            let watch = Watch::new(shared.clone(), WatchFilter::default(), Revision(0));
+            watch.expect("the log is kept").next().await.map(|batch| batch.events)
+        };
+        let events = first().await.expect("a small state is rebuilt");
+
+        // The creation of an object is counted each time that it is noted.
+        while shared.sizes.total_bytes() <= REPLAY_STATE_BYTES_MAX {
+            shared.sizes.note(&events);
+        }
+        assert_eq!(first().await.err(), Some(RevisionTooOld { oldest: Revision(2) }));
     }
 
     #[tokio::test]

@@ -82,6 +82,8 @@ pub(crate) const APPLY_BATCH_ENTRIES_MAX: usize = 64;
 pub(crate) const ENTRIES_BEHIND_CHECKPOINT: u64 = 100_000;
 /// Checkpoint files that are kept: the newest, and one more in case the newest is damaged.
 pub(crate) const CHECKPOINTS_KEPT: usize = 2;
+/// In a state with more bytes, a watch does not replay the log from a base snapshot.
+pub(crate) const REPLAY_STATE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Events read from the history at once for a watch that began in the past.
 pub(crate) const REPLAY_BATCH_EVENTS: usize = 1_024;
 /// Bytes of a snapshot in one message.
@@ -112,6 +114,10 @@ pub(crate) const RETENTION_SHARE_PARTS: u64 = 10;
 pub(crate) const RETENTION_SHORTAGE_ROUNDS: u32 = 30;
 /// How often a member seals its segment and writes a checkpoint, if it has new entries.
 pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3_600);
+/// A checkpoint is also due when the objects that only the newest one keeps in memory have this
+/// many bytes, and one of this many parts of the state's.
+pub(crate) const REPLACED_BYTES_MIN: u64 = 64 * 1024 * 1024;
+pub(crate) const REPLACED_PARTS: u64 = 16;
 /// How long a checkpoint waits until the entries of the sealed segment are applied.
 pub(crate) const SEAL_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A base snapshot is written after the log has grown by this many times its size.

@@ -177,6 +177,14 @@ impl History {
         base.or(root).unwrap_or_default()
     }
 
+    /// Returns the first revision from which a replay starts with a state in memory. That state
+    /// shares most objects with the newest, while one from a base snapshot is a second copy.
+    #[must_use]
+    pub fn oldest_in_memory(&self) -> Revision {
+        let cache = self.cache();
+        cache.recent.front().map_or(cache.revision, |(state, _)| state.view.revision)
+    }
+
     /// Returns the revision that was newest at `time` or up to a minute earlier. Only the last hour
     /// is known; for an unknown time the result is a later revision.
     #[must_use]

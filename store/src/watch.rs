@@ -97,8 +97,9 @@ impl Default for Registry {
 struct FilterShape(bool, bool, bool, Option<Arc<str>>);
 
 /// The watchers with the same filter.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Topic {
+    filter: Arc<WatchFilter>,
     state: Mutex<TopicState>,
 }
 
@@ -161,7 +162,6 @@ impl Ring {
 pub struct Watcher {
     shared: Arc<Shared>,
     topic: Arc<Topic>,
-    filter: WatchFilter,
     id: u64,
     cursor: Revision,
 }
@@ -254,7 +254,7 @@ impl Hub {
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let topic = registry.topic(&filter, from.min(newest));
         drop(registry);
-        Ok(Watcher { shared: self.shared.clone(), topic, filter, id, cursor: from })
+        Ok(Watcher { shared: self.shared.clone(), topic, id, cursor: from })
     }
 }
 
@@ -267,8 +267,8 @@ impl Registry {
             let newest =
                 self.recent.events.back().map_or(self.recent.after, |event| event.revision);
             let ring = Ring::from(newest.max(from));
-            let topic =
-                Arc::new(Topic { state: Mutex::new(TopicState { ring, ..TopicState::default() }) });
+            let state = Mutex::new(TopicState { ring, ..TopicState::default() });
+            let topic = Arc::new(Topic { filter: filter.clone().into(), state });
             self.topics.insert(filter.clone(), topic.clone());
             topic
         });
@@ -384,6 +384,12 @@ impl Watcher {
         Poll::Ready(Ok(Batch { events, through }))
     }
 
+    /// Returns the filter, which the watchers of a topic share.
+    #[must_use]
+    pub fn filter(&self) -> &Arc<WatchFilter> {
+        &self.topic.filter
+    }
+
     /// Returns the revision up to which all matching events were delivered.
     #[must_use]
     pub fn cursor(&self) -> Revision {
@@ -402,8 +408,8 @@ impl Drop for Watcher {
         let waker = state.waiting.remove(&self.id);
         state.watchers -= 1;
         if state.watchers == 0 {
-            registry.topics.remove(&self.filter);
-            let shape = FilterShape::of(&self.filter);
+            registry.topics.remove(&*self.topic.filter);
+            let shape = FilterShape::of(&self.topic.filter);
             if let Some(count) = registry.shapes.get_mut(&shape) {
                 *count -= 1;
                 if *count == 0 {

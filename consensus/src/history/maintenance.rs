@@ -60,6 +60,9 @@ impl Maintenance {
         if is_due || reader.is_active_segment_damaged() || damaged > Some(self.snapshots.index()) {
             self.schedule.checkpoint_at = rt::now().after(self.tuning.checkpoint_every);
             self.snapshots.seal_and_checkpoint(&self.raft, &self.shared).await?;
+        } else if self.shared.sizes.is_checkpoint_outdated() {
+            self.snapshots.request_checkpoint();
+            self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         }
 
         self.save_base_if_due(damaged).await?;

@@ -437,6 +437,7 @@ impl StateMachine {
 
     fn builder(&self) -> SnapshotBuilder {
         let index = self.state.view().index();
+        self.shared.sizes.note_checkpoint(self.state.view().revision());
         // The last applied entry is in the log. If the log cannot be read, other code reports that.
         let chain = self.snapshots.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);

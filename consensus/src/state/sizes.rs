@@ -4,12 +4,14 @@
 pub(crate) mod priority;
 
 use crate::config::WriteLimits;
-use crate::limits::{NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, UPKEEP_PARTS};
+use crate::limits::{
+    NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, REPLACED_BYTES_MIN, REPLACED_PARTS, UPKEEP_PARTS,
+};
 use crate::state::disk_alarms::DiskLevel;
 use crate::state::sizes::priority::Priority;
 use model::command::{Change, Command};
 use model::object::Object;
-use model::revision::Millis;
+use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,6 +31,10 @@ struct Sizes {
     total: Usage,
     namespaces: BTreeMap<Arc<str>, Usage>,
     refused_writes: u64,
+    /// The revision of the newest checkpoint, and the bytes of its objects that were replaced or
+    /// deleted since.
+    checkpoint: Revision,
+    replaced: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -72,8 +78,20 @@ impl StateSizes {
         Some((name.clone(), usage.stored))
     }
 
-    /// Counts the objects of a restored state.
+    pub(crate) fn note_checkpoint(&self, revision: Revision) {
+        let mut sizes = self.lock();
+        (sizes.checkpoint, sizes.replaced) = (revision, 0);
+    }
+
+    /// Whether a new checkpoint would free much memory: the newest one keeps its objects there.
+    pub(crate) fn is_checkpoint_outdated(&self) -> bool {
+        let sizes = self.lock();
+        sizes.replaced >= REPLACED_BYTES_MIN.max(sizes.total.stored / REPLACED_PARTS)
+    }
+
+    /// Counts the objects of a state that was restored from a checkpoint.
     pub(crate) fn reset(&self, view: &View) {
+        self.note_checkpoint(view.revision());
         let mut sizes = self.lock();
         sizes.total.stored = 0;
         for usage in sizes.namespaces.values_mut() {
@@ -92,6 +110,9 @@ impl StateSizes {
         let mut sizes = self.lock();
         for event in events {
             let before = event.before.as_deref().map_or(0, size_of);
+            if event.before.as_ref().is_some_and(|old| old.revision <= sizes.checkpoint) {
+                sizes.replaced += before;
+            }
             let is_deleted = event.event_type == EventType::Deleted;
             let after = if is_deleted { 0 } else { size_of(&event.object) };
             sizes.total.stored = sizes.total.stored + after - before;

@@ -187,3 +187,28 @@ fn a_namespace_that_floods_the_log_is_refused_until_time_has_passed() {
     let half_a_day_later = Millis(usage.written_at.0 + 12 * 3_600 * 1_000);
     assert_eq!(usage.written_lately(half_a_day_later, &limits), usage.written - 50_000);
 }
+
+#[test]
+fn a_checkpoint_is_outdated_when_many_of_its_own_objects_were_replaced() {
+    const OBJECT_BYTES: usize = 1024 * 1024;
+    let count = REPLACED_BYTES_MIN as usize / OBJECT_BYTES;
+    let path = |number| format!("configmaps/a/{number}");
+    let mut cluster = Cluster::new(UNLIMITED);
+    for number in 0..count {
+        assert_eq!(cluster.submit("alice", vec![create(&path(number), OBJECT_BYTES)]), Ok(()));
+    }
+    cluster.sizes.note_checkpoint(cluster.state.view().revision());
+
+    // The checkpoint has only the first version of each object.
+    for number in 1..count {
+        assert_eq!(cluster.submit("alice", vec![update(&path(number), 1)]), Ok(()));
+        assert_eq!(cluster.submit("alice", vec![update(&path(number), 100_000)]), Ok(()));
+        assert_eq!(cluster.submit("alice", vec![delete(&path(number))]), Ok(()));
+    }
+    assert!(!cluster.sizes.is_checkpoint_outdated());
+    assert_eq!(cluster.submit("alice", vec![delete(&path(0))]), Ok(()));
+    assert!(cluster.sizes.is_checkpoint_outdated());
+
+    cluster.sizes.note_checkpoint(cluster.state.view().revision());
+    assert!(!cluster.sizes.is_checkpoint_outdated());
+}
