@@ -50,3 +50,6 @@ pub(crate) const DATAGRAM_BYTES_MAX: u16 = 9_000 - 28;
 /// 208 KiB is smaller than a stream's window, so a busy follower would lose packets of a large log
 /// entry.
 pub const UDP_RECEIVE_BYTES: usize = 4 * 1024 * 1024;
+/// quinn reads a socket for 50 µs, and then yields. Behind thousands of busy sessions, the socket's
+/// buffer would overflow, so its reader gets up to this many of these turns in a row.
+pub(crate) const SOCKET_POLLS_MAX: u32 = 128;

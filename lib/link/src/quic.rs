@@ -100,7 +100,7 @@ impl Endpoint {
         let mut general = Self::with_identity(socket, &provider, identity, Some(secret))?;
         let Ok(socket) = members_socket else { return Ok((general, None)) };
 
-        let runtime = QuinnRuntime(spawner);
+        let runtime = QuinnRuntime::on(spawner);
         let socket = runtime.wrap_udp_socket(socket).map_err(bind)?;
         let serving = Some((server(identity, &provider)?, secret));
         let members = Self {

@@ -1,13 +1,25 @@
 //! Runs quinn on the tasks, timers and clock of `rt`.
+use crate::limits::SOCKET_POLLS_MAX;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 #[derive(Debug, Default)]
-pub(crate) struct QuinnRuntime(pub(crate) rt::Spawner);
+pub(crate) struct QuinnRuntime {
+    spawner: rt::Spawner,
+    /// The first task of an endpoint reads its socket.
+    has_reader: AtomicBool,
+}
+
+impl QuinnRuntime {
+    pub(crate) fn on(spawner: rt::Spawner) -> Self {
+        Self { spawner, has_reader: false.into() }
+    }
+}
 
 #[derive(Debug)]
 struct Timer(rt::Sleep);
@@ -18,14 +30,18 @@ impl Runtime for QuinnRuntime {
     }
 
     fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn("quic", future);
+        if self.has_reader.swap(true, Ordering::Relaxed) {
+            self.spawner.spawn("quic", future);
+        } else {
+            self.spawner.spawn("quic", rt::with_long_turns(future, SOCKET_POLLS_MAX));
+        }
     }
 
     fn wrap_udp_socket(
         &self,
         socket: std::net::UdpSocket,
     ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
-        self.0.enter(|| {
+        self.spawner.enter(|| {
             let _ = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
             TokioRuntime.wrap_udp_socket(socket)
         })

@@ -11,7 +11,7 @@ mod race;
 mod runtime;
 mod spawner;
 pub mod turns;
-pub use polling::{when_woken, yield_now};
+pub use polling::{when_woken, with_long_turns, yield_now};
 pub use race::race;
 pub use runtime::{
     Instant, JoinError, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep,

@@ -9,6 +9,7 @@ pin_project_lite::pin_project! {
         #[pin]
         future: F,
         signal: Arc<WakeSignal>,
+        polls_max: u32,
     }
 }
 
@@ -28,20 +29,33 @@ impl Wake for WakeSignal {
 /// Returns the output of `future`, which the task's other wake-ups do not poll. It saves time in a
 /// task that races several large futures, of which usually one can go on.
 pub fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    with_long_turns(future, 1)
+}
+
+/// Returns the output of `future`. If that yields, it continues at once, for up to `polls_max`
+/// polls in a row. So it keeps up with its input when thousands of other tasks are ready.
+pub fn with_long_turns<F: Future>(future: F, polls_max: u32) -> impl Future<Output = F::Output> {
     let signal = WakeSignal { is_set: true.into(), task: Waker::noop().clone().into() };
-    WhenWoken { future, signal: signal.into() }
+    WhenWoken { future, signal: signal.into(), polls_max }
 }
 
 impl<F: Future> Future for WhenWoken<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let this = self.project();
+        let mut this = self.project();
         this.signal.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(context.waker());
-        if !this.signal.is_set.swap(false, Ordering::SeqCst) {
-            return Poll::Pending;
+        for _ in 0..*this.polls_max {
+            if !this.signal.is_set.swap(false, Ordering::SeqCst) {
+                break;
+            }
+            let waker = this.signal.clone().into();
+            if let Poll::Ready(output) = this.future.as_mut().poll(&mut Context::from_waker(&waker))
+            {
+                return Poll::Ready(output);
+            }
         }
-        this.future.poll(&mut Context::from_waker(&this.signal.clone().into()))
+        Poll::Pending
     }
 }
 
@@ -79,5 +93,18 @@ mod tests {
         };
         assert_eq!(crate::race(when_woken(counted), busy).await, Ok(7));
         assert_eq!(polls, 2);
+    }
+
+    #[tokio::test]
+    async fn a_long_turn_continues_after_a_yield_but_ends_at_its_limit() {
+        let order = Mutex::new(String::new());
+        let steps = async |name, count| {
+            for _ in 0..count {
+                order.lock().expect("nothing panics").push(name);
+                yield_now().await;
+            }
+        };
+        crate::race(with_long_turns(steps('a', 7), 3), steps('b', 9)).await;
+        assert_eq!(*order.lock().expect("nothing panics"), "aaabaaaba");
     }
 }
