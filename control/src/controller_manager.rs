@@ -232,8 +232,11 @@ async fn run_term(
         let busy = manager.queue.has_ready() && manager.queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
         let pause = rt::timeout(pause(&manager.queue, now), leadership.changed());
         match wait(&mut watch, &mut completed, busy, pause).await {
-            LoopEvent::Events(Err(_)) => return "the watch fell behind the log",
-            LoopEvent::Events(Ok(batch)) => manager.enqueue_affected(batch),
+            LoopEvent::Events(batch) => {
+                if manager.catch_up(batch, &mut watch).is_err() {
+                    return "the watch fell behind the log";
+                }
+            }
             LoopEvent::Completed(completion) => manager.complete(completion),
             LoopEvent::Timeout => {}
         }
@@ -281,6 +284,23 @@ impl Manager<'_> {
             self.queue.enqueue(item, Revision(0));
         }
         view
+    }
+
+    /// Queues the keys of `first` and of the other events up to now. A burst of decisions can cause
+    /// more than one batch, and a key that is queued late is decided again without need.
+    fn catch_up(
+        &mut self,
+        first: Result<Batch, RevisionTooOld>,
+        watch: &mut Watch,
+    ) -> Result<(), RevisionTooOld> {
+        let newest = self.member.view().revision();
+        self.enqueue_affected(first?);
+        while watch.cursor() < newest
+            && let Some(batch) = watch.next().now_or_never()
+        {
+            self.enqueue_affected(batch?);
+        }
+        Ok(())
     }
 
     fn enqueue_affected(&mut self, batch: Batch) {

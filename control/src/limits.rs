@@ -155,6 +155,8 @@ pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_micros(500);
 /// A round lasts at most this long, unless less than the minimum would be left for a session.
 pub(crate) const ROUND_USUAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) const ROUND_PER_SESSION_MIN: Duration = Duration::from_micros(200);
+/// An idle node is sent the current revision at most once in this many rounds.
+pub(crate) const ROUNDS_PER_IDLE_THROUGH: u32 = 60;
 /// A session reads how far its watches are once in this many rounds.
 pub(crate) const ROUNDS_PER_WATCH_POSITION: u32 = 8;
 /// Steps of the shared feed in a round.

@@ -153,7 +153,7 @@ impl LinkServer {
             rt::spawn("session", async move {
                 match incoming.await {
                     Ok(session) if matches!(session.peer(), Peer::Member(_)) => {
-                        link_server.serve(session).await;
+                        Box::pin(link_server.serve(session)).await;
                     }
                     Ok(session) => {
                         let tasks = link_server.general_tasks.clone();
@@ -190,7 +190,8 @@ impl LinkServer {
             Peer::Anonymous => {
                 let remote: Option<SocketAddr> = session.remote().parse().ok();
                 let holder = remote.map(|remote| address_holder(remote.ip()));
-                let joining = rt::timeout(HELLO_TIMEOUT, self.serve_join(&session));
+                // Boxed, because the session of each node would otherwise keep its memory.
+                let joining = Box::pin(rt::timeout(HELLO_TIMEOUT, self.serve_join(&session)));
                 let joined = match self.joins.acquire_busy(holder) {
                     Some(slot) => slot.run(joining).await,
                     None => None,

@@ -187,7 +187,8 @@ impl Nodes {
                 "its certificate is for node {node}, but it claims to be {own}"
             )));
         }
-        let seen = resume::revision(&self.member, node, seen, position).await;
+        // Here and below, a future is boxed if each session would otherwise keep its memory.
+        let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
         if self.member.leading().is_none()
             || self.table.is_suspended()
             || self.table.count() >= SESSIONS_MAX
@@ -203,9 +204,10 @@ impl Nodes {
         }
         let features = Features::supported().shared_with(&features);
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
-        if let Some(refusal) = self.refusal(&guard).await? {
+        if let Some(refusal) = Box::pin(self.refusal(&guard)).await? {
             let welcome = delivery::welcome(&self.member, &self.name, true, &features);
-            return Ok(guard::refuse(session, (sender, receiver), refusal, &welcome).await);
+            let refusing = guard::refuse(session, (sender, receiver), refusal, &welcome);
+            return Ok(Box::pin(refusing).await);
         }
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
         let generation = self.table.insert(node, session.clone(), &version, &features);
@@ -232,9 +234,9 @@ impl Nodes {
             features: &features,
             outbox: outbox.clone(),
         };
-        let feeding = std::pin::pin!(delivery.run());
+        let feeding = Box::pin(delivery.run());
         let error = self.exchange(node, (sender, receiver), (outbox, queue), author, feeding);
-        let error = race(std::pin::pin!(error), when_woken(session.closed())).await;
+        let error = race(Box::pin(error), when_woken(session.closed())).await;
         self.table.remove(node, generation, rt::now());
         Ok(error)
     }
@@ -309,7 +311,7 @@ impl Nodes {
 /// reports.
 async fn receive(
     mut receiver: Receiver,
-    reports: mpsc::Sender<FromNode>,
+    reports: mpsc::Sender<Box<FromNode>>,
     outbox: mpsc::Sender<Bytes>,
     record_usage: impl Fn(UsageReport),
 ) -> LinkError {
@@ -332,7 +334,7 @@ async fn receive(
                 Err(FrameError::Malformed("duplicate hello message".into()).into())
             }
             report => reports
-                .send(report)
+                .send(Box::new(report))
                 .await
                 .map_err(|_| LinkError::Closed("the session is closing".into())),
         };

@@ -64,7 +64,7 @@ pub const EVENT_SWEEP_WRITES: usize = 4_096;
 pub const EVENT_BACKLOG_MILLIS: u64 = 1_000;
 /// Events in the cluster, which need about 2 KB of memory each, and those that a sweep leaves if
 /// there are more.
-pub const EVENTS_MAX: usize = 100_000;
+pub const EVENTS_MAX: usize = 50_000;
 pub const EVENTS_AFTER_SWEEP: usize = EVENTS_MAX - 2_000;
 /// Finished pods kept for their logs and exit codes (Kubernetes' `--terminated-pod-gc-threshold`).
 pub const FINISHED_PODS_KEPT: usize = 12_500;

@@ -9,7 +9,9 @@ use super::shared::{self, Recipient, SharedFeed, SharedPosition, SharedStart};
 use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate, PODS};
 use super::watches::{self, Watches};
 use super::{members, resume};
-use crate::limits::{ROUNDS_PER_WATCH_POSITION, SHARED_PAUSE_MIN, THROUGH_EVERY};
+use crate::limits::{
+    ROUNDS_PER_IDLE_THROUGH, ROUNDS_PER_WATCH_POSITION, SHARED_PAUSE_MIN, THROUGH_EVERY,
+};
 use api::cluster_network::ClusterNetwork;
 use apiserver::encryption::Keys;
 use bytes::Bytes;
@@ -68,6 +70,7 @@ struct Delivered<'a> {
     /// When to send the steps after `shared`, if there are any.
     shared_due: Option<rt::Instant>,
     through: Revision,
+    through_sent: rt::Instant,
     /// How far `watches` were, and when that was read.
     own_through: Option<(Revision, rt::Instant)>,
 }
@@ -128,7 +131,7 @@ impl Delivery<'_> {
             let has_sent = match event {
                 Some(FeedEvent::Changed(Ok(keys))) => {
                     let updates = self.own_updates(&mut state, Some(keys))?;
-                    self.send_own(&mut state, updates).await?
+                    Box::pin(self.send_own(&mut state, updates)).await?
                 }
                 Some(FeedEvent::Changed(Err(_))) => {
                     return Err(FeedError::Behind(state.shared.through));
@@ -136,7 +139,9 @@ impl Delivery<'_> {
                 Some(FeedEvent::SharedDue) => self.send_shared(&mut state).await?,
                 None => {
                     self.guard.check(&self.member.view()).map_err(guard::refused)?;
-                    self.through(&mut state) > state.through
+                    let pause = shared::round(self.table.count()) * ROUNDS_PER_IDLE_THROUGH;
+                    rt::now().since(state.through_sent) >= pause
+                        && self.through(&mut state) > state.through
                 }
             };
             if has_sent {
@@ -171,6 +176,7 @@ impl Delivery<'_> {
             shared,
             shared_due: None,
             through: Revision(0),
+            through_sent: rt::now(),
             own_through: None,
         };
         // The semaphore is never closed.
@@ -323,7 +329,7 @@ impl Delivery<'_> {
     }
 
     async fn send_through(&self, state: &mut Delivered<'_>) -> Result<(), LinkError> {
-        state.through = self.through(state);
+        (state.through, state.through_sent) = (self.through(state), rt::now());
         let position = resume::position(self.member, self.member.view().index());
         let through =
             ToNode::Through { revision: state.secrets.resumable(state.through), position };

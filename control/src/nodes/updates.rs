@@ -57,8 +57,9 @@ pub(crate) struct Feed {
     slice_key: Key,
     /// The objects that the node has, with their revisions.
     sent: BTreeMap<Key, Revision>,
-    /// The objects to which each of its pods, claims and volumes refers.
-    named: BTreeMap<Key, BTreeSet<Key>>,
+    /// The objects to which each of its pods, claims and volumes refers. The keys share their text
+    /// with those of `counts`.
+    named: BTreeMap<Key, Box<[Key]>>,
     /// The number of references to each object.
     counts: BTreeMap<Key, usize>,
     references_changed: bool,
@@ -180,7 +181,7 @@ impl Feed {
         }
 
         let now = object.map(|object| named_by(object)).unwrap_or_default();
-        let before = self.named.remove(key).unwrap_or_default();
+        let before: BTreeSet<Key> = self.named.remove(key).into_iter().flatten().collect();
         for named in now.difference(&before) {
             let count = self.counts.entry(named.clone()).or_default();
             self.references_changed |= *count == 0;
@@ -197,7 +198,8 @@ impl Feed {
         }
         let touched = now.symmetric_difference(&before).cloned().collect();
         if !now.is_empty() {
-            self.named.insert(key.clone(), now);
+            let shared = now.iter().filter_map(|named| self.counts.get_key_value(named));
+            self.named.insert(key.clone(), shared.map(|(named, _)| named.clone()).collect());
         }
         touched
     }

@@ -1,8 +1,9 @@
 //! Keeps the newest usage report of each node in memory.
 use api::typed::core_v1::{Node, Pod};
+use model::object::Uid;
 use model::revision::Millis;
 use model::usage::{Sample, TimedSample, UsageReport, UsageSubject};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::view::View;
@@ -13,6 +14,8 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 const CONTAINERS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 63;
 const WINDOW_MILLIS_MAX: u64 = 60_000;
+/// A report with more pods and containers is first reduced to the pods of its node.
+const UNCHECKED_SAMPLES_MAX: usize = 512;
 
 /// The reports by node name.
 #[derive(Default)]
@@ -21,7 +24,8 @@ pub(crate) struct UsageTable(Mutex<BTreeMap<String, Received>>);
 struct Received {
     at: rt::Instant,
     time: Millis,
-    report: UsageReport,
+    node: Option<Sample>,
+    pods: Box<[(Uid, Sample)]>,
 }
 
 impl UsageTable {
@@ -29,14 +33,27 @@ impl UsageTable {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Replaces the report of `node`. Only the samples of pods that are bound to it are kept.
-    pub(crate) fn record(&self, view: &View, node: &str, mut report: UsageReport) {
-        let own = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
-        let own = own.filter_map(|pod| report.pods.remove_entry(&pod.uid.to_string()));
-        let pods = own.filter(|(_, sample)| is_within_limits(sample)).collect();
-        let report = UsageReport { node: report.node.filter(is_within_limits), pods };
-        let (at, mut table) = (rt::now(), self.lock());
-        table.insert(node.to_owned(), Received { at, time: rt::wall(), report });
+    /// Replaces the report of `node`. Samples of pods that are not bound to it are never served.
+    pub(crate) fn record(&self, view: &View, node: &str, report: UsageReport) {
+        let valid = report.pods.into_iter().filter(|(_, sample)| is_within_limits(sample));
+        let mut pods: Vec<_> =
+            valid.filter_map(|(uid, sample)| Some((Uid::parse(&uid)?, sample))).collect();
+        let samples: usize = pods.iter().map(|(_, sample)| 1 + sample.containers.len()).sum();
+        if samples > UNCHECKED_SAMPLES_MAX {
+            let own = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
+            let mut own: BTreeSet<Uid> = own.map(|pod| pod.uid).collect();
+            pods.retain(|(uid, _)| own.remove(uid));
+        }
+        pods.iter_mut().for_each(|(_, sample)| sample.containers.shrink_to_fit());
+        let received = Received {
+            at: rt::now(),
+            time: rt::wall(),
+            node: report.node.filter(is_within_limits),
+            pods: pods.into(),
+        };
+
+        let mut table = self.lock();
+        table.insert(node.to_owned(), received);
         if table.len() > view.count(Node::RESOURCE, None) {
             table.retain(|name, _| view.get(Node::RESOURCE, "", name).is_some());
         }
@@ -48,13 +65,16 @@ impl UsageTable {
             UsageSubject::Node { name } => (name.as_str(), None),
             UsageSubject::Pod { namespace, name } => {
                 let pod = view.get(Pod::RESOURCE, namespace, name)?;
-                (pod.facet.field("spec.nodeName")?, Some(pod.uid.to_string()))
+                (pod.facet.field("spec.nodeName")?, Some(pod.uid))
             }
         };
         let table = self.lock();
-        let Received { time, report, .. } =
+        let Received { time, node, pods, .. } =
             table.get(node).filter(|received| rt::now().since(received.at) <= AGE_MAX)?;
-        let sample = uid.map_or(report.node.as_ref(), |uid| report.pods.get(&uid))?;
+        let sample = match uid {
+            Some(uid) => &pods.iter().find(|(reported, _)| *reported == uid)?.1,
+            None => node.as_ref()?,
+        };
         Some(TimedSample { time: *time, sample: sample.clone() })
     }
 }

@@ -12,24 +12,24 @@ use store::watch::{RevisionTooOld, WatchFilter};
 
 #[derive(Default)]
 pub(super) struct Watches {
-    list: BTreeMap<WatchFilter, Watch>,
+    list: BTreeMap<Arc<WatchFilter>, Watch>,
     woken: Arc<WokenWatches>,
 }
 
 /// The watches that may have events. A node has dozens, and an event concerns one.
 #[derive(Default)]
 struct WokenWatches {
-    filters: Mutex<BTreeSet<WatchFilter>>,
+    filters: Mutex<BTreeSet<Arc<WatchFilter>>>,
     task: AtomicWaker,
 }
 
 impl WokenWatches {
-    fn filters(&self) -> MutexGuard<'_, BTreeSet<WatchFilter>> {
+    fn filters(&self) -> MutexGuard<'_, BTreeSet<Arc<WatchFilter>>> {
         self.filters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-struct WatchWaker(WatchFilter, Arc<WokenWatches>);
+struct WatchWaker(Arc<WatchFilter>, Arc<WokenWatches>);
 
 impl Wake for WatchWaker {
     fn wake(self: Arc<Self>) {
@@ -59,11 +59,12 @@ impl Watches {
         filters: BTreeSet<WatchFilter>,
         from: Revision,
     ) -> Result<(), RevisionTooOld> {
-        self.list.retain(|filter, _| filters.contains(filter));
+        self.list.retain(|filter, _| filters.contains(&**filter));
         for filter in filters {
             if !self.list.contains_key(&filter) {
-                self.list.insert(filter.clone(), member.watch(filter.clone(), from)?);
-                self.woken.filters().insert(filter);
+                let watch = member.watch(filter, from)?;
+                self.woken.filters().insert(watch.filter().clone());
+                self.list.insert(watch.filter().clone(), watch);
             }
         }
         Ok(())

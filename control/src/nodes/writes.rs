@@ -58,11 +58,12 @@ impl ReportWriter {
     /// Writes reports until the session ends, and returns the reason.
     pub(crate) async fn write_reports(
         &self,
-        mut work: mpsc::Receiver<FromNode>,
+        mut work: mpsc::Receiver<Box<FromNode>>,
         outbox: mpsc::Sender<Bytes>,
     ) -> LinkError {
         while let Some(report) = work.recv().await {
-            let Some(answer) = self.handle(report).await else { continue };
+            // Boxed, because most sessions have no report at a given time.
+            let Some(answer) = Box::pin(self.handle(*report)).await else { continue };
             let Ok(frame) = serde_json::to_vec(&answer) else { continue };
             if outbox.send(frame.into()).await.is_err() {
                 break;
