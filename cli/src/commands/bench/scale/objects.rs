@@ -66,6 +66,12 @@ pub(super) fn workload(planned: &PlannedDeployment) -> Vec<NewObject> {
     objects
 }
 
+/// A Service that selects no pod.
+pub(super) fn spare_service(namespace: &str, number: u16) -> NewObject {
+    let name = format!("spare-{number}");
+    service(namespace, &name, &name, None)
+}
+
 pub(super) fn daemon_set(namespace: &str) -> NewObject {
     let name = "daemon";
     let spec = json!({"selector": {"matchLabels": {"app": name}}, "template": template(name)});

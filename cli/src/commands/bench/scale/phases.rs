@@ -149,7 +149,9 @@ impl<'a> ScaleRun<'a> {
         let seconds = |seconds: usize| Duration::from_secs(seconds as u64);
         match phase {
             Phase::Join | Phase::DaemonSet => seconds(10 + self.plan.nodes.len() / 100),
-            Phase::Fill => seconds(10 + self.plan.pods() / 500),
+            Phase::Fill => {
+                seconds(10 + (self.plan.pods() + usize::from(self.flags.spare_services)) / 500)
+            }
             Phase::Idle => seconds(1 + self.flags.idle_seconds as usize),
             Phase::Endpoints => (GOAL_READINESS + POD_PROBE_PAUSE) * self.flags.endpoint_changes,
             Phase::Reports => seconds(10 + self.flags.report_seconds as usize),
@@ -210,6 +212,13 @@ impl<'a> ScaleRun<'a> {
         self.set_step("creating namespaces");
         let namespaces = self.plan.namespaces().map(|name| self.create_namespace(name));
         futures::future::try_join_all(namespaces).await?;
+
+        self.set_step("creating spare Services");
+        let mut caller = self.caller();
+        for number in 0..self.flags.spare_services {
+            let namespace = &self.plan.deployments[0].namespace;
+            caller.create(&objects::spare_service(namespace, number)).await?;
+        }
 
         self.set_step("creating Deployments");
         self.probes.enable(&Probe::ALL);

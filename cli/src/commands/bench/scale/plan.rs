@@ -19,6 +19,9 @@ pub(crate) struct ScaleBench {
     /// Number of Services. Default: two for each node.
     #[arg(long)]
     services: Option<u16>,
+    /// Number of further Services in the first namespace, which select no pod.
+    #[arg(long, default_value_t = 0)]
+    pub(super) spare_services: u16,
     /// Number of pods for each node.
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u16).range(1..=80))]
     pods_per_node: u16,
