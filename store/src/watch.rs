@@ -381,6 +381,10 @@ impl Watcher {
         if injected(Bug::WatchEventRepeated) && events.len() > 1 {
             self.cursor = events[events.len() - 2].revision;
         }
+        // With thousands of topics, the sweep would keep replaced objects for many seconds.
+        if state.watchers == 1 {
+            state.ring.drop_up_to(self.cursor);
+        }
         Poll::Ready(Ok(Batch { events, through }))
     }
 

@@ -71,6 +71,10 @@ impl FrameBuffer {
         }
         self.buffer.advance(HEAD_BYTES);
         let body = self.buffer.split_to(length);
+        // A buffer that has grown would otherwise stay large for as long as its stream is open.
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
         // A follower caches many short entries, and each would keep its whole buffer in memory.
         Ok(Some(if length < RESERVE_BYTES { Bytes::copy_from_slice(&body) } else { body.freeze() }))
     }

@@ -46,6 +46,9 @@ pub const TOKEN_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 pub const NAME_BYTES_MAX: usize = 63;
 /// The upper bound for MTU discovery: an Ethernet jumbo frame minus the IP and UDP headers.
 pub(crate) const DATAGRAM_BYTES_MAX: u16 = 9_000 - 28;
+/// The largest datagram that a node accepts. quinn's send buffer for a session has 13,200 bytes
+/// after the handshake, and doubles unless ten datagrams fit into it.
+pub(crate) const NODE_DATAGRAM_BYTES_MAX: u16 = 1_320;
 /// The receive buffer of a listening socket; Linux caps it at `net.core.rmem_max`. The default of
 /// 208 KiB is smaller than a stream's window, so a busy follower would lose packets of a large log
 /// entry.

@@ -6,7 +6,8 @@ use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
     CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX,
-    NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
+    NODE_DATAGRAM_BYTES_MAX, NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
+    UNVALIDATED_HANDSHAKES_MAX,
 };
 use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
@@ -517,18 +518,15 @@ fn quinn_endpoint(
     role: SocketRole,
     runtime: QuinnRuntime,
 ) -> Result<quinn::Endpoint, LinkError> {
-    let (server, mut config) = match serving {
-        Some((server, secret)) => {
-            let mut config = stateless_reset::endpoint(secret, role);
-            let size = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
-            let _ = size.map_err(|why| {
-                LinkError::Certificate(format!("invalid maximum datagram size: {why}"))
-            })?;
-            (Some(server), config)
-        }
-        None => (None, stateless_reset::endpoint(ResetSecret(random_seed()), role)),
+    let (server, secret, datagram_bytes) = match serving {
+        Some((server, secret)) => (Some(server), secret, DATAGRAM_BYTES_MAX),
+        None => (None, ResetSecret(random_seed()), NODE_DATAGRAM_BYTES_MAX),
     };
-    let _: &mut EndpointConfig = config.rng_seed(Some(random_seed()));
+    let mut config = stateless_reset::endpoint(secret, role);
+    let _: &mut EndpointConfig = config
+        .rng_seed(Some(random_seed()))
+        .max_udp_payload_size(datagram_bytes)
+        .map_err(|why| LinkError::Certificate(format!("invalid maximum datagram size: {why}")))?;
     quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(runtime))
         .map_err(|why| LinkError::Bind { address: "UDP".into(), why: why.to_string() })
 }

@@ -204,6 +204,21 @@ fn idle_topics_release_expired_events() {
 }
 
 #[test]
+fn a_topic_releases_what_its_only_watcher_has_read_and_a_second_watcher_still_gets_it() {
+    let (hub, all) = (Hub::default(), filter("pods", "", "", ""));
+    let mut first = hub.watch(all.clone(), Revision(0)).expect("in memory");
+    let event = pod(1, "a", "p", "n1");
+    hub.publish(std::slice::from_ref(&event), Revision(1));
+    let holders = Arc::strong_count(&event);
+    assert_eq!(poll(&mut first, 10), ready(&[1], 1));
+    assert_eq!(Arc::strong_count(&event), holders - 1);
+
+    let mut second = hub.watch(all, Revision(0)).expect("in memory");
+    assert_eq!(poll(&mut second, 10), ready(&[1], 1));
+    assert_eq!(poll(&mut first, 10), Poll::Pending);
+}
+
+#[test]
 fn no_wake_is_lost_between_threads() {
     struct Unpark(std::thread::Thread);
     impl Wake for Unpark {
