@@ -5,6 +5,7 @@
 pub(crate) mod autoscaler_metrics;
 mod limit_events;
 mod pacing;
+mod ready_keys;
 mod reviews;
 mod slow_lanes;
 pub mod timings;
@@ -29,6 +30,7 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use pacing::Pacing;
+use ready_keys::ControllerKey;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
 use std::any::Any;
@@ -42,7 +44,7 @@ use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
 use tokio::sync::mpsc;
 use tracing::Instrument as _;
-use work_queue::{ControllerKey, QueueMetrics, SubmitResult, WorkQueue};
+use work_queue::{QueueMetrics, SubmitResult, WorkQueue};
 
 /// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions
 /// are timed. `api` passes the controllers' writes through admission webhooks and policies.

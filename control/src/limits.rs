@@ -22,6 +22,8 @@ pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 /// Events in one namespace about writes that a limit on the state has refused.
 pub(crate) const LIMIT_EVENTS_MAX: usize = 8;
+/// A namespace with at most this many keys that wait for a decision does not wait for busier ones.
+pub(crate) const QUIET_KEYS_MAX: usize = 32;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
 /// The time for decisions and for finding the keys of events, within `SLOW_WINDOW`, that makes a

@@ -5,7 +5,8 @@
 //! than a webhook answers, the key is decided on the view that it asked about; the conditions of
 //! its writes still protect it. A refusal holds for a growing pause, so that the key's own Events
 //! and status do not make it ask again.
-use super::work_queue::{ControllerKey, SubmitResult};
+use super::ready_keys::ControllerKey;
+use super::work_queue::SubmitResult;
 use crate::limits::{
     QUESTIONS_AT_ONCE_MAX, QUESTIONS_PER_ROUND_MAX, REFUSAL_PAUSE_FIRST, REFUSAL_PAUSE_MAX,
     REVIEW_ROUNDS_MAX, REVIEW_ROUNDS_ON_NEWEST_VIEW, WAITING_BYTES_MAX,

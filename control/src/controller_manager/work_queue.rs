@@ -3,27 +3,24 @@
 //!
 //! At most one decision for each controller and key is in flight. A key that is queued meanwhile is
 //! decided once more afterwards. The time is always an argument.
+use super::ready_keys::{ControllerKey, ReadyKeys};
 use super::slow_lanes::{SlowLanes, Work};
 use crate::limits::{
     DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN,
     THROTTLE_PAUSE_MS,
 };
 use model::injected_bugs::{Bug, injected};
-use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use rt::monitor::{Metric, Monitor, Series};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The index of a controller in the list, and one of its keys.
-pub(crate) type ControllerKey = (usize, Key);
-
 #[derive(Debug, Default)]
 pub(crate) struct WorkQueue {
     /// The controllers' names by index, for log messages.
     names: Vec<&'static str>,
-    ready: VecDeque<ControllerKey>,
+    ready: ReadyKeys,
     /// The keys of a new leader's first pass, which alternate with those of events.
     initial: VecDeque<(ControllerKey, Revision)>,
     is_initial_next: bool,
@@ -99,6 +96,14 @@ impl WorkQueue {
 
     /// Queues a key because of the event at revision `cause`.
     pub(crate) fn enqueue(&mut self, item: ControllerKey, cause: Revision) {
+        if self.mark_queued(&item, cause) {
+            self.ready.push(item);
+            self.report_depth();
+        }
+    }
+
+    /// Returns whether the key can be decided now, and was not queued yet.
+    fn mark_queued(&mut self, item: &ControllerKey, cause: Revision) -> bool {
         let state = self.items.entry(item.clone()).or_default();
         state.cause = state.cause.max(cause);
         if state.running {
@@ -107,10 +112,10 @@ impl WorkQueue {
             state.dirty = true;
         } else if !state.queued && !state.backing_off {
             state.queued = true;
-            self.ready.push_back(item);
             self.metrics.adds.add(1);
-            self.report_depth();
+            return true;
         }
+        false
     }
 
     /// Adds a key to the first pass, which began at revision `cause`.
@@ -124,16 +129,14 @@ impl WorkQueue {
         while (self.is_initial_next || self.ready.is_empty())
             && let Some((item, cause)) = self.initial.pop_front()
         {
-            let queued = self.ready.len();
-            self.enqueue(item, cause);
-            if self.ready.len() > queued {
-                return self.ready.pop_back();
+            if self.mark_queued(&item, cause) {
+                return Some(item);
             }
         }
         if self.initial.is_empty() {
             self.initial.shrink_to_fit();
         }
-        self.ready.pop_front()
+        self.ready.pop()
     }
 
     fn report_depth(&self) {
@@ -224,8 +227,8 @@ impl WorkQueue {
         turns.pop_front();
         match turns.front().cloned() {
             Some(next) => {
-                self.resume(next);
-                self.ready.rotate_right(1);
+                self.mark_resumed(&next);
+                self.ready.push_first(next);
             }
             None => drop(self.quota_turns.remove(&item.1.namespace)),
         }
@@ -240,11 +243,15 @@ impl WorkQueue {
 
     /// Queues a suspended key.
     pub(super) fn resume(&mut self, item: ControllerKey) {
-        let state = self.items.get_mut(&item).expect("a key in flight has a state");
+        self.mark_resumed(&item);
+        self.ready.push(item);
+    }
+
+    fn mark_resumed(&mut self, item: &ControllerKey) {
+        let state = self.items.get_mut(item).expect("a key in flight has a state");
         state.running = false;
         state.dirty = false;
         state.queued = true;
-        self.ready.push_back(item);
     }
 
     /// Forgets the key's decisions of this second, so that they do not lead to throttling.
@@ -367,6 +374,7 @@ pub(super) fn delay(failures: u32, shortest: Duration, longest: Duration) -> u64
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::object::key::Key;
 
     fn item(name: &str) -> ControllerKey {
         (0, Key::new("pods", "default", name))
