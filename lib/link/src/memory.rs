@@ -2,8 +2,9 @@
 use crate::error::LinkError;
 use crate::limits::STREAM_WINDOW_BYTES;
 use crate::peer::Peer;
-use crate::session::{BoxFuture, Reader, Session, SessionTransport, Writer};
+use crate::session::{BoxFuture, Reader, Session, SessionTransport, StreamWriter, Writer};
 use std::sync::{Arc, Mutex, PoisonError};
+use tokio::io::{DuplexStream, WriteHalf};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 
 /// Returns both ends of a session between `left` and `right`, in that order.
@@ -20,6 +21,8 @@ pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
 }
 
 type Halves = (Writer, Reader);
+
+impl StreamWriter for WriteHalf<DuplexStream> {}
 
 struct MemoryTransport {
     send: mpsc::UnboundedSender<Halves>,

@@ -11,11 +11,12 @@ use crate::limits::{
 };
 use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
-use crate::session::{BoxFuture, Reader, Session, SessionTransport, Writer};
+use crate::session::{BoxFuture, Reader, Session, SessionTransport, StreamWriter, Writer};
 use crate::sessions::{IncomingSession, Sessions};
 use crate::stateless_reset::{self, ResetSecret};
 use crate::steering::{self, SocketRole};
 use crate::tls;
+use bytes::Bytes;
 use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
     Runtime as _, ServerConfig, TransportConfig, TransportErrorCode, VarInt,
@@ -416,6 +417,15 @@ fn session(transport: Arc<QuicTransport>, streams: u32) -> Result<Session, LinkE
         Some(certificate) => session.with_certificate(certificate),
         None => session,
     })
+}
+
+impl StreamWriter for quinn::SendStream {
+    fn write_shared<'a>(
+        &'a mut self,
+        chunks: &'a mut [Bytes],
+    ) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(async move { Ok(self.write_all_chunks(chunks).await?) })
+    }
 }
 
 struct QuicTransport(quinn::Connection);

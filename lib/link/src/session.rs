@@ -8,14 +8,24 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 pub type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
-pub type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
+pub type Writer = Box<dyn StreamWriter>;
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The sending half of a transport's stream.
+pub trait StreamWriter: AsyncWrite + Send + Sync + Unpin {
+    /// Writes all `chunks`, and may empty them. A transport that keeps bytes until they are
+    /// acknowledged should not copy them, because thousands of sessions may send the same ones.
+    fn write_shared<'a>(&'a mut self, chunks: &'a mut [Bytes]) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move { self.write_all(&chunks.concat()).await })
+    }
+}
 
 /// The connection below a session.
 pub trait SessionTransport: Send + Sync {
@@ -147,17 +157,22 @@ impl Sender {
         self.writer.flush().await.map_err(closed_error)
     }
 
-    /// Sends several frames in one write.
+    /// Sends several frames in one write. Long bodies are not copied.
     ///
     /// # Errors
     /// If a frame is too long or the stream has ended.
     pub async fn send_frames(&mut self, bodies: &[Bytes]) -> Result<(), LinkError> {
-        let mut bytes = Vec::with_capacity(bodies.iter().map(|body| HEAD_BYTES + body.len()).sum());
+        let (mut chunks, mut copied) = (Vec::new(), Vec::new());
         for body in bodies {
-            bytes.extend_from_slice(&head(body.len(), FRAME_BYTES_MAX)?);
-            bytes.extend_from_slice(body);
+            copied.extend_from_slice(&head(body.len(), FRAME_BYTES_MAX)?);
+            if body.len() <= SMALL_BYTES {
+                copied.extend_from_slice(body);
+            } else {
+                chunks.extend([std::mem::take(&mut copied).into(), body.clone()]);
+            }
         }
-        self.writer.write_all(&bytes).await.map_err(closed_error)?;
+        chunks.extend((!copied.is_empty()).then(|| Bytes::from(copied)));
+        self.writer.write_shared(&mut chunks).await.map_err(closed_error)?;
         self.writer.flush().await.map_err(closed_error)
     }
 
@@ -180,7 +195,7 @@ impl Sender {
     }
 }
 
-/// Up to this body size, header and body are sent in one write.
+/// Up to this body size, header and body are copied into one buffer.
 const SMALL_BYTES: usize = 1_024;
 
 /// The receiving half of a stream. `AsyncRead` reads the bytes after the last frame, without
@@ -220,7 +235,7 @@ impl Receiver {
     }
 }
 
-fn closed_error(why: std::io::Error) -> LinkError {
+fn closed_error(why: io::Error) -> LinkError {
     LinkError::Closed(why.to_string())
 }
 
@@ -229,7 +244,7 @@ impl AsyncRead for Receiver {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
+    ) -> Poll<io::Result<()>> {
         let rest = self.frames.rest();
         if !rest.is_empty() {
             let length = rest.len().min(into.remaining());
@@ -246,21 +261,15 @@ impl AsyncWrite for Sender {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.writer).poll_write(context, bytes)
     }
 
-    fn poll_flush(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.writer).poll_flush(context)
     }
 
-    fn poll_shutdown(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.writer).poll_shutdown(context)
     }
 }

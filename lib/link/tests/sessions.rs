@@ -59,9 +59,25 @@ fn echo(session: Session, name: &'static str) {
     });
 }
 
+/// Short bodies are copied and long ones are not, and one is larger than the stream's window.
+async fn check_frames_sent_together(from: &Session, to: &Session) {
+    let lengths = [5_000, 0, 3, 1_000_000, 2_000, 1].into_iter().zip(0..);
+    let bodies: Vec<_> = lengths.map(|(length, byte)| vec![byte; length].into()).collect();
+    let (mut sender, _receiver) = from.open().await.expect("opens");
+    let receiving = async {
+        let (_sender, mut receiver) = to.accept().await.expect("accepts");
+        for body in &bodies {
+            assert!(receiver.frame().await.expect("arrives").as_ref() == Some(body));
+        }
+    };
+    let (sent, ()) = tokio::join!(sender.send_frames(&bodies), receiving);
+    sent.expect("is sent");
+}
+
 async fn check_session_contract(held_by_node: Session, held_by_member: Session) {
     assert_eq!(held_by_member.peer(), &Peer::Node("n1".into()));
     assert_eq!(held_by_node.peer(), &Peer::Member("m1".into()));
+    check_frames_sent_together(&held_by_member, &held_by_node).await;
     echo(held_by_member.clone(), "m1");
     echo(held_by_node.clone(), "n1");
     // Calls both ways, many at once, more than streams are allowed at a time.

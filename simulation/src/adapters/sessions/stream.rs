@@ -4,7 +4,7 @@ use super::ordering::{BiStream, Direction, Frame};
 use crate::world::trace::hash;
 use bytes::{Buf, Bytes};
 use link::limits::STREAM_WINDOW_BYTES;
-use link::session::{Reader, Writer};
+use link::session::{Reader, StreamWriter, Writer};
 use std::io::{Error, ErrorKind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,6 +58,8 @@ impl WriteHalf {
 fn broken(reason: String) -> Error {
     Error::new(ErrorKind::ConnectionReset, reason)
 }
+
+impl StreamWriter for WriteHalf {}
 
 impl AsyncWrite for WriteHalf {
     fn poll_write(
