@@ -22,7 +22,7 @@ use model::revision::Revision;
 use newest_services::NewestServices;
 use objects::{SharedChange, SharedObjects, SharedVersion};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::view::View;
 use store::watch::WatchFilter;
@@ -32,9 +32,11 @@ use tokio::sync::Notify;
 pub(super) struct SharedFeed {
     /// Locked while frames are encoded, so that sessions which need the same frames wait for them.
     state: tokio::sync::Mutex<SharedState>,
-    head: Mutex<SharedPosition>,
+    /// Changes only while `state` is locked. A session that keeps up needs nothing else: behind a
+    /// lock that is held across a yield, thousands of them would wait for seconds.
+    recent: Mutex<RecentSteps>,
     newest_services: Mutex<NewestServices>,
-    /// Signals each change of `head`.
+    /// Signals each change of the newest position.
     advanced: Notify,
     /// Signals each step.
     stepped: Notify,
@@ -67,12 +69,16 @@ pub(super) enum Recipient<'a> {
 }
 
 #[derive(Default)]
-struct SharedState {
-    objects: SharedObjects,
+struct RecentSteps {
     position: SharedPosition,
     /// The frames of the last steps; the last has the number `position.step`.
     steps: VecDeque<Vec<Bytes>>,
-    step_bytes: usize,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct SharedState {
+    objects: SharedObjects,
     /// All objects, as of an earlier step.
     snapshot: Option<(u64, Vec<Bytes>)>,
     /// The objects that changed last, by their number. They are valid until the next change.
@@ -118,28 +124,31 @@ impl SharedFeed {
         change: impl FnOnce(&mut SharedObjects) -> Vec<SharedChange>,
     ) {
         let mut state = self.state.lock().await;
-        let (step, changes) = (state.position.step, change(&mut state.objects));
+        let (step, changes) = (self.head().step, change(&mut state.objects));
+        let mut frames = Some(Vec::new());
         if !changes.is_empty() {
             state.catch_ups.clear();
-            if sessions == 0 {
-                state.skip_step();
+            frames = if sessions == 0 {
+                state.snapshot = None;
+                None
             } else {
-                state.add_step(
-                    encode(changes, |(old, new)| new.message_after(old.as_deref())).await,
-                );
-            }
+                Some(encode(changes, |(old, new)| new.message_after(old.as_deref())).await)
+            };
         }
-        state.position.through = through;
+        self.recent().advance(frames, through);
 
-        *self.head.lock().unwrap_or_else(PoisonError::into_inner) = state.position;
         self.advanced.notify_waiters();
-        if state.position.step != step {
+        if self.head().step != step {
             self.stepped.notify_waiters();
         }
     }
 
+    fn recent(&self) -> MutexGuard<'_, RecentSteps> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn head(&self) -> SharedPosition {
-        *self.head.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent().position
     }
 
     /// The same position, with the newest revision for which it holds.
@@ -173,64 +182,65 @@ impl SharedFeed {
         start: SharedStart,
         recipient: Recipient<'_>,
     ) -> Option<(Vec<Bytes>, SharedPosition)> {
+        if let (SharedStart::Position(position), Recipient::Current) = (start, recipient)
+            && let Some(read) = self.recent().after(position.step)
+        {
+            return Some(read);
+        }
+
         let mut state = self.state.lock().await;
-        let frames = match recipient {
-            Recipient::Current => state.packed(start).await?,
-            Recipient::Older(node) => state.plain(start, node)?,
+        let frames = match (recipient, start) {
+            (Recipient::Older(node), _) => state.plain(start, node)?,
+            (Recipient::Current, SharedStart::Nothing) => self.everything(&mut state).await,
+            (
+                Recipient::Current,
+                SharedStart::Revision(through)
+                | SharedStart::Position(SharedPosition { through, .. }),
+            ) => state.catch_up(through).await?,
         };
-        Some((frames, state.position))
-    }
-}
-
-impl SharedState {
-    fn add_step(&mut self, frames: Vec<Bytes>) {
-        if frames.is_empty() {
-            return;
-        }
-        self.position.step += 1;
-        self.step_bytes += size(&frames);
-        self.steps.push_back(frames);
-        while self.steps.len() > SHARED_STEPS_KEPT || self.step_bytes > SHARED_BYTES_KEPT {
-            self.step_bytes -= size(&self.steps.pop_front().unwrap_or_default());
-        }
+        Some((frames, self.head()))
     }
 
-    /// Counts a step that no session needs.
-    fn skip_step(&mut self) {
-        self.position.step += 1;
-        self.steps.clear();
-        self.step_bytes = 0;
-        self.snapshot = None;
-    }
-
-    fn steps_after(&self, step: u64) -> Option<Vec<Bytes>> {
-        let count = usize::try_from(self.position.step - step).ok()?;
-        Some(self.steps.range(self.steps.len().checked_sub(count)?..).flatten().cloned().collect())
-    }
-
-    async fn packed(&mut self, start: SharedStart) -> Option<Vec<Bytes>> {
-        match start {
-            SharedStart::Nothing => Some(self.everything().await),
-            SharedStart::Revision(revision) => self.catch_up(revision).await,
-            SharedStart::Position(position) => match self.steps_after(position.step) {
-                Some(frames) => Some(frames),
-                None => self.catch_up(position.through).await,
-            },
-        }
-    }
-
-    async fn everything(&mut self) -> Vec<Bytes> {
-        if let Some((step, frames)) = &self.snapshot
-            && let Some(later) = self.steps_after(*step)
+    async fn everything(&self, state: &mut SharedState) -> Vec<Bytes> {
+        if let Some((step, frames)) = &state.snapshot
+            && let Some((later, _)) = self.recent().after(*step)
             && size(&later) * SNAPSHOT_REUSE_RATIO <= size(frames)
         {
             return [&frames[..], &later].concat();
         }
-        let frames = encode(self.objects.all(), |one| one.message_after(None)).await;
-        self.snapshot = Some((self.position.step, frames.clone()));
+        let frames = encode(state.objects.all(), |one| one.message_after(None)).await;
+        state.snapshot = Some((self.head().step, frames.clone()));
         frames
     }
+}
 
+impl RecentSteps {
+    /// Adds a step unless `frames` is empty. `None` counts a step that no session needs.
+    fn advance(&mut self, frames: Option<Vec<Bytes>>, through: Revision) {
+        self.position.through = through;
+        match frames {
+            Some(frames) if frames.is_empty() => return,
+            Some(frames) => {
+                self.bytes += size(&frames);
+                self.steps.push_back(frames);
+            }
+            None => (self.steps, self.bytes) = Default::default(),
+        }
+        self.position.step += 1;
+        while self.steps.len() > SHARED_STEPS_KEPT || self.bytes > SHARED_BYTES_KEPT {
+            self.bytes -= size(&self.steps.pop_front().unwrap_or_default());
+        }
+    }
+
+    /// The frames after `step`, and the position to which they lead. `None` if some are not kept.
+    fn after(&self, step: u64) -> Option<(Vec<Bytes>, SharedPosition)> {
+        let count = usize::try_from(self.position.step - step).ok()?;
+        let steps = self.steps.range(self.steps.len().checked_sub(count)?..);
+        Some((steps.flatten().cloned().collect(), self.position))
+    }
+}
+
+impl SharedState {
     /// The objects that changed after `revision`. A large number is rounded up, so that the nodes
     /// which return after a change of leader share few encodings.
     async fn catch_up(&mut self, revision: Revision) -> Option<Vec<Bytes>> {

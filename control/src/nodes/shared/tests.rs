@@ -168,6 +168,19 @@ proptest! {
 }
 
 #[test]
+fn a_node_that_keeps_up_does_not_wait_while_frames_are_encoded() {
+    let (mut log, mut member) = (ViewBuilder::default(), Publisher::default());
+    let start = SharedStart::Position(member.feed.head());
+    let (key, value) = change(1, 0, Some(1));
+    member.events = write(&mut log, key, value);
+    member.step(&log, 1);
+
+    let _encoding = member.feed.state.try_lock().expect("nothing is encoded now");
+    let read = member.feed.read(start, Recipient::Current).now_or_never().flatten();
+    assert_eq!(read.map(|(frames, _)| frames.len()), Some(1));
+}
+
+#[test]
 fn one_endpoints_readiness_costs_few_bytes_and_an_unneeded_change_none() {
     let (mut log, mut member, mut copy) =
         (ViewBuilder::default(), Publisher::default(), NodeCopy::new());
