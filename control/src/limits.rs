@@ -75,6 +75,8 @@ pub const NODE_LEASE_MAX: Duration = Duration::from_secs(600);
 /// How long a leader may be without a quorum before it redirects its nodes, because another leader
 /// may exist. Together with a node's time to reconnect, it must stay below `NODE_GRACE`.
 pub const MAJORITY_GRACE: Duration = Duration::from_secs(4);
+/// Nodes without a session whose conditions are written at the same time.
+pub(crate) const SILENT_NODES_AT_ONCE: usize = 256;
 /// How often nodes without a session are checked.
 pub const NODE_POLL: Duration = Duration::from_secs(1);
 /// The timeout for a peer's first message in a session.

@@ -2,7 +2,9 @@
 //! expired. It runs on the leader, which has the sessions. A new leader first gives nodes time to
 //! reconnect.
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_MIN, RECONNECT_PER_NODE};
+use crate::limits::{
+    MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_MIN, RECONNECT_PER_NODE, SILENT_NODES_AT_ONCE,
+};
 use crate::nodes::leases::LeaseMonitor;
 use crate::nodes::report::{mark_unknown, uses_link};
 use crate::nodes::sessions::SessionTable;
@@ -120,26 +122,23 @@ async fn check_nodes(
         .filter(is_silent)
         .filter_map(|name| view.get(NODES, "", name))
         .collect();
-    for node in silent {
-        let name = &node.key.name;
-        // The node may have reconnected during an earlier write.
-        if !is_silent(&name) {
-            continue;
+    // The controllers then change each Service once, and not once for each of its lost nodes.
+    for together in silent.chunks(SILENT_NODES_AT_ONCE) {
+        let mut submits = Vec::new();
+        // A node may have reconnected during the earlier writes.
+        for node in together.iter().filter(|node| is_silent(&&node.key.name)) {
+            let Ok(Some(write)) = mark_unknown(node, &member.now().rfc3339()) else {
+                monitored.names.remove(&node.key.name);
+                continue;
+            };
+            tracing::warn!(
+                node = &*node.key.name, grace = ?NODE_GRACE,
+                "node has had no session for the grace period; setting its conditions to Unknown"
+            );
+            submits.push(submit(member, LIVENESS, view.revision(), vec![write]));
         }
-        match mark_unknown(node, &member.now().rfc3339()) {
-            Ok(Some(write)) => {
-                tracing::warn!(
-                    node = &**name, grace = ?NODE_GRACE,
-                    "node has had no session for the grace period; setting its conditions to \
-                     Unknown"
-                );
-                // After a conflict or an error, the next round checks the Node again.
-                let _ = submit(member, LIVENESS, view.revision(), vec![write]).await;
-            }
-            Ok(None) | Err(_) => {
-                monitored.names.remove(name);
-            }
-        }
+        // After a conflict or an error, the next round checks the Node again.
+        futures::future::join_all(submits).await;
         if member.leading() != Some(leading.0) {
             return;
         }

@@ -54,12 +54,7 @@ impl SharedVersion {
 
     /// The shortest message for a node that has the version `before`; `None` if it needs none.
     pub(super) fn message_after(&self, before: Option<&Self>) -> Option<Bytes> {
-        let old = match before.map(|before| before.text.get()) {
-            None => None,
-            Some(Some(old)) => old.as_deref(),
-            // The nodes have it from another leader. Its text is not worth computing.
-            Some(None) => return Some(self.message()),
-        };
+        let old = before.and_then(Self::text);
         if old == self.text() {
             return None;
         }

@@ -181,6 +181,25 @@ fn a_node_that_keeps_up_does_not_wait_while_frames_are_encoded() {
 }
 
 #[test]
+fn a_new_leader_sends_differences_to_objects_of_the_former_one() {
+    let (mut log, mut copy) = (ViewBuilder::default(), NodeCopy::new());
+    let (mut former, mut new) = (Publisher::default(), Publisher::default());
+    let key = Key::new(SLICES, "ns", "s");
+    write(&mut log, key.clone(), Some(slice(100, u32::MAX)));
+    former.reset(&log);
+    finish(new.feed.advance(0, log.view().revision(), |objects| objects.reset(&log.view())));
+    let (position, _) = read(&former.feed, &mut copy, SharedStart::Nothing, Recipient::Current);
+    let start = SharedStart::Revision(position.through);
+    let (position, _) = read(&new.feed, &mut copy, start, Recipient::Current);
+
+    new.events = write(&mut log, key, Some(slice(100, u32::MAX - 4)));
+    new.step(&log, 1);
+    let (_, bytes) =
+        read(&new.feed, &mut copy, SharedStart::Position(position), Recipient::Current);
+    assert!((1..250).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn one_endpoints_readiness_costs_few_bytes_and_an_unneeded_change_none() {
     let (mut log, mut member, mut copy) =
         (ViewBuilder::default(), Publisher::default(), NodeCopy::new());
