@@ -237,8 +237,8 @@ impl Watch {
     /// loses neither events nor progress.
     ///
     /// # Errors
-    /// `RevisionTooOld` if retention has passed the cursor, if the log cannot be read, or if a large
-    /// state would have to be rebuilt.
+    /// `RevisionTooOld` if retention has passed the cursor, if the log cannot be read, or if a
+    /// large state would have to be rebuilt.
     pub async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
         loop {
             match &mut self.source {
