@@ -202,11 +202,28 @@ fn scale_with_failures() {
 }
 
 #[test]
+fn scale_prints_its_report_and_fails_if_it_stops_early() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let too_large = "bench scale --nodes 4 --pods-per-node 1 --no-real-node --phases reports \
+                     --report-pod-bytes 5000000 --api-port 16963 --output json";
+    let mut command = Command::new(rutter());
+    let output = command.args(too_large.split(' ')).current_dir(dir.path()).output();
+    let output = output.expect("rutter runs");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("the run stopped in reports"));
+    let found: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(found["phases"][1]["phase"], "fill", "{found}");
+}
+
+#[test]
 fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let start = |port: &str| {
-        let mut command = Command::new(rutter());
+        // The tests may run under `nohup`.
+        let mut command = Command::new("env");
         command
+            .arg("--default-signal=HUP")
+            .arg(rutter())
             .args(["bench", "failover", "--kills", "100", "--api-port", port])
             .current_dir(dir.path());
         command.stderr(Stdio::piped()).spawn().expect("rutter runs")
@@ -220,8 +237,11 @@ fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     let taken = TcpListener::bind("127.0.0.1:16644").expect("a free port");
     assert_fails(start("16643"), "choose another --api-port");
     drop(taken);
-    let running = start("16643");
-    eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
-    kill(Pid::from_raw(running.id().cast_signed()), Signal::SIGINT).expect("the process runs");
-    assert_fails(running, "interrupted");
+    for signal in [Signal::SIGINT, Signal::SIGHUP] {
+        eventually("the port is free", || TcpStream::connect("127.0.0.1:16644").err());
+        let running = start("16643");
+        eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
+        kill(Pid::from_raw(running.id().cast_signed()), signal).expect("the process runs");
+        assert_fails(running, "interrupted");
+    }
 }

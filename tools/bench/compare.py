@@ -6,6 +6,7 @@ Where a case has a client, it is that of LATER for both."""
 import json
 import os
 import resource
+import shutil
 import statistics
 import subprocess
 import sys
@@ -17,6 +18,9 @@ import control_planes  # noqa: E402
 if len(sys.argv) < 3:
     sys.exit(__doc__)
 EARLIER, LATER = (os.path.abspath(path) for path in sys.argv[1:3])
+for program in (EARLIER, LATER):
+    if not shutil.which(program):
+        sys.exit(f"{program} is not an executable file: give the paths of two builds of rutter")
 POD_BYTES = 6_000
 SEEDS_PER_RUN = 3
 IDLE_SCENARIO = Path(__file__).resolve().parents[2] / "simulation/scenarios/idle.txt"

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """curves.py RUTTER [CURVE...]: measures how the cost of one change grows with the cluster, and
-prints the Markdown tables of docs/scale.md. It needs root, for the real node."""
+prints the Markdown tables of docs/scale.md. RUTTER is the path of the program. It needs root, for
+the real node."""
 
 import json
+import shutil
 import subprocess
 import sys
 
-if len(sys.argv) < 2:
+if len(sys.argv) < 2 or not shutil.which(sys.argv[1]):
     sys.exit(__doc__)
 RUTTER, *CHOSEN = sys.argv[1:]
 
@@ -35,7 +37,7 @@ CURVES = {
         POD_START,
     ),
     "endpoints": (
-        "Services, with 15 endpoints on average",
+        "Services",
         {count: f"--services {count} --phases idle,endpoints" for count in (10, 1_000, 10_000)},
         ENDPOINT_CHANGE,
     ),
@@ -45,10 +47,9 @@ CURVES = {
 def measure(flags):
     command = [RUTTER, "bench", "scale", *flags.split(), "--patience", "40", "--output", "json"]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
-    report = json.loads(done.stdout or "{}")
-    if "costs" not in report or report["stopped"]:
+    if done.returncode != 0:
         sys.exit(f"{' '.join(command)} did not finish; see the messages above")
-    return report["costs"]
+    return json.loads(done.stdout)["costs"]
 
 
 def print_table(title, sizes, costs):

@@ -30,6 +30,7 @@ use scratch::ScratchDir;
 use serde_json::Value;
 use std::path::Path;
 use std::pin::pin;
+use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Bench {
@@ -86,19 +87,36 @@ pub(crate) struct Failover {
 
 pub(crate) async fn run(bench: &Bench, output: Output) -> Result<(), Failure> {
     // Dropping the benchmark stops its processes and removes its directory.
-    match select(pin!(crate::stopped()), pin!(measure(bench))).await {
-        Either::Left(_) => {
-            return Err(Failure::new(
-                "the benchmark was interrupted",
-                "run it again to get a result",
-            ));
-        }
-        Either::Right((result, _)) => {
-            let text = if matches!(bench, Bench::Scale(_)) { scale::text } else { table };
-            output::print(output, &result?, text);
-        }
+    let interrupted = rt::race(crate::stopped(), terminal_closed());
+    let Either::Right((result, _)) = select(pin!(interrupted), pin!(measure(bench))).await else {
+        return Err(Failure::new("the benchmark was interrupted", "run it again to get a result"));
+    };
+
+    let result = result?;
+    let text = if matches!(bench, Bench::Scale(_)) { scale::text } else { table };
+    output::print(output, &result, text);
+    match result["stopped"].as_str() {
+        Some(why) => Err(Failure::new(
+            format!("the run stopped in {why}"),
+            "raise --patience or choose a smaller size; --logs keeps the members' logs",
+        )),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Waits for SIGHUP, unless this process was started to ignore it, as by `nohup`.
+async fn terminal_closed() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is the lowest bit.
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    if ignored.is_some_and(|mask| mask & 1 == 0)
+        && let Ok(mut hangup) = signal(SignalKind::hangup())
+    {
+        hangup.recv().await;
+    } else {
+        std::future::pending::<()>().await;
+    }
 }
 
 async fn measure(bench: &Bench) -> Result<Value, Failure> {

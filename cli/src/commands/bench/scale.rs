@@ -24,6 +24,7 @@ use super::scratch::ScratchDir;
 use crate::commands::up::layout::Layout;
 use crate::failure::Failure;
 use crate::flags::retention::RetentionFlags;
+use nix::unistd::{AccessFlags, access};
 use phases::ScaleRun;
 use plan::ScalePlan;
 use real_node::RealNode;
@@ -83,9 +84,13 @@ async fn measure(
 /// The absolute path of the program that the members and the real node run.
 fn program(flags: &ScaleBench) -> Result<PathBuf, Failure> {
     let path = flags.program.as_ref().map_or_else(std::env::current_exe, std::fs::canonicalize);
-    path.map_err(|error| {
-        Failure::new(format!("cannot find the program: {error}"), "give its path with --program")
-    })
+    let next = "give the path of a rutter program with --program";
+    let path =
+        path.map_err(|error| Failure::new(format!("cannot find the program: {error}"), next))?;
+    if !path.is_file() || access(&path, AccessFlags::X_OK).is_err() {
+        return Err(Failure::new(format!("{} is not an executable file", path.display()), next));
+    }
+    Ok(path)
 }
 
 fn copy_logs(home: &Path, to: &Path) -> std::io::Result<()> {

@@ -131,9 +131,7 @@ pub(crate) fn text(report: &Value) -> String {
     let mut goals = vec![header.map(str::to_owned).to_vec()];
     goals.extend(items("goals").map(|goal| header.map(|name| field(goal, name)).to_vec()));
 
-    let mut parts = vec![pairs("size"), columns(&phases), pairs("costs"), columns(&goals)];
-    parts.extend(report["stopped"].as_str().map(|why| format!("the run stopped in {why}\n")));
-    parts.join("\n")
+    [pairs("size"), columns(&phases), pairs("costs"), columns(&goals)].join("\n")
 }
 
 #[cfg(test)]
