@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. Stops at the first
-benchmark that fails. With SECTIONs it runs only those, and keeps the rest of the page. If PAGE is
--, it prints them instead. The section `kubernetes` also writes its chart beside the page.
+"""bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. With SECTIONs it runs
+only those, and keeps the rest of the page. If PAGE is -, it prints them instead. The section
+`kubernetes` also writes its chart beside the page. A section that fails is not written, and the
+others still run.
 
 To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
 prints the section."""
@@ -36,7 +37,7 @@ def run(*arguments):
         [RUTTER, *arguments, "--output", "json"], stdout=subprocess.PIPE, text=True
     )
     if done.returncode != 0:
-        sys.exit(f"rutter {' '.join(arguments)} failed; nothing is written")
+        sys.exit(f"rutter {' '.join(arguments)} failed")
     return json.loads(done.stdout)
 
 
@@ -119,7 +120,7 @@ class Cluster:
         self.up = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         if not any("The cluster is up" in line for line in self.up.stdout):
             self.__exit__()
-            sys.exit("rutter up failed; nothing is written")
+            sys.exit("rutter up failed")
         self.kubeconfig = os.path.join(home, "kubeconfig")
         return self
 
@@ -499,7 +500,7 @@ def simulation():
 def from_script(path):
     done = subprocess.run([path, RUTTER], stdout=subprocess.PIPE, text=True)
     if done.returncode != 0 or not done.stdout.startswith("## "):
-        sys.exit(f"{path} failed; nothing is written")
+        sys.exit(f"{path} failed")
     return done.stdout
 
 
@@ -548,16 +549,7 @@ def merge(page, sections):
     return wrap("\n\n".join(by_heading.values()).strip() + "\n")
 
 
-def main():
-    if unknown := [name for name in CHOSEN if name not in SECTIONS]:
-        sys.exit(f"there is no section {unknown[0]}: choose from {', '.join(SECTIONS)}")
-    when = time.strftime("%Y-%m-%d") + ": " + machine()
-    note = f"\n\nThis section was measured separately on {when}." if CHOSEN else ""
-    sections = {}
-    for name in CHOSEN or SECTIONS:
-        began = time.monotonic()
-        sections[name] = SECTIONS[name]().strip() + note
-        print(f"the section {name} took {time.monotonic() - began:.0f} s", file=sys.stderr)
+def write(sections, when):
     if PAGE == "-":
         return print(merge("", [*sections.values()]), end="")
     old = (
@@ -571,6 +563,26 @@ def main():
         with open(os.path.join(os.path.dirname(PAGE), CHART), "w") as file:
             file.write(chart.draw(sections["kubernetes"]))
     print(f"wrote {PAGE}")
+
+
+def main():
+    if unknown := [name for name in CHOSEN if name not in SECTIONS]:
+        sys.exit(f"there is no section {unknown[0]}: choose from {', '.join(SECTIONS)}")
+    when = time.strftime("%Y-%m-%d") + ": " + machine()
+    note = f"\n\nThis section was measured separately on {when}." if CHOSEN else ""
+    sections, failed = {}, []
+    for name in CHOSEN or SECTIONS:
+        began = time.monotonic()
+        try:
+            sections[name] = SECTIONS[name]().strip() + note
+        except (SystemExit, Exception) as error:
+            print(f"the section {name} failed: {error}", file=sys.stderr)
+            failed.append(name)
+        print(f"the section {name} took {time.monotonic() - began:.0f} s", file=sys.stderr)
+    if sections:
+        write(sections, when)
+    if failed:
+        sys.exit(f'see the errors above, then run: make bench SECTIONS="{" ".join(failed)}"')
 
 
 main()
