@@ -159,7 +159,11 @@ fn start_replay(
     let work = Box::pin(async move {
         let Some(history) = shared.history() else { return Ok(None) };
         let Some(mut replay) = replay else {
+            let member = shared.clone();
             return rebuild(&shared, history, move |history| {
+                // The state may have left the memory while this task waited for its permit.
+                check_replay(&member, cursor)
+                    .map_err(|RevisionTooOld { oldest }| HistoryError::NotRetained { oldest })?;
                 Replayed::next(history.replay_after(cursor)?.into())
             })
             .await;
