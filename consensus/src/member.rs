@@ -374,6 +374,13 @@ impl Member {
         leadership.here.then_some(leadership.term)
     }
 
+    /// Whether this member is a healthy leader whose heartbeat a majority has answered within
+    /// `time`. Unlike a read, this does not wait for other tasks. It is no proof of leadership.
+    #[must_use]
+    pub fn majority_answered_within(&self, time: std::time::Duration) -> bool {
+        self.node().map_or(true, |node| node.majority_answered_within(time))
+    }
+
     /// Subscribes to changes of the leader.
     #[must_use]
     pub fn leadership(&self) -> LeadershipWatch {

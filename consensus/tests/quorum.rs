@@ -114,6 +114,25 @@ async fn an_isolated_leader_neither_writes_nor_reads() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_alone_tell_a_leader_whether_a_majority_answers() {
+    const RECENT: Duration = Duration::from_secs(1);
+    let network = Network::default();
+    let (members, _) = network.three().await;
+    rt::sleep(RECENT * 2).await;
+    let answered = |member: &Member| member.majority_answered_within(RECENT);
+    let old = loop {
+        match members.iter().position(answered) {
+            Some(old) => break old,
+            None => rt::sleep(Duration::from_millis(10)).await,
+        }
+    };
+
+    network.isolate(old as u64 + 1);
+    rt::sleep(RECENT * 2).await;
+    assert!(!answered(&members[old]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_follow_writes_at_every_member() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;

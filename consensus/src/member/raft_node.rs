@@ -15,9 +15,10 @@ use crate::submit::{SubmitError, Submitter};
 use bytes::Bytes;
 use model::command::{Command, Outcome};
 use model::revision::Revision;
-use openraft_rt::WatchReceiver;
+use openraft_rt::{Instant as _, WatchReceiver};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 use store::view::StateHash;
 
 /// A member's role in Raft.
@@ -186,6 +187,16 @@ impl RaftNode {
             hash: newest.unwrap_or((view.index(), view.hash())),
             health: self.shared.health(),
         }
+    }
+
+    pub(crate) fn majority_answered_within(&self, time: Duration) -> bool {
+        if !self.shared.leadership().here || self.shared.unhealthy_reason().is_some() {
+            return false;
+        }
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_only_voter = metrics.membership_config.voter_ids().eq([self.info.id]);
+        is_only_voter || metrics.last_quorum_acked.is_some_and(|sent| sent.elapsed() < time)
     }
 
     /// The revision and the state hash after the entry at `index`, if that is one of the newest.

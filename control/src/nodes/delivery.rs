@@ -165,7 +165,6 @@ impl Delivery<'_> {
         let welcome = welcome(self.member, self.member_name, !resumes, self.features);
         enqueue(&self.outbox, frames::json(&welcome)).await?;
         welcomed.notify_one();
-        self.send_frames(shared_frames).await?;
 
         let mut state = Delivered {
             own: Feed::new(self.node),
@@ -185,6 +184,9 @@ impl Delivery<'_> {
         let mut updates = self.own_updates(&mut state, None)?;
         drop(turn);
 
+        // A node cannot resume a session that ends between these frames and `Through`, so they are
+        // not sent before the wait for the turn.
+        self.send_frames(shared_frames).await?;
         if resumes {
             updates.extend(state.own.missing_slice(&self.member.view()));
         }

@@ -68,7 +68,11 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             table.resume();
             check_nodes(member, table, (term, since), &mut monitored).await;
             check_leases(member, &mut leases).await;
-        } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE && !table.is_suspended() {
+        } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE
+            && !table.is_suspended()
+            // Reads are also late while thousands of nodes reconnect, and they must not start over.
+            && !member.majority_answered_within(MAJORITY_GRACE)
+        {
             tracing::warn!(
                 "the leader cannot reach a majority of members; disconnecting its nodes so that \
                  they try other members"
