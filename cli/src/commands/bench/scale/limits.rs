@@ -41,6 +41,9 @@ pub(super) const QUIET_WINDOW: Duration = Duration::from_secs(1);
 pub(super) const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// Nodes without a session are NotReady this long after a leader was killed.
 pub(super) const FAILOVER_MIN: Duration = Duration::from_secs(15);
+/// The probes continue this long for each node that became NotReady, while the controllers remove
+/// its endpoints.
+pub(super) const PROBING_PER_LOST_NODE: Duration = Duration::from_millis(80);
 
 /// The pauses between two probes of a kind.
 pub(super) const REQUEST_PROBE_PAUSE: Duration = Duration::from_millis(250);

@@ -3,8 +3,9 @@ use super::caller::Caller;
 use super::fleet::Fleet;
 use super::limits::{
     ANSWER_MAX, FAILOVER_MIN, FILL_CLIENTS, GOAL_READINESS, GOAL_ROLLOUT_DELAY, JOINING_NODES_MAX,
-    MEMORY_EVERY, MEMORY_LEFT_BYTES_MIN, NODES_PER_SOCKET, POD_PROBE_PAUSE, POLL, PROGRESS_EVERY,
-    QUIET_REVISIONS_MAX, QUIET_WINDOW, REPORTING_NODES_MAX, SETTLE_MAX, STARTING_PODS_MAX,
+    MEMORY_EVERY, MEMORY_LEFT_BYTES_MIN, NODES_PER_SOCKET, POD_PROBE_PAUSE, POLL,
+    PROBING_PER_LOST_NODE, PROGRESS_EVERY, QUIET_REVISIONS_MAX, QUIET_WINDOW, REPORTING_NODES_MAX,
+    SETTLE_MAX, STARTING_PODS_MAX,
 };
 use super::meter::{MIB, PhaseMeter, Processes};
 use super::objects::{self, PROBE_NAMESPACE, REPORT_NAMESPACE};
@@ -376,6 +377,10 @@ impl<'a> ScaleRun<'a> {
         for node in self.plan.with_role(NodeRole::Remote) {
             until(|| !self.observer.lock().ready_nodes.contains(&node.name)).await;
         }
+
+        self.set_step("probing while their endpoints are removed");
+        let lost = self.plan.with_role(NodeRole::Remote).count();
+        rt::sleep(PROBING_PER_LOST_NODE * u32::try_from(lost).unwrap_or(u32::MAX)).await;
     }
 
     /// Waits for the work that a phase has caused, so that it does not count for the next one.
