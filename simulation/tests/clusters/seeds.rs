@@ -20,6 +20,7 @@ file_cases! { the_seed_passes:
     seed_4100007_nodes_stay_with_a_leader_without_majority,
     seed_7000445_replacement_member_joins_late,
     seed_32000955_finished_pod_keeps_its_address,
+    seed_41007147_segment_is_damaged_twice,
 }
 
 fn the_seed_passes(test: &str) {

@@ -42,7 +42,8 @@ impl Reader {
         self.log_index().is_active_damaged
     }
 
-    /// The names and sizes of the files that no longer change and have no known damage.
+    /// The names and sizes of the files that no longer change and may have readable entries. The
+    /// entries before a file's known damage are still read, so that part can be damaged later.
     #[must_use]
     pub fn sealed_files(&self) -> Vec<(String, u64)> {
         let log_index = self.log_index();
@@ -50,7 +51,7 @@ impl Reader {
         let sealed = sealed.split_last().map_or(&[][..], |(_, sealed)| sealed);
         let files = log_index.fetched.iter().map(|fetched| &fetched.file).chain(sealed);
         files
-            .filter(|file| file.damage.is_none())
+            .filter(|file| file.damage.as_ref().is_none_or(|damage| damage.from > file.header.next))
             .map(|file| (file.name.clone(), file.bytes))
             .collect()
     }

@@ -349,7 +349,9 @@ impl LogIndex {
         let fetched = self.fetched.iter_mut().map(|fetched| &mut fetched.file);
         let mut files: Vec<&mut Segment> = fetched.chain(&mut self.segments[..active]).collect();
         if let Some(file) = files.iter_mut().find(|file| file.name == name) {
-            if let (Some(damage), None) = (&damage, &file.damage) {
+            if let Some(damage) = &damage
+                && file.damage.as_ref().is_none_or(|known| damage.from < known.from)
+            {
                 damage.warn();
             }
             (file.offsets, file.used, file.damage) = (Some(offsets), self.clock, damage);

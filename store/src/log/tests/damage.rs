@@ -19,10 +19,14 @@ fn committed(disk: &MemoryDisk, count: u64) -> Log {
 
 fn verified(disk: &MemoryDisk) -> Log {
     let log = open(disk).expect("damage in a sealed segment is no error");
+    verify(&log);
+    log
+}
+
+fn verify(log: &Log) {
     for (name, _) in log.reader().sealed_files() {
         log.reader().verify(&name).expect("the disk works");
     }
-    log
 }
 
 fn fetch(to: &Log, from: &Log, indexes: Range<u64>) {
@@ -69,6 +73,23 @@ fn damage_in_a_sealed_segment_costs_few_entries_until_they_are_fetched() {
             assert_eq!((all(&log), log.reader().missing()), (Ok(entries(0..90, 1)), Vec::new()));
         }
     }
+}
+
+#[test]
+fn verification_finds_new_damage_before_known_damage() {
+    let intact = committed(&MemoryDisk::default(), 90);
+    let disk = MemoryDisk::default();
+    let log = committed(&disk, 90);
+    let (name, mut bytes) = disk.contents().pop_first().expect("a segment");
+    for at in [bytes.len() * 7 / 8, bytes.len() / 4] {
+        bytes[at] ^= 4;
+        disk.remove(&name).and_then(|()| disk.create(&name)).expect("replaces");
+        disk.append(&name, &bytes).expect("writes");
+        verify(&log);
+        let lost = log.reader().missing().pop().expect("the damage is found");
+        fetch(&log, &intact, lost);
+    }
+    assert_eq!(all(&log), Ok(entries(0..90, 1)));
 }
 
 #[test]
