@@ -5,6 +5,8 @@ use crate::context::Context as _;
 use crate::tree;
 use node::image::ImageError;
 use node::image::reference::Reference;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// Returns the same image for every tag.
@@ -59,7 +61,7 @@ pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
     let temporary = root.with_extension(format!("{:016x}", rt::random()));
     let installed = fill(&temporary, binary).and_then(|()| {
         // After a power loss, `root` must be complete or absent.
-        nix::unistd::syncfs(std::fs::File::open(&temporary)?)?;
+        nix::unistd::syncfs(File::open(&temporary)?)?;
         std::fs::rename(&temporary, root)
     });
     installed.inspect_err(|_| _ = tree::remove(&temporary))
@@ -72,7 +74,7 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
     let program = root.join("rutter");
     std::fs::hard_link(std::fs::canonicalize(binary)?, &program)
         .or_else(|_| copy_durably(binary, &program))?;
-    let Some(loader) = interpreter(&std::fs::read(binary)?) else { return Ok(()) };
+    let Some(loader) = interpreter(&File::open(binary)?)? else { return Ok(()) };
     // Ask the dynamic loader for the libraries, as `ldd` does.
     let listing =
         std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
@@ -95,7 +97,7 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
 /// machine's own.
 fn copy_durably(from: &Path, to: &Path) -> std::io::Result<()> {
     std::fs::copy(from, to)?;
-    std::fs::File::open(to)?.sync_all()
+    File::open(to)?.sync_all()
 }
 
 /// Paths in the loader's own listing: `libc.so.6 => /lib/libc.so.6 (0x…)`.
@@ -110,42 +112,49 @@ fn libraries(listing: &str) -> Vec<PathBuf> {
 }
 
 /// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it
-/// is static.
-fn interpreter(elf: &[u8]) -> Option<PathBuf> {
-    let number = |at: usize, length: usize| -> Option<usize> {
-        let bytes = elf.get(at..at.checked_add(length)?)?;
-        bytes
-            .iter()
-            .rev()
-            .try_fold(0_usize, |sum, byte| sum.checked_mul(256)?.checked_add(usize::from(*byte)))
+/// is static. Only the headers are read, because an idle process may keep freed memory.
+fn interpreter(elf: &File) -> std::io::Result<Option<PathBuf>> {
+    let number = |at: u64, length: usize| {
+        let mut bytes = [0; 8];
+        elf.read_exact_at(&mut bytes[..length], at).map(|()| u64::from_le_bytes(bytes))
     };
-    if elf.get(..5)? != b"\x7fELF\x02" {
-        return None;
+    if number(0, 5)?.to_le_bytes()[..5] != *b"\x7fELF\x02" {
+        return Ok(None);
     }
     let (start, size, count) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
-    (0..count).find_map(|at| {
-        let head = start.checked_add(at.checked_mul(size)?)?;
-        (number(head, 4)? == 3).then_some(())?;
-        let (offset, length) = (number(head + 8, 8)?, number(head + 32, 8)?);
-        let text = elf.get(offset..offset.checked_add(length)?)?;
-        Some(PathBuf::from(std::str::from_utf8(text).ok()?.trim_end_matches('\0')))
-    })
+    for head in (0..count).map(|at| start.saturating_add(at * size)) {
+        if number(head, 4)? == 3 {
+            let length = usize::try_from(number(head + 32, 8)?).unwrap_or(usize::MAX);
+            let mut path = vec![0; length.min(nix::libc::PATH_MAX as usize)];
+            elf.read_exact_at(&mut path, number(head + 8, 8)?)?;
+            return Ok(Some(String::from_utf8_lossy(&path).trim_end_matches('\0').into()));
+        }
+    }
+    Ok(None)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
 
     #[test]
-    fn the_elf_interpreter_is_found_unless_the_file_is_damaged() {
-        let elf = std::fs::read("/proc/self/exe").expect("ourselves");
-        assert!(interpreter(&elf).is_none_or(|path| path.is_absolute()));
+    fn the_elf_interpreter_is_found_in_the_headers_unless_they_are_damaged() {
+        let interpreter_of = |bytes: &[u8]| {
+            let mut file = tempfile::tempfile().expect("a file");
+            file.write_all(bytes).expect("writes");
+            interpreter(&file).ok()
+        };
+        let mut headers = vec![0; 4096];
+        let own = File::open("/proc/self/exe").expect("ourselves");
+        own.read_exact_at(&mut headers, 0).expect("reads");
+        assert!(interpreter_of(&headers).flatten().is_some_and(|path| path.is_file()));
+        assert_eq!(interpreter_of(b"#!/bin/sh\n"), Some(None));
         for cut in [0, 3, 5, 40, 60, 64, 100] {
-            let _ = interpreter(&elf[..cut]);
+            assert_eq!(interpreter_of(&headers[..cut]), None);
         }
-        let mut wild = elf[..200].to_vec();
-        wild[32..64].fill(0xff);
-        assert_eq!(interpreter(&wild), None);
+        headers[32..64].fill(0xff);
+        assert_eq!(interpreter_of(&headers), None);
     }
 
     #[test]
