@@ -165,20 +165,26 @@ pub fn spawn<T: Send + 'static>(
     name: &'static str,
     future: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
+    let (task, handle) = with_handle(Box::pin(future));
+    start_task(name, task);
+    handle
+}
+
+/// tokio's code for tasks is large, and is compiled for each type of future. So it sees only this.
+type BoxedFuture<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+fn with_handle<T: Send + 'static>(future: BoxedFuture<T>) -> (BoxedFuture, JoinHandle<T>) {
     let (send, receive) = tokio::sync::oneshot::channel();
-    // Unboxed, the task would hold the future twice, and each move would copy both.
-    let future = Box::pin(future);
-    let task = async move {
-        // The handle may have been dropped.
-        let _ = send.send(future.await);
-    };
+    // The handle may have been dropped.
+    let task = Box::pin(async move { _ = send.send(future.await) });
+    (task, JoinHandle(receive))
+}
+
+fn start_task(name: &'static str, task: BoxedFuture) {
     match world() {
-        Some(world) => world.spawn(name, Box::pin(task)),
-        None => {
-            tokio::spawn(task);
-        }
+        Some(world) => world.spawn(name, task),
+        None => _ = tokio::spawn(task),
     }
-    JoinHandle(receive)
 }
 
 /// Runs blocking work, such as a disk sync, on a thread pool. In a simulation it runs as a normal
@@ -187,15 +193,17 @@ pub fn blocking<T: Send + 'static>(
     name: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    if world().is_some() {
-        return spawn(name, async move { work() });
-    }
     let (send, receive) = tokio::sync::oneshot::channel();
-    tokio::task::spawn_blocking(move || {
-        // The handle may have been dropped.
-        let _ = send.send(work());
-    });
+    // The handle may have been dropped.
+    start_blocking(name, Box::new(move || _ = send.send(work())));
     JoinHandle(receive)
+}
+
+fn start_blocking(name: &'static str, work: Box<dyn FnOnce() + Send>) {
+    match world() {
+        Some(world) => world.spawn(name, Box::pin(async move { work() })),
+        None => _ = tokio::task::spawn_blocking(work),
+    }
 }
 
 /// Starts a task whose future may make blocking system calls. Each poll runs on the blocking pool,
@@ -205,18 +213,21 @@ pub fn spawn_may_block<T: Send + 'static>(
     name: &'static str,
     future: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
+    let (task, handle) = with_handle(Box::pin(future));
+    start_may_block(name, task);
+    handle
+}
+
+fn start_may_block(name: &'static str, mut task: BoxedFuture) {
     struct Woken(tokio::sync::Notify);
     impl std::task::Wake for Woken {
         fn wake(self: std::sync::Arc<Self>) {
             self.0.notify_one();
         }
     }
-    if world().is_some() {
-        return spawn(name, future);
+    if let Some(world) = world() {
+        return world.spawn(name, task);
     }
-    let (send, receive) = tokio::sync::oneshot::channel();
-    let mut task: Pin<Box<dyn Future<Output = ()> + Send>> =
-        Box::pin(async move { _ = send.send(future.await) });
     tokio::spawn(async move {
         let woken = std::sync::Arc::new(Woken(tokio::sync::Notify::new()));
         loop {
@@ -229,7 +240,6 @@ pub fn spawn_may_block<T: Send + 'static>(
             woken.0.notified().await;
         }
     });
-    JoinHandle(receive)
 }
 
 /// Runs a future that blocks often, such as the log writer, on its own thread. In a simulation it
@@ -238,8 +248,12 @@ pub fn spawn_may_block<T: Send + 'static>(
 /// # Panics
 /// If the operating system cannot create a thread.
 pub fn spawn_thread(name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
+    start_thread(name, Box::pin(future));
+}
+
+fn start_thread(name: &'static str, future: BoxedFuture) {
     if let Some(world) = world() {
-        return world.spawn(name, Box::pin(future));
+        return world.spawn(name, future);
     }
     let thread = std::thread::Builder::new().name(name.to_owned());
     thread.spawn(move || block_on(future)).expect("the operating system can create a thread");
