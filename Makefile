@@ -1,46 +1,55 @@
 # `make up` starts a cluster and `make test` runs the tests. Each target installs the packages that
 # it needs.
 SHELL := /bin/bash
+MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 RUTTER_DIR ?= .rutter
-SEEDS ?= 50
+SEEDS ?= 10
 FROM ?= 1
 FUZZ ?= 60
 CASES ?= 100000
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help build release up quick test-build test compat check bench simulate
-.PHONY: scheduler-equality fuzz cgroup2 install uninstall package package-test clean
+.PHONY: help build release up quick test-build test test-all compat check bench simulate
+.PHONY: scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
 	  sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 27
 
+# With one small test among the targets, Cargo gives each library the features that it has in all
+# tests, so `make test` compiles none again.
 build:
 	@tools/scripts/install build
-	@echo "building rutter (the first time takes several minutes on two cores)"
-	@cargo build --locked -p rutter-cli
+	@echo "building rutter (README.md says how long the first time takes)"
+	@cargo build --locked --workspace --bin rutter --test scripts
 
 release:
 	@tools/scripts/install build
-	@echo "building rutter with full optimisation (at first, a quarter of an hour on two cores)"
+	@echo "building rutter with full optimisation (docs/building.md says how long that takes)"
 	@cargo build --locked --release -p rutter-cli
 
-up: build      ## build, then run three members and a node on this machine until Ctrl-C
+up:            ## build, then run three members and a node on this machine until Ctrl-C
 	@tools/scripts/install node
+	@$(MAKE) build
 	@exec $(TARGET)/debug/rutter up --dir $(RUTTER_DIR) $(UP)
 
 quick:         ## check the rules of the codebase, and run the tests that start no cluster
 	@tools/scripts/install quick
 	@tools/scripts/test --quick $(T)
 
-test-build:    ## build the tests, and the program that they start
+test-build:    ## build the tests, and the programs that they start
 	@tools/scripts/install test
-	@cargo test --locked --workspace --no-run --lib --bins --tests
+	@cargo build --locked --workspace --bins --tests
 
-test: test-build ## run all tests, or with T=name those whose name contains it
+test: test-build ## run all but the slow tests, or with T=name any test whose name contains it
 	@tools/scripts/test $(T)
+
+test-all:      ## run `make test`, then the slow tests and those with servers that it installs
+	@tools/scripts/install test-all
+	@$(MAKE) test
+	@$(if $(T),,tools/scripts/test --slow)
 
 compat: test-build ## test stock clients and compare with real peers; select with SUITES="helm node"
 	@tools/scripts/install compat
@@ -52,11 +61,13 @@ check:         ## check formatting, lints, the rules of the codebase, documentat
 
 bench: release ## run the benchmarks and write docs/benchmarks.md; select with SECTIONS="dns parts"
 	@tools/scripts/install bench
+	@cargo build --locked --release -p rutter-bench
 	@tools/scripts/bench $(SECTIONS)
 
-simulate:      ## simulate SEEDS=50 clusters from seed FROM=1; options: SCENARIO=name, NODES=3
+simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name NODES=3 RELEASE=1
 	@tools/scripts/install build
-	@cargo run --locked --profile simulate -p rutter-cli -- simulate --keep-going \
+	@$(MAKE) $(if $(RELEASE),release,build)
+	@$(TARGET)/$(if $(RELEASE),release,debug)/rutter simulate --keep-going \
 	  --seed $(FROM) --runs $(SEEDS) $(if $(NODES),--nodes $(NODES)) \
 	  $(if $(SCENARIO),--scenario simulation/scenarios/$(SCENARIO).txt)
 
@@ -78,6 +89,7 @@ install: release ## install the binary, units, manuals and completion under PREF
 	@tools/scripts/package install
 
 uninstall:     ## stop the services and their pods, and remove the installed files; keeps the data
+	@tools/scripts/install linux
 	@tools/scripts/package uninstall
 
 package: release ## build a Debian package here; `apt install ./rutter_*.deb` starts a cluster
@@ -89,11 +101,16 @@ package-test: release ## test the package, the OOM killer and a shutdown in a VM
 	@tools/scripts/package-test
 	@tools/scripts/package-test node
 
+dist:          ## write to dist/ a program for other machines: tar file, Debian package, OCI image
+	@tools/scripts/install dist
+	@tools/scripts/dist
+
 clean:         ## remove the pods and data of `make up`, and the build output
+	@tools/scripts/install rust
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \
 	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && \
 	  $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
-	  rm -rf --one-file-system members nodes cloud kubeconfig env up.lock && \
+	  rm -rf --one-file-system members nodes cloud copy kubeconfig env up.lock && \
 	  rm -f cloud.log [mn][0-9]*.log && \
 	  rmdir --ignore-fail-on-non-empty "$$PWD"; fi
 	@cargo clean

@@ -35,8 +35,6 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: |
-            /usr/local/cargo/bin/cargo-deny
-            /usr/local/cargo/bin/cargo-nextest
             /usr/local/cargo/registry
             /var/cache/rutter-target
           key: rust-1.95-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}

@@ -8,6 +8,7 @@ use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use https::{Identity, Tls, Trust};
 use std::time::Duration;
+use testing::{Need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -129,6 +130,9 @@ async fn malformed_requests_do_no_harm() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_oversized_body_is_413_over_http1_and_http2() {
+    if !require(&[Need::Program("curl")]) {
+        return;
+    }
     let https = serve::https(serve::standalone().await).await;
     let directory = https.directory.path().to_owned();
     std::fs::write(directory.join("large"), "x".repeat(5_000_000)).expect("written");

@@ -5,21 +5,14 @@ use crate::serve;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+use testing::{Need, require};
 
 /// The kubectl versions under test.
 const KUBECTLS: [&str; 2] = ["1.32", "1.35"];
 
-fn kubectl(version: &str) -> PathBuf {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .parent()
-        .expect("it lies in the directory of what is built");
-    let path = target.join("tools").join(format!("kubectl-{version}"));
-    assert!(
-        path.exists(),
-        "kubectl {version} is not at {}: run tools/scripts/kubectl-versions (make test does)",
-        path.display()
-    );
-    path
+fn kubectl(version: &str) -> Option<PathBuf> {
+    let name = format!("kubectl-{version}");
+    require(&[Need::Tool(&name)]).then(|| testing::tool(&name))
 }
 
 async fn run(kubectl: &Path, https: &serve::Https, line: &str, input: &str) -> String {
@@ -97,7 +90,7 @@ async fn transcript(name: &str) {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts").join(format!("{name}.txt"));
     let text = std::fs::read_to_string(&path).expect("a transcript");
     for version in KUBECTLS {
-        let kubectl = kubectl(version);
+        let Some(kubectl) = kubectl(version) else { continue };
         let https = serve::https(serve::standalone().await).await;
         let mut lines = text.lines().filter(|line| !line.starts_with('#')).peekable();
         while let Some(line) = lines.next() {
@@ -143,7 +136,7 @@ transcripts!(first_steps, apply, owners, changes, reading, typed, past);
 async fn kubectl_logs_exec_and_port_forward_work() {
     use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
     for version in KUBECTLS {
-        let kubectl = kubectl(version);
+        let Some(kubectl) = kubectl(version) else { continue };
         let (api, _) = serve::with_pod().await;
         let https = serve::https(api).await;
         assert_eq!(run(&kubectl, &https, "kubectl logs p --tail=5", "").await, "one\ntwo\n");

@@ -10,6 +10,7 @@ use apiserver::state::ServerConfig;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use testing::{Need, require};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -460,6 +461,9 @@ async fn a_new_namespace_has_an_account_that_its_pods_use() {
 
 #[tokio::test]
 async fn the_body_is_read_after_token_authentication() {
+    if !require(&[Need::Program("curl")]) {
+        return;
+    }
     let api = standalone().await;
     let token = text(&token(&api, "default", json!({})).await);
     let https = serve::https(api).await;

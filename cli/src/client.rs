@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 /// The address and credentials of one API server.
 #[derive(Clone)]
-pub(crate) struct ApiClient {
+pub struct ApiClient {
     tls: Option<Tls>,
     host: String,
     port: u16,
@@ -63,7 +63,7 @@ struct ConnectionPool {
     next: AtomicUsize,
 }
 
-pub(crate) struct Connection {
+pub struct Connection {
     send: Sender,
     target: ApiClient,
 }
@@ -82,7 +82,7 @@ const NEXT: &str =
     "start the cluster with `rutter up`, or select another with --dir, --kubeconfig or $KUBECONFIG";
 
 impl ApiClient {
-    pub(crate) fn new(config: &Kubeconfig) -> Result<Self, Failure> {
+    pub fn new(config: &Kubeconfig) -> Result<Self, Failure> {
         let ServerUrl { secure, host, port, base } =
             ServerUrl::parse(&config.server).ok_or_else(|| {
                 Failure::new(
@@ -103,7 +103,7 @@ impl ApiClient {
 
     /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as
     /// client-go's callers do.
-    pub(crate) async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {
+    pub async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {
         self.tls = self.tls.map(|tls| tls.with_protocol("h2"));
         let mut connections = Vec::new();
         for _ in 0..count.max(1) {
@@ -118,7 +118,7 @@ impl ApiClient {
         })
     }
 
-    pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
+    pub async fn connect(&self) -> Result<Connection, Failure> {
         let send = if let Some(shared) = &self.shared {
             let index = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
             Sender::Http2(shared.connections[index].clone())
@@ -144,7 +144,7 @@ impl ApiClient {
     }
 
     /// `host:port`, with an IPv6 address in brackets.
-    pub(crate) fn authority(&self) -> String {
+    pub fn authority(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
@@ -172,7 +172,7 @@ fn tls(config: &Kubeconfig) -> Result<Tls, Failure> {
 
 impl Connection {
     /// Sends a request and returns the streaming response, for watches.
-    pub(crate) async fn open(
+    pub async fn open(
         &mut self,
         method: Method,
         path: &str,
@@ -200,7 +200,7 @@ impl Connection {
     }
 
     /// Sends another client's request with these credentials. The response may be an upgrade.
-    pub(crate) async fn forward(
+    pub async fn forward(
         &mut self,
         original: &Request<Bytes>,
     ) -> Result<Response<Incoming>, Failure> {
@@ -211,11 +211,11 @@ impl Connection {
         self.exchange(request, original.body().clone()).await
     }
 
-    pub(crate) fn target(&self) -> &ApiClient {
+    pub fn target(&self) -> &ApiClient {
         &self.target
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         match &self.send {
             Sender::Http1(send) => send.is_closed(),
             Sender::Http2(send) => send.is_closed(),
@@ -262,7 +262,7 @@ impl Connection {
     }
 
     /// Sends a request and reads the whole response: its HTTP status and body.
-    pub(crate) async fn call(
+    pub async fn call(
         &mut self,
         method: Method,
         path: &str,
@@ -272,7 +272,7 @@ impl Connection {
     }
 
     /// As `call`, with another content type, for patches.
-    pub(crate) async fn call_with(
+    pub async fn call_with(
         &mut self,
         method: Method,
         path: &str,
@@ -289,7 +289,7 @@ impl Connection {
     }
 
     /// As `call`, but a JSON value in and out, and a Kubernetes `Status` becomes a failure.
-    pub(crate) async fn json(
+    pub async fn json(
         &mut self,
         method: Method,
         path: &str,

@@ -15,7 +15,7 @@ pub(crate) const EXIT_DEGRADED: u8 = 5;
 
 /// How results and failures are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Output {
+pub enum Output {
     #[default]
     Text,
     Json,
@@ -24,15 +24,15 @@ pub(crate) enum Output {
 /// A failed command. `next` always tells the user what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}; {next}")]
-pub(crate) struct Failure {
-    pub(crate) what: String,
-    pub(crate) next: String,
+pub struct Failure {
+    pub what: String,
+    pub next: String,
     /// The exit code.
     pub(crate) code: u8,
 }
 
 impl Failure {
-    pub(crate) fn new(what: impl fmt::Display, next: impl fmt::Display) -> Self {
+    pub fn new(what: impl fmt::Display, next: impl fmt::Display) -> Self {
         Self {
             what: one_line(&what.to_string()),
             next: one_line(&next.to_string()),
@@ -45,23 +45,23 @@ impl Failure {
     }
 
     /// Reduces a clap error to its message, without the usage text.
-    pub(crate) fn from_clap(error: &clap::Error, command: Option<&str>) -> Self {
+    pub(crate) fn from_clap(error: &clap::Error, program: &str, command: Option<&str>) -> Self {
         let text = error.to_string();
         let what = text.split("Usage:").next().unwrap_or_default().replace("error: ", "");
         let what = what.split("For more information").next().unwrap_or_default();
         Self::new(
             what,
             command.map_or_else(
-                || "see `rutter help`".to_owned(),
-                |command| format!("see `rutter help {command}`"),
+                || format!("see `{program} help`"),
+                |command| format!("see `{program} help {command}`"),
             ),
         )
     }
 
     /// Prints it to standard error: one line of text, or one JSON object.
-    pub(crate) fn print(&self, output: Output) {
+    pub(crate) fn print(&self, program: &str, output: Output) {
         match output {
-            Output::Text => eprintln!("rutter: {self}"),
+            Output::Text => eprintln!("{program}: {self}"),
             Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
         }
     }

@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 
 /// The server and credentials of a context.
 #[derive(Clone, Debug)]
-pub(crate) struct Kubeconfig {
+pub struct Kubeconfig {
     /// `https://host:port`, without a trailing slash.
-    pub(crate) server: String,
+    pub server: String,
     /// The name in the server's certificate, if it is not the host of `server`.
-    pub(crate) server_name: Option<String>,
-    pub(crate) namespace: String,
+    pub server_name: Option<String>,
+    pub namespace: String,
     /// PEM.
-    pub(crate) authority: Option<Vec<u8>>,
-    pub(crate) insecure: bool,
+    pub authority: Option<Vec<u8>>,
+    pub insecure: bool,
     /// PEM.
-    pub(crate) certificate: Option<Vec<u8>>,
+    pub certificate: Option<Vec<u8>>,
     /// PEM.
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) token: Option<String>,
+    pub key: Option<Vec<u8>>,
+    pub token: Option<String>,
 }
 
 /// The first file of `$KUBECONFIG`.
@@ -120,13 +120,13 @@ fn select(path: &Path, chosen: Option<&str>) -> Result<CurrentContext, Failure> 
 }
 
 /// Reads the current context of a file that Rutter has written. It runs no program.
-pub(crate) fn read(path: &Path) -> Result<Kubeconfig, Failure> {
+pub fn read(path: &Path) -> Result<Kubeconfig, Failure> {
     parse(path, &current(path)?)
 }
 
 /// Reads the current context of a file that the user has chosen, and gets its credentials as
 /// client-go does: `tokenFile` replaces `token`, and `exec` runs if there is no other credential.
-pub(crate) fn log_in(path: &Path) -> Result<Kubeconfig, Failure> {
+pub fn log_in(path: &Path) -> Result<Kubeconfig, Failure> {
     log_in_to(path, None)
 }
 

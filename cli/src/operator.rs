@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 /// Calls `/rutter/v1/<verb>`.
-pub(crate) async fn call(
+pub async fn call(
     target: &ApiClient,
     method: Method,
     verb: &str,
@@ -19,7 +19,7 @@ pub(crate) async fn call(
 }
 
 /// Members, leader, revision, state hashes, nodes.
-pub(crate) async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
+pub async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
     let status = call(target, Method::GET, "status", None).await?;
     serde_json::from_value(status).map_err(|error| {
         Failure::new(
@@ -30,7 +30,7 @@ pub(crate) async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure>
 }
 
 /// A join token for `role`: member or node.
-pub(crate) async fn token(target: &ApiClient, role: &str) -> Result<String, Failure> {
+pub async fn token(target: &ApiClient, role: &str) -> Result<String, Failure> {
     let response = call(target, Method::POST, "token", Some(&json!({"role": role}))).await?;
     let text = response.get("token").and_then(Value::as_str);
     text.map(str::to_owned)
@@ -38,23 +38,10 @@ pub(crate) async fn token(target: &ApiClient, role: &str) -> Result<String, Fail
 }
 
 /// Whether `/readyz` succeeds on this local port.
-pub(crate) async fn ready(config: &Path, port: u16) -> bool {
+pub async fn ready(config: &Path, port: u16) -> bool {
     let Ok(mut config) = kubeconfig::read(config) else { return false };
     config.server = format!("https://127.0.0.1:{port}");
     let Ok(target) = ApiClient::new(&config) else { return false };
     let Ok(mut connection) = target.connect().await else { return false };
     matches!(connection.call(Method::GET, "/readyz", None).await, Ok((200, _)))
-}
-
-/// How many nodes are Ready.
-pub(crate) async fn ready_nodes(target: &ApiClient) -> Result<u16, Failure> {
-    let nodes = target.connect().await?.json(Method::GET, "/api/v1/nodes", None).await?;
-    let ready = |node: &&Value| {
-        let conditions = node.pointer("/status/conditions").and_then(Value::as_array);
-        conditions.into_iter().flatten().any(|c| {
-            c.get("type") == Some(&"Ready".into()) && c.get("status") == Some(&"True".into())
-        })
-    };
-    let items = nodes.get("items").and_then(Value::as_array);
-    Ok(u16::try_from(items.into_iter().flatten().filter(ready).count()).unwrap_or(u16::MAX))
 }

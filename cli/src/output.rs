@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::io::Write as _;
 
 /// A JSON field as escaped text; `-` if it is missing.
-pub(crate) fn field(value: &Value, name: &str) -> String {
+pub fn field(value: &Value, name: &str) -> String {
     match &value[name] {
         Value::String(text) => escape(text),
         Value::Null => "-".into(),
@@ -14,7 +14,7 @@ pub(crate) fn field(value: &Value, name: &str) -> String {
 }
 
 /// Formats rows as aligned columns of escaped text.
-pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+pub fn columns(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| escape(cell)).collect()).collect();
     let width = |column: usize| {
@@ -32,7 +32,7 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
 }
 
 /// Prints `value` as JSON, or as formatted by `text`.
-pub(crate) fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
+pub fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
     match output {
         Output::Json => write(output, &format!("{value}\n")),
         Output::Text => write(output, &text(value)),
@@ -56,7 +56,7 @@ pub(crate) fn confirm(question: &str) -> Result<(), Failure> {
 /// failure.
 ///
 /// SIGPIPE stays ignored, because a closed connection would otherwise kill a benchmark.
-pub(crate) fn write(output: Output, text: &str) {
+pub fn write(output: Output, text: &str) {
     let text = escape_except(text, &['\n', '\t']);
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -65,7 +65,7 @@ pub(crate) fn write(output: Output, text: &str) {
         Err(error) => {
             let failure =
                 Failure::new(format!("standard output: {error}"), "redirect it to a writable file");
-            failure.print(output);
+            failure.print("rutter", output);
             std::process::exit(failure.code.into());
         }
     }

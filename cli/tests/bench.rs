@@ -1,17 +1,17 @@
 //! Runs each benchmark briefly and checks the fields of its JSON output.
 
-use crate::cluster::{Cluster, eventually, rutter, text};
+use crate::cluster::{Cluster, eventually, rutter_bench, text};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
+use testing::{Need, require_for};
 
 fn bench(arguments: &[&str]) -> Value {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut command = Command::new(rutter());
+    let mut command = Command::new(rutter_bench());
     command
-        .arg("bench")
         .args(arguments)
         .args(["--output", "json"])
         .current_dir(dir.path())
@@ -52,10 +52,7 @@ const SUMMARY: [&str; 12] = [
 #[test]
 fn log() {
     let short = ["log", "--seconds", "1", "--rounds", "2", "--clients", "4", "--api-port", "16443"];
-    let peer = Command::new("etcd").arg("--version").output().is_ok();
-    if !peer {
-        eprintln!("SKIPPED the comparison with etcd: `tools/scripts/install bench` installs etcd");
-    }
+    let peer = require_for("the comparison", &[Need::Program("etcd")]);
     let more: &[&str] = if peer { &["--peer", "etcd", "--etcd-port", "16379"] } else { &[] };
     let found = bench(&[&short[..], more].concat());
     assert_numbers(&found["rutter"], &SUMMARY);
@@ -156,7 +153,7 @@ fn schedule() {
     assert!(case["decisions"]["p99_us"].as_u64() > Some(0), "{case}");
 }
 
-/// Runs `rutter bench scale` with six nodes, and returns the results of the phases after the fill.
+/// Runs `rutter-bench scale` with six nodes, and returns the results of the phases after the fill.
 fn scale(arguments: &[&str]) -> (Value, Vec<Value>) {
     let tiny = ["scale", "--nodes", "6", "--pods-per-node", "2", "--services", "3"];
     let found = bench(&[&tiny[..], arguments].concat());
@@ -172,6 +169,8 @@ fn scale(arguments: &[&str]) -> (Value, Vec<Value>) {
 
 #[test]
 fn scale_under_load() {
+    // Without the rights, the benchmark leaves out that node by itself.
+    let _ = require_for("the real node", &[Need::Networks]);
     let (found, phases) = scale(&[
         "--phases=idle,endpoints,reports,rollout,daemon-set",
         "--report-seconds=1",
@@ -204,9 +203,9 @@ fn scale_with_failures() {
 #[test]
 fn scale_prints_its_report_and_fails_if_it_stops_early() {
     let dir = tempfile::tempdir().expect("a directory");
-    let too_large = "bench scale --nodes 4 --pods-per-node 1 --no-real-node --phases reports \
+    let too_large = "scale --nodes 4 --pods-per-node 1 --no-real-node --phases reports \
                      --report-pod-bytes 5000000 --api-port 16963 --output json";
-    let mut command = Command::new(rutter());
+    let mut command = Command::new(rutter_bench());
     let output = command.args(too_large.split(' ')).current_dir(dir.path()).output();
     let output = output.expect("rutter runs");
     assert_eq!(output.status.code(), Some(1));
@@ -223,8 +222,8 @@ fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
         let mut command = Command::new("env");
         command
             .arg("--default-signal=HUP")
-            .arg(rutter())
-            .args(["bench", "failover", "--kills", "100", "--api-port", port])
+            .arg(rutter_bench())
+            .args(["failover", "--kills", "100", "--api-port", port])
             .current_dir(dir.path());
         command.stderr(Stdio::piped()).spawn().expect("rutter runs")
     };

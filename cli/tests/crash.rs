@@ -2,15 +2,15 @@
 //! applied twice, no read may be stale, the watcher must see each event once and in order, and
 //! members and replays must agree.
 
-use crate::cluster;
-use crate::cluster::{Cluster, count_marked_processes, eventually, rutter, text};
+use crate::cluster::{Cluster, count_marked_processes, eventually, rutter_bench, text};
 use serde_json::Value;
 use std::process::Command;
+use testing::{Need, require};
 
 fn run_failover(port: &str, victim: &str, kills: u64) {
     let dir = tempfile::tempdir().expect("a directory");
-    let output = Command::new(rutter())
-        .args(["bench", "failover", "--writers", "16", "--output", "json", "--api-port", port])
+    let output = Command::new(rutter_bench())
+        .args(["failover", "--writers", "16", "--output", "json", "--api-port", port])
         .args(["--kills", &kills.to_string(), "--victim", victim])
         .current_dir(dir.path())
         .output()
@@ -109,8 +109,7 @@ fn a_lost_shim(port: u16, runtime: &str) {
 /// A killed shim's containers exit too, so the restarted pod does not run two copies.
 #[test]
 fn a_lost_shim_leaves_no_container_behind() {
-    if !cluster::is_root() {
-        eprintln!("SKIPPED: containers need root");
+    if !require(&[Need::Containers]) {
         return;
     }
     a_lost_shim(17973, "oci");

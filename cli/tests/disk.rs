@@ -3,9 +3,9 @@
 //! or is replaced.
 
 use crate::cluster;
-use crate::cluster::is_root;
 use crate::cluster::members::{Members, replay, tool};
 use std::path::{Path, PathBuf};
+use testing::{Need, require, require_for};
 
 /// Writes until the member exits. Returns the acknowledged names and the member's error line.
 fn write_until_it_ends(members: &mut Members, name: &str, prefix: &str) -> (Vec<String>, String) {
@@ -31,8 +31,7 @@ fn assert_all_exist(members: &Members, by: &str, acknowledged: &[String]) {
 
 #[test]
 fn a_leader_with_a_full_disk_transfers_its_leadership_and_catches_up_with_space() {
-    if !is_root() {
-        eprintln!("SKIPPED: only root can mount a small disk");
+    if !require(&[Need::Mounts]) {
         return;
     }
     let mut members = Members::new(18_240, &[]);
@@ -62,18 +61,14 @@ fn a_leader_with_a_full_disk_transfers_its_leadership_and_catches_up_with_space(
 
 #[test]
 fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
-    if !is_root() {
-        eprintln!("SKIPPED: only root can mount a disk of its own");
+    if !require(&[Need::LoopDevices, Need::Program("mkfs.ext4")]) {
         return;
     }
     let mut members = Members::new(18_210, &[]);
     let image = members.dir.path().join("image").display().to_string();
     let made = tool(&["truncate", "-s", "256M", &image])
         .and_then(|()| tool(&["mkfs.ext4", "-q", "-F", &image]));
-    if let Err(error) = made.and_then(|()| members.mount("m2", &["-o", "loop", &image])) {
-        eprintln!("SKIPPED: no disk of its own can be made here: {error}");
-        return;
-    }
+    made.and_then(|()| members.mount("m2", &["-o", "loop", &image])).expect("mounts a disk");
     members.found();
     let mut acknowledged = members.create("m1", "first", 20, 100);
     // ext4 does the same when its device fails.
@@ -254,7 +249,7 @@ fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
 
 /// Replays a read-only copy of the log of m1 up to the revision `to`.
 fn assert_read_only_copy_replays(members: &mut Members, to: &str, hash: &str) {
-    if is_root() {
+    if require_for("the read-only copy", &[Need::Mounts]) {
         members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
         let (from, copy) =
             (members.home("m1").display().to_string(), members.home("copy").display().to_string());
@@ -263,7 +258,5 @@ fn assert_read_only_copy_replays(members: &mut Members, to: &str, hash: &str) {
         let replayed = replay(&members.home("copy"), &["--to", to])
             .expect("replays a copy that cannot be written");
         assert_eq!(replayed["hash"].as_str(), Some(hash));
-    } else {
-        eprintln!("SKIPPED: only root can mount a copy that cannot be written");
     }
 }

@@ -11,7 +11,7 @@ fn helm_binary(minor: u32) -> PathBuf {
     let path = target.join(format!("tools/helm-for-1.{minor}"));
     assert!(
         path.exists(),
-        "{} is missing: run tools/scripts/kubectl-versions (make test does)",
+        "{} is missing: run tools/scripts/kubectl-versions (make test-all does)",
         path.display()
     );
     path

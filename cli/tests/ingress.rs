@@ -1,9 +1,10 @@
 //! Ingress in real clusters: the proxy's pod, a broken certificate, the other proxies, and a node
 //! without root.
-use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
+use crate::cluster::{Cluster, User, any_kubectl, eventually, text};
 use node_ingress::certificate::TlsCertificate;
 use serde_json::json;
 use std::process::Command;
+use testing::{Need, require};
 
 fn kubectl(cluster: &Cluster, line: &str) -> String {
     cluster.kubectl(&Vec::from_iter(line.split(' ')))
@@ -64,8 +65,11 @@ fn get_within(
 
 #[test]
 fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_served() {
-    let cluster =
-        if is_root() { Cluster::start_as_nobody(18_743) } else { Cluster::start(18_743, &[]) };
+    let cluster = if Need::Root.is_met() {
+        Cluster::start_as(User::Nobody, 18_743)
+    } else {
+        Cluster::start(18_743, &[])
+    };
     let (first, address) = (deploy(&cluster), "127.0.0.1:32081");
     eventually("the page is served", || get(&cluster, address, &first));
     if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start")
@@ -91,13 +95,10 @@ fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_serve
 fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_request() {
     let image = tempfile::NamedTempFile::new().expect("a file");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/ingress-image");
-    if !is_root()
-        || !Command::new(script).arg(image.path()).status().expect("the script runs").success()
-    {
-        return eprintln!(
-            "SKIPPED other proxies in a cluster: the test needs root, HAProxy and NGINX"
-        );
+    if !require(&[Need::Containers, Need::Program("haproxy"), Need::Program("nginx")]) {
+        return;
     }
+    assert!(Command::new(script).arg(image.path()).status().expect("the script runs").success());
     let cluster = Cluster::start(18_753, &["--members", "1"]);
     cluster.rutter(&["image", "load", "--dir", "home", &image.path().to_string_lossy()]);
     let choose = |cluster: &Cluster, proxy: &str| {

@@ -1,8 +1,9 @@
 //! The metrics of nodes in a real cluster: on the kubelet port and through `nodes/proxy`.
-use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
+use crate::cluster::{Cluster, any_kubectl, eventually, text};
 use http_body_util::BodyExt as _;
 use https::{Client, Identity, Tls, Trust};
 use serde_json::Value;
+use testing::{Need, require_for};
 
 /// Returns the status and the body. The server's certificate must be valid for its address.
 fn get(tls: &Tls, token: Option<&str>, url: &str) -> (u16, String) {
@@ -48,7 +49,7 @@ fn nodes_serve_their_metrics_to_authorized_clients() {
     });
     assert_ne!(n1, n2);
 
-    let config = crate::kubeconfig::read(&cluster.kubeconfig()).expect("a kubeconfig");
+    let config = cli::kubeconfig::read(&cluster.kubeconfig()).expect("a kubeconfig");
     let pem = |part: Option<Vec<u8>>| part.expect("the kubeconfig has it");
     let (authority, certificate, key) =
         (pem(config.authority), pem(config.certificate), pem(config.key));
@@ -97,7 +98,7 @@ fn check_pages(page: impl Fn(&str) -> String) {
     let cadvisor = page("/metrics/cadvisor");
     assert!(sample(&cadvisor, "container_memory_working_set_bytes{", "rutter.dev/hello") > 0.0);
     assert!(sample(&cadvisor, "container_cpu_usage_seconds_total{", r#"id="/""#) > 0.0);
-    if is_root() {
+    if require_for("the check of cgroup metrics", &[Need::Containers]) {
         assert!(sample(&cadvisor, "container_threads{", WEB) >= 1.0);
         assert!(sample(&cadvisor, "container_network_receive_bytes_total{", r#"pod="web""#) >= 0.0);
     }

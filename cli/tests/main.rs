@@ -6,9 +6,6 @@ mod authority;
 mod backup;
 mod bench;
 mod changes;
-#[allow(dead_code, reason = "the tests use only a part of this module")]
-#[path = "../src/client.rs"]
-mod client;
 mod cloud;
 mod cluster;
 mod command_line;
@@ -16,19 +13,11 @@ mod console;
 mod conversion;
 mod crash;
 mod disk;
-#[path = "../src/escape.rs"]
-mod escape;
-#[allow(dead_code, reason = "the tests use only a part of this module")]
-#[path = "../src/failure.rs"]
-mod failure;
 mod fork;
 mod helm;
 mod hosts;
 mod ingress;
 mod invalid_input;
-#[allow(dead_code, reason = "the tests use only a part of this module")]
-#[path = "../src/kubeconfig.rs"]
-mod kubeconfig;
 mod kubectl;
 mod kubelet_port;
 mod locate;
@@ -46,6 +35,7 @@ mod runtime_classes;
 mod secrets;
 mod space;
 mod tokens;
+mod trial_pod;
 mod undo;
 mod upgrade;
 mod volumes;

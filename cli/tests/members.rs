@@ -164,14 +164,16 @@ fn check_lost_log(cluster: &mut Cluster) {
     cluster.up();
     eventually("three members", || (ids(cluster, 3).len() == 3).then_some(()));
     assert_exist(cluster, &["one", "two", "three"]);
+    // The members stop one after another, so later revisions may not reach all of them.
+    let (revision, hash) = eventually("all members agree", || agreed(&cluster.status(), 3));
     cluster.stop();
-    let (mut revisions, members) = (Vec::new(), cluster.home().join("members"));
+    let members = cluster.home().join("members");
     for member in ["m1", "m2", "m3"] {
-        let replay =
-            cluster.rutter(&["replay", "--dir", &members.join(member).display().to_string()]);
-        revisions.push((replay["revision"].clone(), replay["hash"].clone()));
+        let dir = members.join(member).display().to_string();
+        let replay = cluster.rutter(&["replay", "--dir", &dir, "--to", &revision.to_string()]);
+        assert_eq!(replay["revision"], revision, "{member}: {replay}");
+        assert_eq!(replay["hash"], hash, "{member}: {replay}");
     }
-    assert!(revisions.iter().all(|each| *each == revisions[0]), "{revisions:?}");
     std::fs::remove_dir_all(members).expect("the path exists");
     let up = format!("up --dir {home} --api-port {} --nodes 0", cluster.port);
     assert_fails(cluster, &up, 1, "no member is left");

@@ -5,6 +5,7 @@ use crate::cluster::{eventually, text};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use testing::{Need, require};
 
 fn file(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -19,9 +20,8 @@ fn rules() -> Vec<Value> {
 
 #[test]
 fn promtool_accepts_the_rules_and_their_tests_pass() {
-    if Command::new("promtool").arg("--version").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "promtool is not installed");
-        return println!("SKIPPED: promtool is not installed");
+    if !require(&[Need::Program("promtool")]) {
+        return;
     }
     for line in [["check", "rules", "rules.yaml"], ["test", "rules", "rules-test.yaml"]] {
         let output =

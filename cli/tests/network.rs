@@ -6,11 +6,11 @@ mod cni;
 mod proxies;
 mod ranges;
 
-use crate::client;
 use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::topology::Topology;
 use crate::hosts::topology::netns::{NetworkNamespace, must};
-use crate::kubeconfig;
+use cli::client;
+use cli::kubeconfig;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Load balancers and the ConfigMap `kube-system/parts` under `rutter up`, on a host with a second
 //! host as its client.
-use crate::cluster::{Cluster, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, User, any_kubectl, eventually, text};
 use crate::hosts::topology::Topology;
 use crate::hosts::topology::netns::must;
 use serde_json::{Value, json};
@@ -169,6 +169,6 @@ fn a_load_balancer_answers_and_parts_are_switched() {
 #[test]
 fn a_load_balancer_answers_without_root() {
     on_machine(|topology| {
-        check_load_balancer(topology, &Cluster::start_as_nobody(PORT), "n1", 8_001)
+        check_load_balancer(topology, &Cluster::start_as(User::Nobody, PORT), "n1", 8_001)
     });
 }

@@ -1,9 +1,10 @@
 //! Pods that fill the small disk of a real node in every way that they have.
 use crate::cluster::members::tool;
-use crate::cluster::{Cluster, eventually, is_root, rutter, text};
+use crate::cluster::{Cluster, eventually, rutter, text};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
+use testing::{Need, require};
 
 const BUSYBOX: &str = "/usr/bin/busybox";
 
@@ -58,8 +59,8 @@ impl Drop for Mount {
 
 #[test]
 fn a_pod_that_fills_the_disk_is_evicted_and_no_other() {
-    if !is_root() || !Path::new(BUSYBOX).exists() {
-        return eprintln!("SKIPPED: needs root and busybox");
+    if !require(&[Need::Containers, Need::Busybox]) {
+        return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let (node, images) = (dir.path().join("home/nodes/n1"), dir.path().join("images"));

@@ -1,65 +1,101 @@
 //! Runs the README's tour on a real cluster, then kills the leader and checks that no data is lost.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, agreed, any_kubectl, eventually, is_root, rutter, text};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use crate::cluster::{
+    Cluster, PLAIN_PROCESSES, User, agreed, any_kubectl, eventually, rutter, text,
+};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::io::{BufRead as _, BufReader, Lines, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use testing::{Need, require, require_for};
 
 const PORT: u16 = 17443;
 
-/// The shell lines of README's tour, without the one that names the kubeconfig.
-fn tour() -> Vec<String> {
-    let readme =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
-            .expect("README.md");
+/// The shell lines of README's tour, with the directory and the ports of this cluster.
+fn tour(cluster: &Cluster) -> Vec<String> {
+    let readme = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md"));
+    let readme = readme
+        .expect("README.md")
+        .replace("\\\n", "")
+        .replace(" .rutter/", &format!(" {}/", cluster.home().display()))
+        .replace(":6544", &format!(":{}", cluster.port + 101))
+        .replace(":6545", &format!(":{}", cluster.port + 102));
     let blocks = readme.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let lines = blocks
-        .flat_map(str::lines)
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.filter(|line| !line.starts_with(". ")).map(str::to_owned).collect()
+    let lines = blocks.flat_map(str::lines).map(str::trim);
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-fn shell(cluster: &Cluster, line: &str) -> String {
-    let tools = cluster.path("tools");
-    if !tools.exists() {
+/// The second terminal of the tour: one shell, with the rights of the cluster.
+struct Terminal {
+    shell: Child,
+    exit_codes: Lines<BufReader<ChildStdout>>,
+    output: PathBuf,
+}
+
+impl Terminal {
+    fn open(cluster: &Cluster) -> Self {
+        let tools = cluster.path("tools");
         std::fs::create_dir(&tools).expect("a directory");
-        std::os::unix::fs::symlink(any_kubectl(), tools.join("kubectl")).expect("a link");
-        std::os::unix::fs::symlink(rutter(), tools.join("rutter")).expect("a link");
+        let kubectl = any_kubectl().canonicalize().expect("kubectl exists");
+        let tried = cluster.user.command(&kubectl).arg("help").output().expect("env runs");
+        if tried.status.success() {
+            std::os::unix::fs::symlink(kubectl, tools.join("kubectl")).expect("a link");
+        } else {
+            std::fs::copy(kubectl, tools.join("kubectl")).expect("a copy that the user can reach");
+        }
+
+        let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default());
+        let mut shell = cluster
+            .user
+            .command(Path::new("timeout"))
+            .args(["600", "bash"])
+            .env("PATH", path)
+            .env("HOME", cluster.dir.path())
+            .current_dir(cluster.dir.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("bash runs");
+        let exit_codes = BufReader::new(shell.stdout.take().expect("a pipe")).lines();
+        Self { shell, exit_codes, output: cluster.path("terminal.out") }
     }
-    let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default());
-    let output = Command::new("timeout")
-        .args(["120", "bash", "-c", line])
-        .env("PATH", path)
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .env("HOME", cluster.dir.path())
-        .current_dir(cluster.dir.path())
-        .stdin(Stdio::null())
-        .output()
-        .expect("bash runs");
-    assert!(
-        output.status.success(),
-        "{line}: {}\n{}{}",
-        output.status,
-        text(&output.stdout),
-        text(&output.stderr)
-    );
-    text(&output.stdout)
+
+    /// Runs a line, which must succeed, and returns its output.
+    fn run(&mut self, line: &str) -> String {
+        let input = self.shell.stdin.as_mut().expect("a pipe");
+        writeln!(input, "{{ {line}\n}} </dev/null &>terminal.out; echo $?").expect("bash reads");
+        let code = self.exit_codes.next().transpose().expect("bash answers");
+        let output = text(&std::fs::read(&self.output).expect("the output"));
+        assert_eq!(code.as_deref(), Some("0"), "{line}\n{output}");
+        output
+    }
 }
 
-#[test]
-fn the_tour_of_the_readme() {
-    let mut cluster = Cluster::start(PORT, &[]);
-    let tour = tour();
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // `timeout` passes the signal on to the shell's jobs. It may have exited already.
+        let _ = kill(Pid::from_raw(self.shell.id().cast_signed()), Signal::SIGTERM);
+        let _ = self.shell.wait();
+    }
+}
+
+fn take_the_tour(cluster: &Cluster) {
+    let mut terminal = Terminal::open(cluster);
+    let tour = tour(cluster);
+    for command in ["kill -9", "rutter node", "rutter replay", "rutter simulate"] {
+        assert!(tour.iter().any(|line| line.starts_with(command)), "the tour has `{command}`");
+    }
     assert!(
         tour.iter().filter(|line| line.starts_with("kubectl")).count() >= 10,
         "README's tour has ten kubectl commands"
     );
     for line in &tour {
-        let out = shell(&cluster, line);
+        let out = terminal.run(line);
         if line.starts_with("rutter why") {
             eventually("the answer names the change", || {
-                shell(&cluster, line).contains("data.PORT: 8080 -> eighty").then_some(())
+                terminal.run(line).contains("data.PORT: 8080 -> eighty").then_some(())
             });
         }
         if line.starts_with("rutter undo") {
@@ -69,14 +105,18 @@ fn the_tour_of_the_readme() {
             assert!(out.contains(" Ready "), "{out}");
         }
         if line.contains("kubectl scale") {
-            eventually("three pods run", || (running(&cluster) == 3).then_some(()));
+            eventually("three pods run", || (running(cluster) == 3).then_some(()));
         }
-        if line.contains("kubectl expose") && !is_root() {
-            eprintln!("SKIPPED the requests to the Service: cluster IPs need root");
-        } else if line.contains("kubectl expose") {
+        if line.starts_with("rutter replay") {
+            assert!(out.contains("state hash"), "{out}");
+        }
+        if line.contains("kubectl expose")
+            && cluster.user == User::Own
+            && require_for("the request to the Service", &[Need::Containers])
+        {
             let ip =
                 cluster.kubectl(&["get", "service", "hello", "-o", "jsonpath={.spec.clusterIP}"]);
-            let page = eventually("the Service answers", || get(&format!("http://{ip}/")));
+            let page = eventually("the Service answers", || get(&ip));
             assert!(page.contains("hello-"), "the page names its pod: {page}");
             let kubectl = any_kubectl();
             eventually("a pod finds the Service by its name", || {
@@ -85,6 +125,12 @@ fn the_tour_of_the_readme() {
             });
         }
     }
+}
+
+#[test]
+fn the_tour_of_the_readme() {
+    let mut cluster = Cluster::start(PORT, &[]);
+    take_the_tour(&cluster);
     assert_past_is_readable(&cluster);
     kill_the_leader_and_go_on(&cluster);
     let live = eventually("all members agree", || agreed(&cluster.status(), 3));
@@ -111,22 +157,27 @@ fn the_tour_of_the_readme() {
     assert!(names.contains("configmap/after-the-kill"), "{names}");
 }
 
-/// The tour also works without root. Pods are then plain processes, and `rutter up` says so.
+/// The tour also works with fewer rights. Pods are then plain processes, and `rutter up` says why.
+fn take_the_tour_with_processes(user: User, port: u16, cause: &str) {
+    let mut cluster = Cluster::start_as(user, port);
+    let printed = cluster.printed();
+    assert!(printed.contains(&format!("{PLAIN_PROCESSES} ({cause}")), "{printed}");
+    take_the_tour(&cluster);
+    cluster.stop();
+}
+
 #[test]
 fn the_tour_without_root() {
-    if !is_root() {
-        return eprintln!("SKIPPED: not root, so the main tour test covers this");
+    if require_for("changing the user", &[Need::Root]) {
+        take_the_tour_with_processes(User::Nobody, PORT + 400, "this agent does not run as root");
     }
-    let mut cluster = Cluster::start_as_nobody(PORT + 400);
-    let printed = std::fs::read_to_string(cluster.path("up.out")).expect("the output of rutter up");
-    assert!(printed.contains("Pods are plain processes of this machine"), "{printed}");
-    for line in &tour() {
-        shell(&cluster, line);
-        if line.contains("kubectl scale") {
-            eventually("three pods run", || (running(&cluster) == 3).then_some(()));
-        }
+}
+
+#[test]
+fn the_tour_as_the_root_of_a_container() {
+    if require(&[Need::Root, Need::Program("setpriv")]) {
+        take_the_tour_with_processes(User::ContainerRoot, PORT + 410, "root may not mount here");
     }
-    cluster.stop();
 }
 
 /// How many pods of the tour's deployment run.
@@ -142,8 +193,10 @@ fn running(cluster: &Cluster) -> usize {
     phases.split_whitespace().filter(|phase| *phase == "Running").count()
 }
 
-fn get(url: &str) -> Option<String> {
-    let output = Command::new("curl").args(["-sf", "-m", "2", url]).output().expect("curl runs");
+/// The page at port 80 of this address.
+fn get(ip: &str) -> Option<String> {
+    let output = Command::new("timeout").arg("2").arg(rutter()).args(["hello", ip]).output();
+    let output = output.expect("rutter runs");
     output.status.success().then(|| text(&output.stdout))
 }
 
@@ -168,8 +221,7 @@ fn kill_the_leader_and_go_on(cluster: &Cluster) {
     let (name, pid, _) = eventually("there is a leader", || {
         cluster.members().into_iter().find(|(_, _, leads)| *leads)
     });
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
-        .expect("the agent can be killed");
+    kill(Pid::from_raw(pid), Signal::SIGKILL).expect("the agent can be killed");
     eventually("kubectl can write again", || {
         let output =
             cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);
@@ -197,8 +249,7 @@ impl Drop for Registry {
 
 #[test]
 fn an_image_from_a_private_registry() {
-    if !is_root() {
-        eprintln!("SKIPPED: containers need root");
+    if !require(&[Need::Containers, Need::Busybox, Need::Program("docker-registry")]) {
         return;
     }
     let port = PORT + 40;
@@ -223,7 +274,7 @@ fn an_image_from_a_private_registry() {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn();
-    let _registry = Registry(child.expect("docker-registry is installed (make test installs it)"));
+    let _registry = Registry(child.expect("docker-registry runs"));
     eventually("the registry answers", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/push-image.sh");
     let pushed = Command::new("bash")
@@ -254,7 +305,7 @@ fn an_image_from_a_private_registry() {
     cluster.kubectl(&["rollout", "status", "deployment/web", "--timeout=90s"]);
     cluster.kubectl(&["expose", "deployment", "web", "--port=80", "--target-port=8080"]);
     let ip = cluster.kubectl(&["get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"]);
-    let page = eventually("the Service answers", || get(&format!("http://{ip}/")));
+    let page = eventually("the Service answers", || get(&ip));
     assert!(page.contains("from a registry"), "{page}");
     cluster.kubectl(&["delete", "service,deployment", "web"]);
 }

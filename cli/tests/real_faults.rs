@@ -3,7 +3,6 @@
 //! then check the clients' records against the members' logs.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::client::ApiClient;
 use crate::cluster;
 use crate::cluster::eventually;
 use crate::hosts::client::{Client, Recording};
@@ -11,7 +10,8 @@ use crate::hosts::faults::FaultSequence;
 use crate::hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
 use crate::hosts::topology::Topology;
 use crate::hosts::{evidence, workload};
-use crate::kubeconfig;
+use cli::client::ApiClient;
+use cli::kubeconfig;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use simulation::evidence::Evidence;

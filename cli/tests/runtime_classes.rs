@@ -1,9 +1,10 @@
 //! RuntimeClasses in a real cluster: a pod in gVisor beside one of runc.
-use crate::cluster::{Cluster, eventually, is_root};
+use crate::cluster::{Cluster, eventually};
 use serde_json::json;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+use testing::{Need, require};
 
 /// The page of the Service `name`, through its cluster IP.
 fn page(cluster: &Cluster, name: &str) -> String {
@@ -19,8 +20,8 @@ fn page(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn a_runtime_class_selects_the_handler_of_a_pod() {
-    if !is_root() || !std::path::Path::new("/usr/bin/runsc").exists() {
-        return eprintln!("SKIPPED: needs root and runsc");
+    if !require(&[Need::Containers, Need::Program("runsc")]) {
+        return;
     }
     let handler = "gvisor=runsc --ignore-cgroups";
     let cluster = Cluster::start(17_961, &["--members", "1", "--runtime-handler", handler]);

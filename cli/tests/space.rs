@@ -1,14 +1,14 @@
 //! Members on a disk that another program fills, a log that outgrows its disk, the limit of a
 //! namespace, and the only member with damaged history.
 use crate::cluster::members::{Members, replay};
-use crate::cluster::{eventually, is_root, rutter, text};
+use crate::cluster::{eventually, rutter, text};
 use std::path::Path;
+use testing::{Need, require};
 
 /// Starts m1 alone on a file system of this size, of which the returned file takes `used_bytes`.
 /// Returns `None` without root.
 fn alone_on_tmpfs(port: u16, size: &str, used_bytes: usize) -> Option<(Members, std::fs::File)> {
-    if !is_root() {
-        eprintln!("SKIPPED: only root can mount a small disk");
+    if !require(&[Need::Mounts]) {
         return None;
     }
     let mut members = Members::new(port, &[]);

@@ -2,9 +2,10 @@
 //! projected volume. A pod's token must become invalid when the pod is deleted.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
+use crate::cluster::{Cluster, any_kubectl, eventually, text};
 use serde_json::Value;
 use std::process::Command;
+use testing::{Need, require_for};
 
 /// A pod that mounts the host's programs, because the built-in image has none.
 const POD: &str = "apiVersion: v1
@@ -57,7 +58,7 @@ fn review_user(cluster: &Cluster, token: &str) -> Value {
 
 /// Enters a new network namespace, because all clusters use the same Service and pod addresses.
 fn isolate_network() {
-    if is_root() {
+    if Need::Networks.is_met() {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("a network of its own");
         let up = Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip runs");
         assert!(up.success());
@@ -75,8 +76,8 @@ fn tokens_authenticate_pods_and_users() {
     let output =
         cluster.try_kubectl(&any_kubectl(), &[&["--token", token.trim()], &whoami[..]].concat());
     assert!(output.status.success(), "{}", text(&output.stderr));
-    if !is_root() {
-        return eprintln!("SKIPPED the request from a pod: containers need root");
+    if !require_for("the request from a pod", &[Need::Containers]) {
+        return;
     }
     let file = cluster.path("pod.yaml");
     std::fs::write(&file, POD).expect("written");

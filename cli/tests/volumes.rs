@@ -1,9 +1,10 @@
 //! Volumes in a real cluster: a flex volume that moves between nodes, a block device, and the paths
 //! that a log collector reads.
-use crate::cluster::{Cluster, eventually, is_root};
+use crate::cluster::{Cluster, eventually};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
+use testing::{Need, require};
 
 const LOOP_DRIVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples/flex/loop");
 const BUSYBOX: &str = "/usr/bin/busybox";
@@ -66,8 +67,8 @@ fn devices_of(image: &Path) -> String {
 
 #[test]
 fn a_volume_on_a_loop_device_moves_to_another_node_after_its_pod_has_ended() {
-    if !is_root() || !Path::new("/dev/loop-control").exists() || !Path::new(BUSYBOX).exists() {
-        return eprintln!("SKIPPED: needs root, loop devices and busybox");
+    if !require(&[Need::Containers, Need::LoopDevices, Need::Busybox]) {
+        return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let (drivers, script) = (dir.path().display().to_string(), dir.path().join("script"));

@@ -393,6 +393,10 @@ pub struct ExecSpec {
 /// exist succeeds.
 pub trait Runtime: Send + Sync {
     fn info(&self) -> RuntimeInfo;
+    /// Why no pod can start, although the runtime answers. The node is then not Ready.
+    fn start_problem(&self) -> Option<String> {
+        None
+    }
     /// Looks up a local image.
     fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>>;
     fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>>;

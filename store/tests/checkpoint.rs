@@ -1,6 +1,6 @@
 //! A checkpoint restores exactly the saved state, or nothing.
 #![cfg(feature = "disk")]
-mod random_log;
+use crate::random_log;
 
 use model::object::Object;
 use model::watch_event::EventType;

@@ -1,5 +1,5 @@
 //! Each answer of the history index equals that of the fold, whatever happened to the index.
-mod random_log;
+use crate::random_log;
 
 use model::cluster::{self, Cluster, Format};
 use model::command::{Change, Command, Condition, Entry, Write};

@@ -1,6 +1,6 @@
 //! Properties of every log: applying is deterministic, hash and indexes equal their rebuild, and
 //! past views are unchanged.
-mod random_log;
+use crate::random_log;
 
 use model::command::{Change, Condition, Entry, Outcome, Write};
 use model::object::facet::Facet;

@@ -57,7 +57,7 @@ operation is a replaced pod. In the watch, an operation is a delivered event, at
 [test of write throughput](https://github.com/kubernetes/perf-tests/pull/4253), but with
 {LARGE_PODS} pods instead of 10,000, and {workloads.WRITERS} writers without a rate limit.
 
-The client is `rutter bench api`, except for lists, the rollout and the status patches. Their client
+The client is `rutter-bench api`, except for lists, the rollout and the status patches. Their client
 is written in Python, and its own CPU time lowers the rates, most of all on the faster side.
 """
 
@@ -68,9 +68,9 @@ def median_round(measure):
 
 
 def bench_api(plane, operation, *flags):
-    """Runs `rutter bench api`, and waits until the namespace that it leaves is deleted."""
+    """Runs `rutter-bench api`, and waits until the namespace that it leaves is deleted."""
     admin = plane.administrator()
-    line = [RUTTER, "bench", "api", "--kubeconfig", plane.kubeconfig, "--output", "json"]
+    line = [f"{RUTTER}-bench", "api", "--kubeconfig", plane.kubeconfig, "--output", "json"]
     line += ["--operation", operation, "--rounds", ROUNDS, "--seconds", SECONDS, *flags]
     line += ["--pids", ",".join(map(str, plane.processes.values()))]
     output = subprocess.run(map(str, line), check=True, stdout=subprocess.PIPE).stdout

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Prints the scheduler's section of docs/benchmarks.md.
-Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter bench schedule`]"""
+Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter-bench schedule`]"""
 
 import json
 import subprocess
@@ -8,7 +8,7 @@ import sys
 
 INTRODUCTION = """## Scheduler
 
-`rutter bench schedule --case all`, one run. Each case has a new cluster of three members. Its nodes
+`rutter-bench schedule --case all`, one run. Each case has a new cluster of three members. Its nodes
 are objects without agents, so no figure includes node sessions or status reports. The pods are
 created for a profile that does not exist yet. Binding is measured from the write that adds the
 profile until a watcher has seen the last bind; the Deployment, from its creation. CPU time is
@@ -122,7 +122,7 @@ def goals(cases):
 def main(rutter, *flags):
     results = json.loads(
         subprocess.check_output(
-            [rutter, "bench", "schedule", "--output", "json", *(flags or ["--case", "all"])]
+            [f"{rutter}-bench", "schedule", "--output", "json", *(flags or ["--case", "all"])]
         )
     )
     cases = {name: case for name, case in results.items() if "error" not in case}

@@ -2,7 +2,7 @@
 """bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. With SECTIONs it runs
 only those, and keeps the rest of the page. If PAGE is -, it prints them instead. The section
 `kubernetes` also writes its chart beside the page. A section that fails is not written, and the
-others still run.
+others still run. All scripts here expect rutter-bench beside RUTTER.
 
 To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
 prints the section."""
@@ -31,13 +31,18 @@ PORT = 8443
 CHART = "benchmarks.svg"
 
 
-def run(*arguments):
-    print("rutter", " ".join(arguments), flush=True)
+def bench(*arguments):
+    return run(*arguments, program=f"{RUTTER}-bench")
+
+
+def run(*arguments, program=RUTTER):
+    name = os.path.basename(program)
+    print(name, " ".join(arguments), flush=True)
     done = subprocess.run(
-        [RUTTER, *arguments, "--output", "json"], stdout=subprocess.PIPE, text=True
+        [program, *arguments, "--output", "json"], stdout=subprocess.PIPE, text=True
     )
     if done.returncode != 0:
-        sys.exit(f"rutter {' '.join(arguments)} failed")
+        sys.exit(f"{name} {' '.join(arguments)} failed")
     return json.loads(done.stdout)
 
 
@@ -79,7 +84,7 @@ def cells(found, verdict=""):
 def log_rows():
     rows = []
     for clients in (1, 64, 256):
-        found = run("bench", "log", "--peer", "etcd", "--clients", str(clients), "--size", "1024")
+        found = bench("log", "--peer", "etcd", "--clients", str(clients), "--size", "1024")
         rows += [[clients, system, *cells(found[system])] for system in ("rutter", "etcd")]
         cpu, p99 = found["cpu_ratio"], found["p99_ratio"]
         verdict = (
@@ -130,7 +135,7 @@ class Cluster:
         self.dir.cleanup()
 
     def bench(self, *arguments):
-        return run("bench", "api", *arguments, "--kubeconfig", self.kubeconfig)
+        return bench("api", *arguments, "--kubeconfig", self.kubeconfig)
 
 
 # The operations measured with 64 clients, and the target for all members' CPU microseconds per
@@ -227,13 +232,13 @@ def watch_rows(cluster):
 
 def dns_rows():
     return [
-        ["Rutter, 5,000 Services, 32 clients", *cells(run("bench", "dns")["dns"])[:-1]],
+        ["Rutter, 5,000 Services, 32 clients", *cells(bench("dns")["dns"])[:-1]],
         ["CoreDNS, as published", "33,669", "2,608 (mean)", "not published", "56 (from 1.9 cores)"],
     ]
 
 
 def failover_rows():
-    found = run("bench", "failover", "--kills", "10")
+    found = bench("failover", "--kills", "10")
     wrong = found["events_missed"] + found["events_repeated"]
     verdict = "; ".join(
         [
@@ -255,7 +260,7 @@ def failover_rows():
 
 
 def state_rows():
-    found = run("bench", "state")
+    found = bench("state")
     empty, each = found["resident_empty_bytes"] / 2**20, found["resident_bytes_per_object"]
     restart = found["restart_to_ready_ms"]
     return [
@@ -273,7 +278,7 @@ def state_rows():
 
 
 def history_rows():
-    found = run("bench", "history")
+    found = bench("history")
     gets, changes, lists = found["get"], found["changes"], found["list"]
     forecast = found["forecast"]
     reads = [
@@ -454,7 +459,7 @@ def state():
 def history():
     text = (
         "## The past: 10 million revisions, one member\n\n"
-        "`rutter bench history` reads through [the history index](debugger/index.md), without "
+        "`rutter-bench history` reads through [the history index](debugger/index.md), without "
         "HTTP. Aims apply to the median.\n\n"
     )
     return text + table(["figure", "value", "aim"], history_rows())

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """compare.py EARLIER LATER [CASE...]: measures the CPU time of two builds of rutter in turn, and
 prints a Markdown table. A ratio is the median over pairs of runs, with the least and the most.
-Where a case has a client, it is that of LATER for both."""
+Where a case has a client, it is the rutter-bench beside LATER for both."""
 
 import json
 import os
@@ -21,6 +21,7 @@ EARLIER, LATER = (os.path.abspath(path) for path in sys.argv[1:3])
 for program in (EARLIER, LATER):
     if not shutil.which(program):
         sys.exit(f"{program} is not an executable file: give the paths of two builds of rutter")
+BENCH = str(Path(LATER).with_name("rutter-bench"))
 POD_BYTES = 6_000
 SEEDS_PER_RUN = 3
 IDLE_SCENARIO = Path(__file__).resolve().parents[2] / "simulation/scenarios/idle.txt"
@@ -34,22 +35,28 @@ def run(program, flags, *more):
     return json.loads(done.stdout)
 
 
+def create(program, _):
+    with control_planes.rutter(program) as plane:
+        flags = "api --operation create --rounds 1"
+        return run(BENCH, flags, "--kubeconfig", plane.kubeconfig)["create"]["cpu_us_per_op"]
+
+
 def status_patch(program, _):
     with control_planes.rutter(program) as plane:
-        flags = f"bench api --operation status-patch --size {POD_BYTES} --rounds 1"
-        return run(LATER, flags, "--kubeconfig", plane.kubeconfig)["status-patch"]["cpu_us_per_op"]
+        flags = f"api --operation status-patch --size {POD_BYTES} --rounds 1"
+        return run(BENCH, flags, "--kubeconfig", plane.kubeconfig)["status-patch"]["cpu_us_per_op"]
 
 
 def report(program, _):
     flags = (
-        "bench scale --nodes 80 --pods-per-node 1 --services 0 --no-real-node --phases reports "
+        "scale --nodes 80 --pods-per-node 1 --services 0 --no-real-node --phases reports "
         f"--report-seconds 5 --report-pod-bytes {POD_BYTES}"
     )
-    return run(LATER, flags, "--program", program)["phases"][-1]["report_cpu_us"]
+    return run(BENCH, flags, "--program", program)["phases"][-1]["report_cpu_us"]
 
 
 def one_client(program, _):
-    return run(program, "bench log --clients 1 --rounds 1")["rutter"]["cpu_us_per_op"]
+    return run(BENCH, "log --clients 1 --rounds 1 --program", program)["rutter"]["cpu_us_per_op"]
 
 
 def simulate(program, flags, *more):
@@ -70,6 +77,7 @@ def idle_nodes(program, _):
 
 # The row's label, the measurement, and the number of pairs.
 CASES = {
+    "create": ("a create, 64 clients, µs", create, 5),
     "status-patch": ("a status patch of a 6 KB pod, 64 clients, µs", status_patch, 5),
     "report": ("a node's report of a 6 KB pod, 64 nodes, µs", report, 5),
     "one-client": ("a write to the log, one client, µs", one_client, 5),

@@ -223,7 +223,7 @@ def kubernetes():
                     sys.exit(f"{name} has ended: {(home / f'{name}.log').read_text()[-2000:]}")
 
         def leader():
-            """Also points the kubeconfig of `rutter bench api` at that server."""
+            """Also points the kubeconfig of `rutter-bench api` at that server."""
             check_children()
             leads = wait_until(
                 "a leader", lambda: [r for r in replicas if r.etcd_has("etcd_server_is_leader")]

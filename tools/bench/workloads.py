@@ -1,4 +1,4 @@
-"""The loads of the comparison with Kubernetes that `rutter bench api` does not have: rollouts, and
+"""The loads of the comparison with Kubernetes that `rutter-bench api` does not have: rollouts, and
 lists and watches in protobuf. Each checks its results, and fails if one is wrong."""
 
 import concurrent.futures
@@ -73,7 +73,7 @@ def create_namespace(plane, name):
 
 def authorize(plane):
     """Lets all service accounts use ConfigMaps and pods, and returns the token of one. The role
-    that `rutter bench api` creates may reach kube-apiserver's cache after the first request."""
+    that `rutter-bench api` creates may reach kube-apiserver's cache after the first request."""
     admin, group = plane.administrator(), "rbac.authorization.k8s.io"
     rule = {"apiGroups": [""], "resources": ["configmaps", "pods", "pods/status"], "verbs": ["*"]}
     metadata = {"metadata": {"name": "bench"}}
@@ -88,7 +88,7 @@ def authorize(plane):
 
 
 def figures(latencies, seconds, cpu_seconds):
-    """One round, in the form that `rutter bench api` prints."""
+    """One round, in the form that `rutter-bench api` prints."""
     return {
         "ops_per_second": len(latencies) / seconds,
         "p99_us": 1e6 * sorted(latencies)[math.ceil(0.99 * len(latencies)) - 1],

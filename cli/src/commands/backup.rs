@@ -73,7 +73,7 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
     let mut client =
         Client { backup, kubeconfig, connection: None, has_connected, turn: 0, timeouts: 0 };
     let stopped = async {
-        crate::stopped().await;
+        crate::program::stopped().await;
         if flags.follow {
             return Ok(());
         }

@@ -56,7 +56,7 @@ pub(crate) async fn run(flags: &ConsoleFlags, output: Output) -> Result<(), Fail
     if !flags.no_open && has_display() {
         open_browser(address, &proxy);
     }
-    rt::race(crate::stopped(), proxy.accept(listener)).await;
+    rt::race(crate::program::stopped(), proxy.accept(listener)).await;
     Ok(())
 }
 

@@ -56,7 +56,7 @@ pub(crate) struct Control {
     audit: AuditFlags,
     #[command(flatten)]
     authentication: AuthenticationFlags,
-    /// Serve the load generator of `rutter bench` at /rutter/v1/load.
+    /// Serve the load generator of `rutter-bench` at /rutter/v1/load.
     #[arg(long, hide = true)]
     load_generator: bool,
     /// Stop when the parent process exits.
@@ -65,7 +65,7 @@ pub(crate) struct Control {
 }
 
 pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
-    crate::follow_parent(flags.with_parent);
+    crate::program::follow_parent(flags.with_parent);
     node_linux::oom::protect();
     check_addresses(flags)?;
     let begin = begin(flags)?;
@@ -100,7 +100,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
     );
     crate::commands::fork::hollow_nodes::start(&running, &flags.name).await;
     let error = {
-        let stopped = std::pin::pin!(crate::stopped());
+        let stopped = std::pin::pin!(crate::program::stopped());
         let failed = std::pin::pin!(running.failed());
         match futures::future::select(stopped, failed).await {
             futures::future::Either::Left(_) => None,

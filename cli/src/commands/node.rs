@@ -34,8 +34,8 @@ pub(crate) struct Node {
     node_ip: Option<IpAddr>,
     #[command(flatten)]
     registration: RegistrationFlags,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
-    /// otherwise process.
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci if the machine
+    /// allows it, otherwise process.
     #[arg(long)]
     runtime: Option<RuntimeChoice>,
     /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
@@ -74,7 +74,7 @@ pub(crate) struct Node {
 }
 
 pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
-    crate::follow_parent(flags.with_parent);
+    crate::program::follow_parent(flags.with_parent);
     node_linux::oom::protect();
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(
@@ -117,6 +117,6 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
             json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})
         ),
     }
-    opened.run(crate::stopped()).await;
+    opened.run(crate::program::stopped()).await;
     Ok(())
 }

@@ -15,16 +15,16 @@ use store::log_replay::{HistoryError, LogReplay};
 use store::replay::Lines;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Replay {
+pub struct Replay {
     /// The directory of a stopped `rutter up` or of a stopped member, or a copy of it.
     #[arg(long)]
-    pub(crate) dir: PathBuf,
+    pub dir: PathBuf,
     /// Last revision to replay. Default: the last one known to be committed.
     #[arg(long)]
-    pub(crate) to: Option<u64>,
+    pub to: Option<u64>,
     /// Also print each entry.
     #[arg(long)]
-    pub(crate) entries: bool,
+    pub entries: bool,
 }
 
 pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
@@ -127,7 +127,7 @@ fn open_member(dir: &Path) -> Result<Log, Failure> {
     Ok(log)
 }
 
-pub(crate) fn bad(shown: &str, error: &HistoryError) -> Failure {
+pub fn bad(shown: &str, error: &HistoryError) -> Failure {
     let next = match error {
         HistoryError::NotRetained { .. } => "give that revision or a later one with --from or --to",
         HistoryError::Log(error) if error.damaged() => {
@@ -150,7 +150,7 @@ fn oldest_state(log: &Log, shown: &str) -> Result<BaseSnapshot, Failure> {
 ///
 /// # Errors
 /// If the log is missing or unreadable.
-pub(crate) fn entries(
+pub fn entries(
     dir: &Path,
     from: Option<u64>,
     to: Option<u64>,
@@ -169,7 +169,7 @@ pub(crate) fn entries(
 ///
 /// # Errors
 /// If the log is missing or unreadable.
-pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Value, Failure> {
+pub fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Value, Failure> {
     let (log, shown) = open(&flags.dir)?;
     let bad = |error: HistoryError| bad(&shown, &error);
     let base = oldest_state(&log, &shown)?;

@@ -3,11 +3,12 @@
 //! resumes the cluster.
 mod cloud;
 mod kubeconfig;
-pub(crate) mod layout;
+pub mod layout;
 mod load_balancer;
 pub(crate) mod lock;
-pub(crate) mod members;
-pub(crate) mod process;
+pub mod members;
+mod nodes;
+pub mod process;
 pub(crate) mod replace;
 mod supervisor;
 mod systemd;
@@ -32,6 +33,7 @@ use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::HandlerFlag;
+use nodes::NodeState;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
@@ -57,8 +59,8 @@ pub(crate) struct Up {
     cloud: Option<String>,
     #[command(flatten)]
     groups: GroupFlags,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
-    /// otherwise process.
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci if the machine
+    /// allows it, otherwise process.
     #[arg(long, value_parser = runtime)]
     pub(crate) runtime: Option<String>,
     /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
@@ -175,8 +177,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
             children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
         }
     }
-    await_nodes(&target, nodes, &mut children, &report).await?;
-    report("up", next_steps(&environment, up, nodes));
+    let ready = nodes::await_ready(&target, nodes, &mut children, &report).await?;
+    report("up", next_steps(&environment, up, nodes, &ready));
     systemd::notify_ready();
     supervisor::supervise(children, &layout, &report).await
 }
@@ -230,7 +232,7 @@ pub(crate) fn quoted(path: &Path) -> String {
     if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
+fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> String {
     if is_fork(&up.dir) {
         return format!(
             "The cluster is up. It is a fork: its nodes are hollow, and run no programs. In \
@@ -239,16 +241,8 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16) -> String {
             quoted(environment)
         );
     }
-    let plain = up
-        .runtime
-        .as_deref()
-        .map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
-    let how = if plain && (up.nodes > 0 || up.cloud.is_some()) {
-        "Pods are plain processes of this machine (run it as root for containers): no isolation, \
-         one network, no cluster IPs.\n"
-    } else {
-        ""
-    };
+    let notice = ready.iter().find_map(|node| node.process_notice.as_ref());
+    let how = notice.map(|notice| format!("{notice}\n\n")).unwrap_or_default();
     let (zones, columns, kind, status) = match up.cloud {
         Some(_) => (
             " in a local cloud",
@@ -329,35 +323,6 @@ async fn await_free_name(dir: &Path, target: &ApiClient, name: &str) {
         }
         rt::sleep(POLL).await;
     }
-}
-
-/// Waits until all nodes are Ready. Fails as soon as a child exits.
-async fn await_nodes(
-    target: &ApiClient,
-    nodes: u16,
-    children: &mut [ChildProcess],
-    report: &impl Fn(&str, String),
-) -> Result<(), Failure> {
-    let started = rt::now();
-    let mut reported = 0;
-    while reported < nodes {
-        for child in children.iter_mut() {
-            child.check()?;
-        }
-        let ready = operator::ready_nodes(target).await.unwrap_or(0).min(nodes);
-        if ready > reported {
-            reported = ready;
-            report("ready", format!("{reported} of {nodes} nodes are ready"));
-        }
-        if rt::now().since(started) > READY_WAIT {
-            return Err(Failure::new(
-                format!("only {reported} of {nodes} nodes became ready in time"),
-                "see the nodes' logs in the cluster's directory, or with --cloud in its nodes/",
-            ));
-        }
-        rt::sleep(POLL).await;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

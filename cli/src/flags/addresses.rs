@@ -6,7 +6,7 @@ use ipnet::Ipv4Net;
 use std::net::IpAddr;
 
 #[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct AddressFlags {
+pub struct AddressFlags {
     /// Further host names or addresses for the API server's certificate, such as those of a load
     /// balancer. Separated by commas; may be repeated.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = certificate_name)]

@@ -4,7 +4,7 @@ use control::config::AuditFile;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct AuditFlags {
+pub struct AuditFlags {
     /// Audit policy (audit.k8s.io/v1) that selects the requests to log. Exec, attach and
     /// port-forward are always logged.
     #[arg(long)]

@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct AuthenticationFlags {
+pub struct AuthenticationFlags {
     /// AuthenticationConfiguration that lists the trusted OpenID Connect issuers.
     #[arg(long, value_name = "FILE")]
     pub(crate) authentication_config: Option<PathBuf>,

@@ -19,25 +19,25 @@ const NODE_SERVICE_DIR: &str = "/var/lib/rutter-node";
 
 /// The flags that select a cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ClusterFlags {
+pub struct ClusterFlags {
     /// Kubeconfig of the cluster. Default: $KUBECONFIG, or else the cluster that runs on this
     /// machine.
     #[arg(long, value_name = "FILE")]
-    pub(crate) kubeconfig: Option<PathBuf>,
+    pub kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
     /// stopped one, a backup, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
-    pub(crate) dir: Option<PathBuf>,
+    pub dir: Option<PathBuf>,
 }
 
 impl ClusterFlags {
     /// The kubeconfig selected by the flags, if any.
-    pub(crate) fn named(&self) -> Result<Option<PathBuf>, Failure> {
+    pub fn named(&self) -> Result<Option<PathBuf>, Failure> {
         Ok(self.dir.as_deref().map(kubeconfig_in).transpose()?.or_else(|| self.kubeconfig.clone()))
     }
 
     /// The kubeconfig of the cluster. The file may not exist.
-    pub(crate) fn path(&self) -> Result<PathBuf, Failure> {
+    pub fn path(&self) -> Result<PathBuf, Failure> {
         if let Some(path) = self.named()?.or_else(kubeconfig::path_from_environment) {
             return Ok(path);
         }
@@ -65,7 +65,7 @@ impl ClusterFlags {
         }
     }
 
-    pub(crate) fn target(&self) -> Result<ApiClient, Failure> {
+    pub fn target(&self) -> Result<ApiClient, Failure> {
         ApiClient::new(&kubeconfig::log_in(&self.path()?)?)
     }
 }
@@ -178,7 +178,7 @@ pub(crate) struct Registration(PathBuf);
 impl Registration {
     /// Registers the locked, absolute directory `dir`. `None` if the user has no home to write to:
     /// commands then need `--dir`.
-    pub(crate) fn new(dir: &Path) -> Option<Self> {
+    pub fn new(dir: &Path) -> Option<Self> {
         // Remove the stale links of killed processes.
         links().filter(|link| !is_locked(link)).for_each(|link| drop(Self(link)));
         let registry = registry().filter(|_| dir != Path::new(SERVICE_DIR))?;

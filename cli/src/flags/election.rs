@@ -3,7 +3,7 @@ use control::config::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN};
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct ElectionFlags {
+pub struct ElectionFlags {
     /// Election timeout, from 100ms to 5s. Raise it if slow disks cause elections. A lost leader is
     /// replaced after about three times as long. Default: 100ms.
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]

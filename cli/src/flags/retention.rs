@@ -3,7 +3,7 @@ use control::config::{RetentionPolicy, WriteLimits};
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct RetentionFlags {
+pub struct RetentionFlags {
     /// How long to keep history, such as 30d, 12h, 90m or `forever`. Default: 30d.
     #[arg(long, value_parser = parse_age)]
     keep_age: Option<Limit>,
@@ -26,7 +26,7 @@ pub(crate) struct RetentionFlags {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     typed: String,
-    pub(crate) value: Option<u64>,
+    pub value: Option<u64>,
 }
 
 /// A member always needs its newest entries.
@@ -34,12 +34,12 @@ const KEEP_BYTES_MIN: u64 = 1024 * 1024;
 
 impl RetentionFlags {
     /// The defaults, but with another `--state-bytes`.
-    pub(crate) fn with_state_gibibytes(gibibytes: u64) -> Self {
+    pub fn with_state_gibibytes(gibibytes: u64) -> Self {
         let limit = Limit { typed: format!("{gibibytes}GiB"), value: Some(gibibytes << 30) };
         Self { state_bytes: Some(limit), ..Self::default() }
     }
 
-    pub(crate) fn policy(&self) -> RetentionPolicy {
+    pub fn policy(&self) -> RetentionPolicy {
         let default = RetentionPolicy::default();
         let age = self
             .keep_age
@@ -49,7 +49,7 @@ impl RetentionFlags {
         RetentionPolicy { age, bytes, ..default }
     }
 
-    pub(crate) fn limits(&self) -> WriteLimits {
+    pub fn limits(&self) -> WriteLimits {
         let default = WriteLimits::default();
         let or = |flag: &Option<Limit>, default| flag.as_ref().map_or(default, |limit| limit.value);
         WriteLimits {

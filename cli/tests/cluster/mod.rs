@@ -9,6 +9,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
+use testing::Need;
 
 /// The timeout of every wait in these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -18,9 +19,42 @@ pub(crate) struct Cluster {
     pub(crate) port: u16,
     up: Option<Child>,
     arguments: Vec<String>,
-    /// A copy of the binary, if the cluster runs as the user `nobody`.
-    unprivileged_binary: Option<PathBuf>,
+    pub(crate) user: User,
 }
+
+/// The rights with which a cluster runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum User {
+    /// Those of the test.
+    Own,
+    Nobody,
+    /// Root with the default capabilities of a Docker container.
+    ContainerRoot,
+    /// Root in a mount namespace in which this shell command has broken something.
+    RootAfter(&'static str),
+}
+
+impl User {
+    pub(crate) fn command(self, program: &Path) -> Command {
+        let mut command = Command::new("env");
+        match self {
+            Self::Own => &mut command,
+            Self::Nobody => command.uid(NOBODY).gid(NOBODY),
+            Self::ContainerRoot => command.args(["setpriv", "--inh-caps=-all", CONTAINER_LIMITS]),
+            Self::RootAfter(script) => command
+                .args(["unshare", "--mount", "sh", "-ec"])
+                .arg(format!("{script}; exec \"$0\" \"$@\"")),
+        };
+        command.arg(program);
+        command
+    }
+}
+
+const CONTAINER_LIMITS: &str = "--bounding-set=-all,+audit_write,+chown,+dac_override,+fowner,\
+    +fsetid,+kill,+mknod,+net_bind_service,+net_raw,+setfcap,+setgid,+setpcap,+setuid,+sys_chroot";
+
+/// The beginning of the notice that `rutter up` prints when it runs no containers.
+pub(crate) const PLAIN_PROCESSES: &str = "Pods are plain processes of this machine";
 
 /// The conventional uid of `nobody`.
 const NOBODY: u32 = 65_534;
@@ -29,22 +63,21 @@ pub(crate) fn rutter() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_rutter"))
 }
 
+/// `make test` builds it beside `rutter`.
+pub(crate) fn rutter_bench() -> PathBuf {
+    rutter().with_file_name("rutter-bench")
+}
+
 /// kubectl of one minor version, if `tools/scripts/kubectl-versions` has fetched it.
 pub(crate) fn kubectl_binary(minor: u32) -> Option<PathBuf> {
-    let target = rutter().ancestors().nth(2)?.to_owned();
-    Some(target.join(format!("tools/kubectl-1.{minor}"))).filter(|path| path.exists())
+    Some(testing::tool(&format!("kubectl-1.{minor}"))).filter(|path| path.exists())
 }
 
-/// The newest available kubectl.
+/// The kubectl that `tools/scripts/install` has fetched, or else found on the machine.
 pub(crate) fn any_kubectl() -> PathBuf {
-    [35, 32]
-        .into_iter()
-        .find_map(kubectl_binary)
-        .expect("kubectl is installed: run tools/scripts/kubectl-versions (make test does)")
-}
-
-pub(crate) fn is_root() -> bool {
-    nix::unistd::geteuid().is_root()
+    let path = kubectl_binary(35).unwrap_or_else(|| testing::tool("kubectl"));
+    assert!(path.exists(), "kubectl is missing: run tools/scripts/install test");
+    path
 }
 
 impl Cluster {
@@ -56,34 +89,42 @@ impl Cluster {
     /// As `start`, in a directory that the caller has prepared.
     pub(crate) fn start_in(dir: tempfile::TempDir, port: u16, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|text| (*text).to_owned()).collect();
-        let mut cluster = Self { dir, port, up: None, arguments, unprivileged_binary: None };
+        let mut cluster = Self { dir, port, up: None, arguments, user: User::Own };
         cluster.up();
         cluster
     }
 
-    /// As `start`, but as the unprivileged user `nobody`.
-    pub(crate) fn start_as_nobody(port: u16) -> Self {
+    /// As `start`, with the rights of `user`.
+    pub(crate) fn start_as(user: User, port: u16) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let binary = dir.path().join("rutter");
-        std::fs::copy(rutter(), &binary).expect("copied");
-        for path in [dir.path(), &binary] {
-            std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("the owner changes");
+        let mut cluster = Self { dir, port, up: None, arguments: Vec::new(), user };
+        if user == User::Nobody {
+            std::fs::copy(rutter(), cluster.program()).expect("copied");
+            for path in [cluster.dir.path(), &cluster.program()] {
+                std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("a new owner");
+            }
         }
-        let mut cluster =
-            Self { dir, port, up: None, arguments: Vec::new(), unprivileged_binary: Some(binary) };
         cluster.up();
         cluster
+    }
+
+    /// The path of `rutter`. The user `nobody` has a copy, because it may not reach the build.
+    pub(crate) fn program(&self) -> PathBuf {
+        if self.user == User::Nobody { self.path("rutter") } else { rutter() }
+    }
+
+    /// What `rutter up` has printed.
+    pub(crate) fn printed(&self) -> String {
+        std::fs::read_to_string(self.path("up.out")).expect("the output of rutter up")
     }
 
     /// Starts or resumes the cluster.
     pub(crate) fn up(&mut self) {
         let out = self.path("up.out");
         let file = File::create(&out).expect("a file");
-        let mut command = Command::new(self.unprivileged_binary.clone().unwrap_or_else(rutter));
-        if self.unprivileged_binary.is_some() {
-            command.uid(NOBODY).gid(NOBODY);
-        }
-        let child = command
+        let child = self
+            .user
+            .command(&self.program())
             .env("HOME", self.dir.path())
             .env_remove("XDG_STATE_HOME")
             .args(["up", "--api-port", &self.port.to_string(), "--dir"])
@@ -100,6 +141,13 @@ impl Cluster {
         loop {
             let printed = std::fs::read_to_string(&out).unwrap_or_default();
             if printed.contains("The cluster is up") {
+                // The fallback must not hide an error of the container runtime.
+                let fell_back =
+                    printed.contains(PLAIN_PROCESSES) && !printed.contains("(--runtime process)");
+                assert!(
+                    !(fell_back && self.user == User::Own && Need::Containers.is_met()),
+                    "{printed}"
+                );
                 return;
             }
             let ended = child.try_wait().expect("the child can be polled");

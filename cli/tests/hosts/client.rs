@@ -1,7 +1,7 @@
 //! An HTTPS client that moves to the next member after a failure. It records requests and responses
 //! in the same form as simulated clients.
-use crate::client::{ApiClient, Connection};
 use bytes::Bytes;
+use cli::client::{ApiClient, Connection};
 use http_body_util::BodyExt as _;
 use hyper::Method;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! The workload during faults: increment a counter, create and delete, list, read history, scale.
 //! Clients continue after any response; the invariants check the responses later.
 use super::client::{Client, Recording, revision};
-use crate::client::ApiClient;
+use cli::client::ApiClient;
 use serde_json::{Value, json};
 use simulation::workloads::COUNTER;
 use std::sync::Arc;

@@ -3,7 +3,8 @@ use super::{Hosts, PODS, tcp, udp};
 use crate::cluster::eventually;
 use hyper::Method;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use testing::{Need, require};
 
 const BUSYBOX: &str = "/bin/busybox";
 
@@ -129,8 +130,8 @@ fn check_policy(machines: &Hosts) {
 
 #[test]
 fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
-    if !Path::new("/usr/lib/cni").exists() || !Path::new(BUSYBOX).exists() {
-        return eprintln!("SKIPPED: needs containernetworking-plugins and busybox-static");
+    if !require(&[testing::CNI_PLUGINS, Need::Busybox]) {
+        return;
     }
     let Some(mut machines) = Hosts::new() else { return };
     for (host, delegate) in [("n1", "bridge"), ("n2", "ptp")] {

@@ -1,13 +1,14 @@
 //! Nodes with `--services iptables`, and with `--services external` beside stock kube-proxy.
 use super::{Hosts, SERVICE, tcp};
-use crate::cluster::{eventually, rutter, text};
+use crate::cluster::{eventually, text};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Child, Command};
+use testing::{Need, require};
 
 /// Where `tools/scripts/install` puts it, below the build output.
-const KUBE_PROXY: &str = "tools/conda/kubernetes-node-1.34/bin/kube-proxy";
+const KUBE_PROXY: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
 
 /// Kills the process when it is dropped.
 struct KubeProxy(Child);
@@ -40,9 +41,9 @@ fn rules(machines: &Hosts, host: &str, line: &str) -> String {
 
 #[test]
 fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy() {
-    let program = rutter().ancestors().nth(2).expect("a target directory").join(KUBE_PROXY);
-    if !program.exists() {
-        return eprintln!("SKIPPED: needs kube-proxy: run tools/scripts/install test");
+    let program = testing::tool(KUBE_PROXY);
+    if !require(&[Need::Tool(KUBE_PROXY)]) {
+        return;
     }
     let Some(mut machines) = Hosts::new() else { return };
     machines.node_with("n1", "n1", &["--services=external"]);

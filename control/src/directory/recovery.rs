@@ -190,6 +190,7 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use testing::{Need, require};
 
     const NOBODY: u32 = 65_534;
 
@@ -199,8 +200,7 @@ mod tests {
         let path = |name: &str| root.path().join(name);
         let owner = |name: &str| std::fs::metadata(path(name)).expect("it exists").uid();
         std::fs::create_dir_all(path("member/log")).expect("creates");
-        if owner("member") != 0 {
-            eprintln!("SKIPPED: only root can change the owner of a file");
+        if !require(&[Need::Root]) {
             return;
         }
         for name in ["member/log/segment", "soft", "hard"] {

@@ -9,9 +9,9 @@ use hyper::client::conn::{http1, http2};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use node_ingress::IngressProxy;
 use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ListenAddresses, ProxyConfig};
-use node_ingress::{IngressProxy, ProxyError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use testing::{Need, require};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -56,18 +57,17 @@ async fn nginx() {
 }
 
 async fn check(name: &'static str, port: u16) {
+    if name != "builtin" && !require(&[Need::Program(name)]) {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let listen = ListenAddresses {
         http: ([127, 0, 0, 1], port).into(),
         https: ([127, 0, 0, 1], port + 1).into(),
         connections_max: CONNECTIONS_MAX,
     };
-    let proxy = match node_ingress::program::open_proxy(name, listen, dir.path()) {
-        Err(ProxyError::NotInstalled { .. }) => {
-            return eprintln!("SKIPPED ingress::{name}: it is not installed");
-        }
-        opened => opened.expect("the proxy opens"),
-    };
+    let proxy =
+        node_ingress::program::open_proxy(name, listen, dir.path()).expect("the proxy opens");
     let endpoints = [start_endpoint().await, start_endpoint().await, start_endpoint().await];
     let connections = RefCell::default();
     let real = RealProxy { proxy, name, dir: dir.path().into(), listen, endpoints, connections };

@@ -1,7 +1,9 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
+mod engine;
 mod error;
 mod identity;
 mod moves;
+mod trial;
 mod volumes;
 
 pub use error::AgentError;
@@ -19,10 +21,11 @@ use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
 use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::network::policy::NftablesPolicies;
+use crate::privileges;
 use crate::runtime::cri::Cri;
-use crate::runtime::embedded::Embedded;
-use crate::runtime::handler::{self, Handler, HandlerFlag};
-use crate::runtime::{oci, process};
+use crate::runtime::embedded::{Embedded, StartHealth};
+use crate::runtime::handler::{self, HandlerFlag};
+use crate::runtime::oci;
 use crate::service_proxy::choice::ProxyChoice;
 use crate::service_proxy::presence;
 use crate::shim::protocol::Engine;
@@ -30,6 +33,7 @@ use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
+use engine::{ChosenEngine, Processes};
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
 use node::agent::resource_settings::ResourceSettings;
@@ -45,10 +49,11 @@ use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use trial::Trial;
 
 /// The host's resolver configuration.
 const RESOLVER: &str = "/etc/resolv.conf";
@@ -56,7 +61,7 @@ const RESOLVER: &str = "/etc/resolv.conf";
 /// Which runtime runs the pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeChoice {
-    /// `Oci` if the agent runs as root, otherwise `Process`.
+    /// `Oci` if the machine allows it, otherwise `Process`.
     Auto,
     Oci,
     Process,
@@ -183,7 +188,7 @@ async fn open_agent(
     config: &Config,
     dir: &Path,
 ) -> Result<(Agent, BoxFuture<'static, ()>), AgentError> {
-    let handlers = find_handlers(config).await?;
+    check_runtime_flags(config).await?;
     config.node_ip.map(check_node_ip).transpose()?;
     let identity = identity::load_or_join(&join_flags(config), dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
@@ -200,9 +205,9 @@ async fn open_agent(
     let pods = pod_network(&identity.node, dir)
         .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
     let plugins = open_plugins(config, &pods, dir)?;
-    let pods = PodNetworks { bridge: pods, plugins };
+    let pods = PodNetworks { bridge: Arc::new(pods), plugins };
     let OpenedRuntime { runtime, network, cni } =
-        open_runtime(pods, &config.runtime, dir, &config.binary, &config.images, handlers).await?;
+        open_runtime(config, dir, &identity, pods).await?;
     if network.is_some() {
         // nftables rules exist before the first pod does. This directory tells `purge` to remove
         // them.
@@ -216,7 +221,7 @@ async fn open_agent(
         tracing::warn!("{limitation}");
     }
 
-    let may_mount = nix::unistd::geteuid().is_root() && !runtime.info().plain_processes;
+    let may_mount = privileges::may_mount() && !runtime.info().plain_processes;
     let layout = config.volumes.apply(dir, may_mount)?;
     let (plugins, _) = volumes::open_plugins(&identity.node, dir, &machine.boot_id).await?;
     create_private_dir(&dir.join("pulls"))?;
@@ -318,8 +323,7 @@ fn open_plugins(
     let Some(paths) = config.cni.clone() else {
         return if records.exists() { Err(other("cni")) } else { Ok(None) };
     };
-    let is_embedded = matches!(config.runtime, RuntimeChoice::Auto | RuntimeChoice::Oci);
-    if !is_embedded || !nix::unistd::geteuid().is_root() {
+    if !may_run_oci(config) {
         return Err(AgentError::CniWithoutOci);
     }
     if bridge.was_used() {
@@ -335,9 +339,31 @@ fn volume_drivers(dir: &Path) -> Vec<Arc<dyn VolumeDriver>> {
 
 /// The networks that can attach pods.
 struct PodNetworks {
-    bridge: Bridge,
+    bridge: Arc<Bridge>,
     /// Replaces the bridge.
     plugins: Option<Arc<CniNetwork>>,
+}
+
+impl PodNetworks {
+    /// A trial of containers in these networks. It has no handlers yet.
+    fn trial(
+        &self,
+        dir: &Path,
+        binary: &Path,
+        images: &ImageSettings,
+    ) -> Result<Trial, AgentError> {
+        let images = ImageStore::open(&dir.join("images"), binary)?
+            .with_endpoints(images.registries.clone())
+            .with_size_limit(images.gibibytes_max);
+        Ok(Trial {
+            dir: dir.to_owned(),
+            binary: binary.to_owned(),
+            engine: Engine::Oci,
+            handlers: BTreeMap::new(),
+            images: Arc::new(images),
+            bridge: self.plugins.is_none().then(|| self.bridge.clone()),
+        })
+    }
 }
 
 /// The program that executes CNI plug-ins.
@@ -355,70 +381,118 @@ struct OpenedRuntime {
     cni: Option<CniCaller>,
 }
 
-/// Finds the OCI runtime programs if the agent will run them.
-async fn find_handlers(config: &Config) -> Result<BTreeMap<String, Handler>, AgentError> {
-    match config.runtime {
-        RuntimeChoice::Auto | RuntimeChoice::Oci if nix::unistd::geteuid().is_root() => {
-            Ok(handler::find_all(&config.runtime_handlers).await?)
+/// Refuses flags that the runtime cannot apply, before the node uses its token.
+async fn check_runtime_flags(config: &Config) -> Result<(), AgentError> {
+    if !config.runtime_handlers.is_empty() {
+        if !may_run_oci(config) {
+            return Err(AgentError::HandlerWithoutOci);
         }
-        _ if config.runtime_handlers.is_empty() => Ok(BTreeMap::new()),
-        _ => Err(AgentError::HandlerWithoutOci),
+        handler::find_all(&config.runtime_handlers).await?;
+    }
+    if matches!(config.runtime, RuntimeChoice::Cri(_)) {
+        if !config.images.registries.is_empty() {
+            return Err(AgentError::RegistryWithCri);
+        }
+        if config.images.gibibytes_max != ImageSettings::default().gibibytes_max {
+            return Err(AgentError::ImageLimitWithCri);
+        }
+    }
+    Ok(())
+}
+
+fn may_run_oci(config: &Config) -> bool {
+    matches!(config.runtime, RuntimeChoice::Auto | RuntimeChoice::Oci)
+        && privileges::denial().is_none()
+}
+
+/// A node that has run containers, or whose flags need them, never gives up their isolation.
+fn when_to_use_processes(config: &Config, dir: &Path, identity: &NodeIdentity) -> Processes {
+    let needs_containers =
+        config.cni.is_some() || !config.runtime_handlers.is_empty() || dir.join("network").exists();
+    let is_local = |member: &String| {
+        member.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+    };
+    match config.runtime {
+        RuntimeChoice::Process => Processes::Always,
+        RuntimeChoice::Oci | RuntimeChoice::Cri(_) => Processes::Never,
+        RuntimeChoice::Auto if needs_containers => Processes::Never,
+        RuntimeChoice::Auto if identity.members.iter().all(is_local) => Processes::IfContainersFail,
+        RuntimeChoice::Auto => Processes::IfDenied,
     }
 }
 
 async fn open_runtime(
+    config: &Config,
+    dir: &Path,
+    identity: &NodeIdentity,
     pods: PodNetworks,
-    choice: &RuntimeChoice,
+) -> Result<OpenedRuntime, AgentError> {
+    if let RuntimeChoice::Cri(socket) = &config.runtime {
+        return open_cri(socket, pods).await;
+    }
+    let containers = pods.trial(dir, &config.binary, &config.images)?;
+    let processes = when_to_use_processes(config, dir, identity);
+    let ChosenEngine { trial, limitations, problem } =
+        engine::choose(containers, processes, &config.runtime_handlers).await?;
+
+    let (opened, starts) = open_embedded(trial.clone(), pods, limitations).await?;
+    starts.problem.send_replace(problem);
+    rt::spawn_may_block("trial pods", trial.monitor(starts));
+    Ok(opened)
+}
+
+/// Opens the runtime that the directory was used with, and starts no trial pod.
+async fn open_runtime_to_purge(
     dir: &Path,
     binary: &Path,
-    images: &ImageSettings,
-    handlers: BTreeMap<String, Handler>,
+    identity: &NodeIdentity,
 ) -> Result<OpenedRuntime, AgentError> {
-    let root = nix::unistd::geteuid().is_root();
-    let (engine, reason) = match choice {
-        RuntimeChoice::Cri(_) if !images.registries.is_empty() => {
-            return Err(AgentError::RegistryWithCri);
-        }
-        RuntimeChoice::Cri(_) if images.gibibytes_max != ImageSettings::default().gibibytes_max => {
-            return Err(AgentError::ImageLimitWithCri);
-        }
-        RuntimeChoice::Cri(socket) => {
-            let opened = Cri::open(socket)
-                .await
-                .map_err(|source| AgentError::CriUnreachable { socket: socket.clone(), source })?;
-            let (cni, network) = (CniCaller::Runtime(opened.cni.clone()), Arc::new(pods.bridge));
-            return Ok(OpenedRuntime {
-                runtime: Arc::new(opened),
-                network: root.then_some(network),
-                cni: Some(cni),
-            });
-        }
-        RuntimeChoice::Oci if !root => {
-            return Err(AgentError::OciNeedsRoot);
-        }
-        RuntimeChoice::Oci => (Engine::Oci, ""),
-        RuntimeChoice::Process => (Engine::Process, "--runtime process"),
-        RuntimeChoice::Auto if root => (Engine::Oci, ""),
-        RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
-    };
-    let limitations =
-        if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
-    let images = Arc::new(
-        ImageStore::open(&dir.join("images"), binary)?
-            .with_endpoints(images.registries.clone())
-            .with_size_limit(images.gibibytes_max),
-    );
-    let network = Arc::new(pods.bridge);
+    let pods = PodNetworks { bridge: Arc::new(pod_network(&identity.node, dir)), plugins: None };
+    if let Ok(RuntimeChoice::Cri(socket)) = identity.runtime.parse() {
+        return open_cri(&socket, pods).await;
+    }
+    let mut trial = pods.trial(dir, binary, &ImageSettings::default())?;
+    trial.remove().await?;
+
+    if !dir.join("network").exists() {
+        trial.engine = Engine::Process;
+    } else if let Some(denial) = privileges::denial() {
+        return Err(AgentError::ContainersDenied(denial));
+    }
+    Ok(open_embedded(trial, pods, Vec::new()).await?.0)
+}
+
+async fn open_cri(socket: &Path, pods: PodNetworks) -> Result<OpenedRuntime, AgentError> {
+    let opened = Cri::open(socket)
+        .await
+        .map_err(|source| AgentError::CriUnreachable { socket: socket.to_owned(), source })?;
+    Ok(OpenedRuntime {
+        cni: Some(CniCaller::Runtime(opened.cni.clone())),
+        runtime: Arc::new(opened),
+        network: nix::unistd::geteuid().is_root().then_some(pods.bridge),
+    })
+}
+
+/// Opens the embedded runtime with the settings of the trial.
+async fn open_embedded(
+    trial: Trial,
+    pods: PodNetworks,
+    limitations: Vec<String>,
+) -> Result<(OpenedRuntime, Arc<StartHealth>), AgentError> {
+    let Trial { dir, binary, engine, handlers, images, .. } = trial;
     let attaching: Arc<dyn PodNetwork> = match &pods.plugins {
         Some(plugins) => plugins.clone(),
-        None => network.clone(),
+        None => pods.bridge.clone(),
     };
-    let opened = Embedded::open(dir, binary, engine, images, attaching, limitations).await?;
-    Ok(OpenedRuntime {
-        runtime: Arc::new(opened.with_handlers(handlers)),
-        network: (engine == Engine::Oci).then_some(network),
+    let runtime = Embedded::open(&dir, &binary, engine, images, attaching, limitations).await?;
+
+    let starts = runtime.starts.clone();
+    let opened = OpenedRuntime {
+        runtime: Arc::new(runtime.with_handlers(handlers)),
+        network: (engine == Engine::Oci).then_some(pods.bridge),
         cni: pods.plugins.map(CniCaller::Agent),
-    })
+    };
+    Ok((opened, starts))
 }
 
 type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
@@ -514,20 +588,8 @@ pub fn purge<'a>(
             let id = agent_id(&identity.node, &dir);
             CniNetwork::new(CniPaths::default(), &dir, &id).purge().await;
         }
-        let choice = match identity.runtime.parse() {
-            Ok(choice @ RuntimeChoice::Cri(_)) => choice,
-            _ if dir.join("network").exists() => RuntimeChoice::Oci,
-            _ => RuntimeChoice::Process,
-        };
-        let OpenedRuntime { runtime, network, cni } = open_runtime(
-            PodNetworks { bridge: pod_network(&identity.node, &dir), plugins: None },
-            &choice,
-            &dir,
-            binary,
-            &ImageSettings::default(),
-            BTreeMap::new(),
-        )
-        .await?;
+        let OpenedRuntime { runtime, network, cni } =
+            open_runtime_to_purge(&dir, binary, &identity).await?;
         let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
         let proxy =
             if network.is_some() { ProxyChoice::last(&dir) } else { ProxyChoice::Userspace };

@@ -20,6 +20,7 @@ pub mod network;
 mod nft;
 pub mod oom;
 mod overlay;
+pub mod privileges;
 pub mod runtime;
 pub mod service_proxy;
 pub mod shim;

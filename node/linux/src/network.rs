@@ -5,7 +5,7 @@ mod forward_filter;
 mod host_ports;
 pub mod kernel;
 mod links;
-mod netns;
+pub(crate) mod netns;
 mod ping;
 pub mod policy;
 mod routing_table;

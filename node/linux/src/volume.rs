@@ -18,6 +18,7 @@ mod program;
 pub(crate) mod subpath;
 
 use crate::context::Context as _;
+use crate::privileges::may_mount;
 use crate::{disk_usage, tree};
 use api::typed::core_v1::NFSVolumeSource;
 use futures::future::BoxFuture;
@@ -138,7 +139,7 @@ impl Volumes for Directory {
                 "Bidirectional" => Propagation::Bidirectional,
                 _ => Propagation::None,
             };
-            if propagation != Propagation::None && mount::is_root() && !mount::shared(&source)? {
+            if propagation != Propagation::None && may_mount() && !mount::shared(&source)? {
                 return Err(VolumeError::NotShared {
                     propagation: volume_mount.mount_propagation.clone(),
                     path: source,
@@ -373,7 +374,7 @@ fn sub_source(
     location: &Path,
 ) -> Result<PathBuf, SubPathError> {
     let found = subpath::open(base, sub_path, create)?;
-    let bound = mount::is_root()
+    let bound = may_mount()
         && mount::bind(&found.handle, location)
             .map_err(|error| SubPathError::Mount(error.into()))?;
     Ok(if bound { location.to_owned() } else { found.path })

@@ -130,10 +130,7 @@ async fn with_pod<T>(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_of_the_downward_api_follow_the_pods_labels() {
-    let fixture = match RuntimeFixture::process() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+    let Some(fixture) = RuntimeFixture::process() else { return };
     let mut pod = json!({
         "metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}},
         "spec": {
@@ -163,10 +160,7 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_probe_warning_becomes_an_event_and_actions_log_their_result_in_a_span() {
-    let fixture = match RuntimeFixture::process() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+    let Some(fixture) = RuntimeFixture::process() else { return };
     // Actions run on other threads, so the subscriber must be global.
     let log = fixture.dir().join("agent.log");
     let writer = Arc::new(std::fs::File::create(&log).expect("a file"));
@@ -230,10 +224,7 @@ async fn a_probe_warning_becomes_an_event_and_actions_log_their_result_in_a_span
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() {
-    let fixture = match RuntimeFixture::process() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+    let Some(fixture) = RuntimeFixture::process() else { return };
     let address = registry::registry(registry::image("app"), true).await;
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
     let (agent, mut sessions) = agent(&fixture, runtime.clone()).await;

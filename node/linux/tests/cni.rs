@@ -13,6 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use testing::{Need, require};
 
 const DEBIAN: &str = "/usr/lib/cni";
 const RANGE: &str = "10.244.206.0/24";
@@ -23,8 +24,7 @@ pub(crate) struct Plugins(tempfile::TempDir);
 impl Plugins {
     /// Prints the reason and returns `None` if this machine cannot run them.
     pub(crate) fn open() -> Option<Self> {
-        if !Path::new(DEBIAN).exists() {
-            eprintln!("SKIPPED: needs containernetworking-plugins");
+        if !require(&[testing::CNI_PLUGINS, Need::Busybox]) {
             return None;
         }
         is_supported().then(|| Self(tempfile::tempdir().expect("a directory")))

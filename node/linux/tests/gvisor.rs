@@ -6,6 +6,7 @@ use node::pod::resources::Limits;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec};
 use std::time::Duration;
+use testing::{Need, require};
 use tokio::io::AsyncReadExt as _;
 
 const HANDLERS: [&str; 2] = ["gvisor=runsc", "unlimited=runsc --ignore-cgroups"];
@@ -88,11 +89,10 @@ fn is_running(sandbox: &str) -> bool {
 
 #[tokio::test]
 async fn gvisor_runs_a_pod_or_refuses_it_with_a_reason() {
-    let fixture = match RuntimeFixture::oci() {
-        Ok(_) if !runtime_fixture::on_path("runsc") => return eprintln!("SKIPPED: needs runsc"),
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+    if !require(&[Need::Program("runsc")]) {
+        return;
+    }
+    let Some(fixture) = RuntimeFixture::oci() else { return };
     let runtime = fixture.open_with_handlers(&HANDLERS).await.expect("opens");
     lifecycle(&fixture, &*runtime).await;
     refusals(&fixture, &*runtime).await;

@@ -83,11 +83,8 @@ fn cases() -> Vec<Case> {
 async fn a_container_sees_the_same_image_as_under_containerd() {
     let memory = MemoryDirectory::new();
     let home = memory.0.path();
-    let fixtures = (RuntimeFixture::oci_in(home), RuntimeFixture::containerd_in(home).await);
-    let (ours, theirs) = match fixtures {
-        (Ok(ours), Ok(theirs)) => (ours, theirs),
-        (Err(error), _) | (_, Err(error)) => return eprintln!("SKIPPED: {error}"),
-    };
+    let Some(theirs) = RuntimeFixture::containerd_in(home).await else { return };
+    let Some(ours) = RuntimeFixture::oci_in(home) else { return };
     let cases = cases();
     let archive = ours.dir().join("cases.tar");
     std::fs::write(&archive, images(&cases)).expect("writes");

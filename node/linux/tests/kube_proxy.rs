@@ -1,7 +1,6 @@
 //! Stock kube-proxy in its nftables mode, with a scripted API server.
 //! `cli/tests/network/proxies.rs` runs it against a member.
 use crate::cni::Daemon;
-use crate::runtime_fixture::shim;
 use crate::service_contract::{NODE, Objects};
 use crate::test_network::thread;
 use serde_json::{Value, json};
@@ -10,9 +9,10 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
+use testing::{Need, require};
 
 /// Where `tools/scripts/install` puts it, below the build output.
-const PROGRAM: &str = "tools/conda/kubernetes-node-1.34/bin/kube-proxy";
+const PROGRAM: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
 
 /// The resources that kube-proxy watches, with their versions and kinds.
 const RESOURCES: [(&str, &str, &str); 4] = [
@@ -35,9 +35,8 @@ pub(crate) struct KubeProxy {
 impl KubeProxy {
     /// Starts it in the current network namespace, unless it is not installed.
     pub(crate) fn start() -> Option<Self> {
-        let program = shim().ancestors().nth(2).expect("a target directory").join(PROGRAM);
-        if !program.exists() {
-            eprintln!("SKIPPED: needs kube-proxy: run tools/scripts/install test");
+        let program = testing::tool(PROGRAM);
+        if !require(&[Need::Tool(PROGRAM)]) {
             return None;
         }
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -5,7 +5,7 @@ use crate::addresses::{self, Addresses};
 use crate::cni::{Dhcp, Plugins};
 use crate::runtime_fixture::containerd::Containerd;
 use crate::test_network::Answer;
-use crate::test_network::netns::{NetworkNamespace, is_supported, must};
+use crate::test_network::netns::{NetworkNamespace, must};
 use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
@@ -22,6 +22,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
+use testing::{Need, require};
 
 /// Has five pod addresses.
 const RANGE: &str = "10.244.202.0/29";
@@ -320,21 +321,22 @@ fn check_address_reuse(host: &mut Host) {
 
 #[test]
 fn builtin() {
-    if is_supported() {
+    if require(&[Need::Containers, Need::Busybox]) {
         check_contract(Host::new());
     }
 }
 
 #[test]
 fn containerd() {
-    if !is_supported() {
+    if !Containerd::is_supported() {
         return;
     }
     let host = Host::new();
-    match host.node.run(|| wait(Containerd::start(host.dir.path(), false))) {
-        Ok(containerd) => check_contract(Host { containerd: Some(containerd), ..host }),
-        Err(error) => eprintln!("SKIPPED: containerd {error}"),
-    }
+    let containerd = host
+        .node
+        .run(|| wait(Containerd::start(host.dir.path(), false)))
+        .expect("containerd starts");
+    check_contract(Host { containerd: Some(containerd), ..host });
 }
 
 #[test]

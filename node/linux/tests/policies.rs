@@ -13,8 +13,8 @@ use node_linux::network::policy::NftablesPolicies;
 use serde_json::json;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
-use std::path::Path;
 use std::time::Duration;
+use testing::{Need, require};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a connection that should be dropped gets. A slow machine cannot make that check fail.
@@ -29,8 +29,7 @@ struct Fixture {
 impl Fixture {
     fn open() -> Option<Self> {
         let net = TestNetwork::open(3)?;
-        if !Path::new("/proc/sys/net/bridge").exists() {
-            eprintln!("SKIPPED: needs br_netfilter");
+        if !require(&[Need::File("/proc/sys/net/bridge", "br_netfilter")]) {
             return None;
         }
         assert_eq!([0, 1, 2].map(|index| net.pod(index)), PODS.map(|pod| pod.to_string()));

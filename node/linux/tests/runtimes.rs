@@ -457,26 +457,19 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
 
 #[tokio::test]
 async fn processes() {
-    match RuntimeFixture::process() {
-        Ok(fixture) => check_runtime(fixture, 18_231).await,
-        Err(error) => eprintln!("SKIPPED processes: {error}"),
-    }
+    let Some(fixture) = RuntimeFixture::process() else { return };
+    check_runtime(fixture, 18_231).await;
 }
 
 #[tokio::test]
 async fn oci() {
-    match RuntimeFixture::oci() {
-        Ok(fixture) => check_runtime(fixture, 8080).await,
-        Err(error) => eprintln!("SKIPPED oci: {error}"),
-    }
+    let Some(fixture) = RuntimeFixture::oci() else { return };
+    check_runtime(fixture, 8080).await;
 }
 
 #[tokio::test]
 async fn oci_meets_the_expectations_of_programs_and_protects_the_host() {
-    let fixture = match RuntimeFixture::oci() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED oci: {error}"),
-    };
+    let Some(fixture) = RuntimeFixture::oci() else { return };
     let runtime = fixture.open().await.expect("opens");
     isolation::programs::environment(&fixture, &*runtime).await;
     isolation::programs::failed_starts(&fixture, &*runtime).await;
@@ -488,8 +481,6 @@ async fn oci_meets_the_expectations_of_programs_and_protects_the_host() {
 
 #[tokio::test]
 async fn containerd() {
-    match RuntimeFixture::containerd().await {
-        Ok(fixture) => check_runtime(fixture, 8080).await,
-        Err(error) => eprintln!("SKIPPED containerd: {error}"),
-    }
+    let Some(fixture) = RuntimeFixture::containerd().await else { return };
+    check_runtime(fixture, 8080).await;
 }

@@ -3,7 +3,6 @@
 
 use crate::cni::until;
 use crate::kube_proxy::KubeProxy;
-use crate::runtime_fixture::on_path;
 use crate::service_contract::{self, Client, Objects, ProxyFixture};
 use crate::test_network;
 use crate::test_network::netns::must;
@@ -21,6 +20,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
+use testing::{Need, require};
 
 const CLUSTER: &str = "10.96.0.10";
 
@@ -55,11 +55,7 @@ with_each_packet_filter!(
 );
 
 fn has_iptables() -> bool {
-    let is_installed = on_path("iptables-nft") && on_path("iptables-legacy");
-    if !is_installed {
-        eprintln!("SKIPPED: needs iptables");
-    }
-    is_installed
+    require(&[Need::Program("iptables-nft"), Need::Program("iptables-legacy")])
 }
 
 fn service(name: &str, spec: Value) -> Value {

@@ -4,6 +4,7 @@ use crate::state_file_contract::check_contract;
 use node_linux::state_file::DiskStateFile;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
+use testing::{Need, require_for};
 
 #[tokio::test]
 async fn disk_state_file_passes_the_contract() {
@@ -12,9 +13,9 @@ async fn disk_state_file_passes_the_contract() {
     let run = |command: &mut Command| {
         command.arg(dir).output().is_ok_and(|output| output.status.success())
     };
-    let small = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]));
-    if !small {
-        eprintln!("SKIPPED the full disk: mounting a tmpfs needs root");
+    let small = require_for("the full disk", &[Need::Mounts]);
+    if small {
+        assert!(run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"])));
     }
     let fill = || {
         let modes =

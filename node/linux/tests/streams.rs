@@ -521,10 +521,7 @@ async fn concurrent_streams_are_limited() {
 
 #[tokio::test]
 async fn streams_work_with_a_real_shim() {
-    let fixture = match runtime_fixture::RuntimeFixture::process() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+    let Some(fixture) = runtime_fixture::RuntimeFixture::process() else { return };
     let runtime: Arc<dyn Runtime> = Arc::from(fixture.open().await.expect("a runtime"));
     let uid = format!("streams-{}", std::process::id());
     let log_dir: PathBuf = fixture.dir().join("logs");

@@ -18,6 +18,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use testing::{Need, require};
 
 const LOOP_DRIVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/flex/loop");
 
@@ -31,8 +32,7 @@ struct Machine {
 
 impl Machine {
     fn new(stages: bool) -> Option<Self> {
-        if !nix::unistd::geteuid().is_root() {
-            eprintln!("SKIPPED: mounting needs root");
+        if !require(&[Need::Mounts]) {
             return None;
         }
         let dir = tempfile::tempdir().expect("a directory");
@@ -125,8 +125,8 @@ impl Host for Machine {
 #[tokio::test]
 async fn the_example_flex_driver_passes_the_contract_and_keeps_the_data() {
     let Some(machine) = Machine::new(true) else { return };
-    if !Path::new("/dev/loop-control").exists() {
-        return eprintln!("SKIPPED: the kernel has no loop devices");
+    if !require(&[Need::LoopDevices, Need::Program("mkfs.ext4")]) {
+        return;
     }
     let lose = r#"echo '{"status": "Failure", "message": "the disk does not answer"}' >&2; exit 1"#;
     let run = format!("LOOP_DIR=$dir/disks {LOOP_DRIVER} \"$@\"");

@@ -15,6 +15,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use testing::{Need, require_for};
 
 const DISK_BYTES: usize = 1 << 20;
 const NOBODY: u32 = 65_534;
@@ -23,7 +24,6 @@ const NOBODY: u32 = 65_534;
 /// small file system.
 struct Disk {
     dir: tempfile::TempDir,
-    mounted: bool,
 }
 
 fn mount_tmpfs(path: &Path) -> bool {
@@ -40,19 +40,13 @@ fn mount_tmpfs(path: &Path) -> bool {
 impl Disk {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let mounted = mount_tmpfs(dir.path());
+        if Need::Mounts.is_met() {
+            assert!(mount_tmpfs(dir.path()));
+        }
         for name in ["agent", "a", "b"] {
             fs::create_dir(dir.path().join(name)).expect("a directory");
         }
-        Self { dir, mounted }
-    }
-
-    /// Whether the test has root. If not, `what` is reported as skipped.
-    fn can_test(&self, what: &str) -> bool {
-        if !self.mounted {
-            eprintln!("SKIPPED {what}: it needs root");
-        }
-        self.mounted
+        Self { dir }
     }
 }
 
@@ -81,7 +75,7 @@ impl Storage for Disk {
     }
 
     fn fill(&self, volume: &Path) -> bool {
-        self.can_test("a full disk")
+        require_for("a full disk", &[Need::Mounts])
             && fs::write(volume.join("large"), vec![1; 2 * DISK_BYTES]).is_err()
     }
 }
@@ -142,7 +136,7 @@ async fn a_volume_that_keeps_no_deleted_data_is_removed_at_once() {
 #[test]
 fn the_contract_holds_without_root() {
     let disk = Disk::new();
-    if disk.can_test("the contract as another user") {
+    if require_for("the contract as another user", &[Need::Mounts]) {
         let mut test = std::process::Command::new("/proc/self/exe");
         test.arg("volumes_pass_the_contract")
             .env("TMPDIR", disk.dir.path())
@@ -156,7 +150,7 @@ fn the_contract_holds_without_root() {
 #[tokio::test]
 async fn an_fs_group_applies_once_for_each_pod_and_follows_no_symlink() {
     let disk = Disk::new();
-    if !disk.can_test("fsGroup") {
+    if !require_for("fsGroup", &[Need::Mounts]) {
         return;
     }
     let (driver, [_, [local, _], [host_path, _]]) =
@@ -252,7 +246,7 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
     fs::create_dir_all(path.join("d/".repeat(3 * node_linux::limits::VOLUME_DEPTH_MAX)))
         .expect("a deep tree");
     disk.write(&path, "disk");
-    if disk.can_test("a mount in a volume") && mount_tmpfs(&path.join("disk")) {
+    if require_for("a mount in a volume", &[Need::Mounts]) && mount_tmpfs(&path.join("disk")) {
         refused(&provisioned, "another file system").await;
         umount2(&path.join("disk"), MntFlags::MNT_DETACH).expect("it is unmounted");
     }

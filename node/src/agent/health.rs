@@ -17,6 +17,8 @@ const UNUSED_UID: &str = "health-check";
 /// The result of one check.
 pub(crate) enum HealthUpdate {
     Runtime(Result<(), RuntimeError>),
+    /// A new result of [`Runtime::start_problem`].
+    StartProblem(Option<String>),
     Resources(Reading),
     Images(Vec<ImageInfo>),
 }
@@ -26,6 +28,8 @@ pub(crate) enum HealthUpdate {
 pub(crate) struct NodeHealth {
     /// The message of the `Ready` condition while the runtime is down.
     pub(crate) runtime_down: Option<String>,
+    /// The message of the `Ready` condition while no pod can start.
+    pub(crate) start_problem: Option<String>,
     pub(crate) pressures: Vec<Pressure>,
     /// `None` until the runtime has listed them.
     pub(crate) images: Option<Vec<ImageInfo>>,
@@ -57,6 +61,10 @@ impl NodeHealth {
                 }
                 went_down
             }
+            HealthUpdate::StartProblem(problem) => {
+                self.start_problem = problem.map(|problem| format!("no pod can start: {problem}"));
+                true
+            }
             HealthUpdate::Resources(Reading { pressures, .. }) => {
                 std::mem::replace(&mut self.pressures, pressures) != self.pressures
             }
@@ -74,7 +82,12 @@ pub(crate) fn start_checks(
     send: impl Fn(HealthUpdate) -> bool + Clone + Send + 'static,
 ) -> Sender<()> {
     let (relist, requests) = mpsc::channel(1);
-    rt::spawn("runtime health", check_runtime(runtime.clone(), send.clone()));
+    // This precedes the first registration, so that such a node is never Ready.
+    let problem = runtime.start_problem();
+    if problem.is_some() {
+        send(HealthUpdate::StartProblem(problem.clone()));
+    }
+    rt::spawn("runtime health", check_runtime(runtime.clone(), problem, send.clone()));
     rt::spawn_may_block("resource pressure", check_pressure(meter, settings, send.clone()));
     rt::spawn_may_block("image listing", list_images(runtime.clone(), requests, send));
     relist
@@ -91,7 +104,11 @@ fn no_answer(timeout: Duration) -> RuntimeError {
     RuntimeError::Failed(format!("no answer within {} s", timeout.as_secs()))
 }
 
-async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) -> bool) {
+async fn check_runtime(
+    runtime: Arc<dyn Runtime>,
+    mut reported_problem: Option<String>,
+    send: impl Fn(HealthUpdate) -> bool,
+) {
     // A call that blocks in the kernel cannot be cancelled. The next check waits for it again and
     // does not block another thread.
     let mut unanswered = None;
@@ -112,6 +129,11 @@ async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) ->
         };
         if !send(HealthUpdate::Runtime(result)) {
             return;
+        }
+        let problem = runtime.start_problem();
+        if problem != reported_problem {
+            send(HealthUpdate::StartProblem(problem.clone()));
+            reported_problem = problem;
         }
         rt::sleep(HEALTH_CHECK_EVERY).await;
     }

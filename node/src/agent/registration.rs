@@ -128,6 +128,7 @@ impl Registration {
             return Some(shutdown::NOT_READY);
         }
         let lacks_cidr = context.runtime.pod_network && context.pod_cidr().is_none();
-        self.health.runtime_down.as_deref().or(lacks_cidr.then_some("the node has no podCIDR yet"))
+        let problem = self.health.runtime_down.as_deref().or(self.health.start_problem.as_deref());
+        problem.or(lacks_cidr.then_some("the node has no podCIDR yet"))
     }
 }

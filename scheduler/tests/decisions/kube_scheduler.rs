@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use store::context::Context;
+use testing::{Need, require};
 
 const CASES: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/kube-scheduler/cases.py");
@@ -179,6 +180,9 @@ impl Comparison {
 
 #[test]
 fn decisions_equal_those_of_kube_scheduler() {
+    if !require(&[Need::Program("python3")]) {
+        return;
+    }
     let mut python = std::process::Command::new("python3");
     let mut script =
         python.args(["-B", CASES]).stdout(Stdio::piped()).spawn().expect("python3 is installed");

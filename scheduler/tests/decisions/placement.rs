@@ -672,13 +672,7 @@ fn an_unschedulable_pod_does_not_hide_a_pod_with_another_index() {
 
 #[test]
 fn each_injected_bug_changes_the_decision() {
-    use model::injected_bugs::{Bug, ENABLED, inject};
-    if !ENABLED {
-        return eprintln!(
-            "SKIPPED each_injected_bug_changes_the_decision: it needs the feature \
-             model/injected-bugs"
-        );
-    }
+    use model::injected_bugs::{Bug, inject};
     let mut world = TestCluster::new();
     let taints = json!([{"key": api::scheduling::UNSCHEDULABLE, "effect": "NoSchedule"}]);
     world.add(

@@ -35,6 +35,8 @@ const MAY_IMPORT: &[(&str, &str)] = &[
         "model api rt https store link debugger console control node node-ingress node-linux \
          simulation",
     ),
+    ("tools/bench", "model api rt store link debugger control node node-linux cli"),
+    ("tools/testing", ""),
 ];
 
 /// Libraries without I/O that every pure crate may use.

@@ -12,7 +12,7 @@ pub fn files(below: &Path) -> Vec<PathBuf> {
         "target",
         "node_modules",
         "__pycache__",
-        "console/dist",
+        "dist",
         "console/playwright-report",
         "console/test-results",
     ];
@@ -41,11 +41,12 @@ pub fn sources(below: &Path) -> Vec<PathBuf> {
     files(below).into_iter().filter(|path| has_extension(path, "rs")).collect()
 }
 
-/// Lists the folders of Rutter's crates, relative to the root. `tools/` has none of them.
+/// Lists the folders of Rutter's crates, relative to the root. Two of them are in `tools/`.
 pub fn crate_folders() -> Vec<String> {
     let manifests = files(&root()).into_iter().map(|path| relative(&path));
     let folders = manifests.filter_map(|path| Some(path.strip_suffix("/Cargo.toml")?.to_owned()));
-    folders.filter(|folder| !folder.starts_with("tools/")).collect()
+    let is_checked_tool = |folder: &str| ["tools/bench", "tools/testing"].contains(&folder);
+    folders.filter(|folder| !folder.starts_with("tools/") || is_checked_tool(folder)).collect()
 }
 
 /// Lists the Rust files of a crate, without those of the crates in its folder.

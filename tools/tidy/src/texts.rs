@@ -172,3 +172,13 @@ fn lines_have_at_most_100_columns() {
     }
     assert_none(&found, "break these lines");
 }
+
+#[test]
+fn tests_skip_only_for_a_missing_prerequisite() {
+    let mut found = all_sources();
+    found.retain(|path| {
+        !relative(path).starts_with("tools/testing/") && read(path).contains("SKIPPED")
+    });
+    let found: Vec<String> = found.iter().map(|path| relative(path)).collect();
+    assert_none(&found, "use testing::require");
+}

@@ -31,7 +31,7 @@ pub(super) async fn supervise(dir: &CloudDir, node_flags: &[String]) -> Result<(
         }
     };
     let stopped = async {
-        crate::stopped().await;
+        crate::program::stopped().await;
         Ok(())
     };
     let result = rt::race(stopped, following).await;

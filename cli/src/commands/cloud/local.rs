@@ -30,7 +30,7 @@ pub(crate) struct LocalFlags {
     /// Directory of the cloud and its machines. Members connect to unix:DIR/cloud/socket.
     #[arg(long)]
     dir: PathBuf,
-    /// Container runtime of the machines. Default: oci for root, otherwise process.
+    /// Container runtime of the machines. Default: oci if allowed, otherwise process.
     #[arg(long, value_parser = ["oci", "process"])]
     runtime: Option<String>,
     #[command(flatten)]
@@ -51,7 +51,7 @@ struct LocalCloud {
 }
 
 pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failure> {
-    crate::follow_parent(flags.with_parent);
+    crate::program::follow_parent(flags.with_parent);
     CloudDir(flags.dir.clone()).create()?;
     let dir = CloudDir(flags.dir.canonicalize().map_err(|error| file_failure(&flags.dir, &error))?);
     let _lock = lock(&dir).await?;
@@ -63,7 +63,7 @@ pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failur
             Err(error) => tracing::warn!(%error, "a load balancer is down, the cluster will retry"),
         }
     }
-    let default = if nix::unistd::geteuid().is_root() { "oci" } else { "process" };
+    let default = if node_linux::privileges::denial().is_none() { "oci" } else { "process" };
     let runtime = flags.runtime.as_deref().unwrap_or(default);
     let offer = offer(&dir, runtime, flags.groups);
     let cloud = LocalCloud { dir: dir.clone(), offer, proxies: Mutex::new(proxies) };
@@ -76,7 +76,8 @@ pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failur
         format!("the cloud provider local listens at {endpoint}\n")
     });
 
-    let node_flags = [&[format!("--runtime={runtime}")][..], &flags.node_flags].concat();
+    let runtime_flag = flags.runtime.iter().map(|runtime| format!("--runtime={runtime}"));
+    let node_flags: Vec<String> = runtime_flag.chain(flags.node_flags.clone()).collect();
     agents::supervise(&dir, &node_flags).await
 }
 

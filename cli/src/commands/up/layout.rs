@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Polling interval for child processes.
-pub(crate) const POLL: Duration = Duration::from_millis(100);
+pub const POLL: Duration = Duration::from_millis(100);
 /// Offset of the link ports from the API ports.
 const LINK_OFFSET: u16 = 100;
 /// The default link address of `rutter control`.
@@ -24,27 +24,27 @@ const MEMBERS_MAX: u16 = 5;
 pub(crate) const FORK_REPORT: &str = "fork.json";
 
 /// The directory, size and settings of a local cluster.
-pub(crate) struct Layout {
-    pub(crate) dir: PathBuf,
-    pub(crate) members: u16,
+pub struct Layout {
+    pub dir: PathBuf,
+    pub members: u16,
     /// The load balancer's port. Member n uses this plus n.
-    pub(crate) api_port: u16,
-    pub(crate) addresses: AddressFlags,
-    pub(crate) election: ElectionFlags,
-    pub(crate) retention: RetentionFlags,
-    pub(crate) audit: AuditFlags,
-    pub(crate) authentication: AuthenticationFlags,
+    pub api_port: u16,
+    pub addresses: AddressFlags,
+    pub election: ElectionFlags,
+    pub retention: RetentionFlags,
+    pub audit: AuditFlags,
+    pub authentication: AuthenticationFlags,
     /// Where the cloud provider listens.
-    pub(crate) cloud_socket: Option<PathBuf>,
-    /// Whether the members serve the load generator of `rutter bench`.
-    pub(crate) load_generator: bool,
+    pub cloud_socket: Option<PathBuf>,
+    /// Whether the members serve the load generator of `rutter-bench`.
+    pub load_generator: bool,
     /// The members' program; `None` for this one.
-    pub(crate) program: Option<PathBuf>,
+    pub program: Option<PathBuf>,
 }
 
 /// Parses the first port of a local cluster. The cluster's other ports follow it, so they must
 /// exist too.
-pub(crate) fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
+pub fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1024..=65000)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn is_fork(dir: &Path) -> bool {
     dir.join(FORK_REPORT).exists()
 }
 
-pub(crate) fn address(port: u16) -> String {
+pub fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn is_member_of_up(name: &str, api: &str, link: &str) -> bool {
 
 impl Layout {
     /// The administrator's kubeconfig of the first member that has written one.
-    pub(crate) fn kubeconfig(&self) -> PathBuf {
+    pub fn kubeconfig(&self) -> PathBuf {
         let of = |number: u16| self.member_dir(number).join("admin.kubeconfig");
         self.joined().into_iter().map(of).find(|path| path.exists()).unwrap_or_else(|| of(1))
     }
@@ -77,11 +77,11 @@ impl Layout {
         name.strip_prefix('m')?.parse().ok()
     }
 
-    pub(crate) fn link(&self, number: u16) -> String {
+    pub fn link(&self, number: u16) -> String {
         address(self.api_port + number + LINK_OFFSET)
     }
 
-    pub(crate) fn member_dir(&self, number: u16) -> PathBuf {
+    pub fn member_dir(&self, number: u16) -> PathBuf {
         self.dir.join(format!("members/m{number}"))
     }
 
@@ -156,7 +156,7 @@ pub(crate) enum StartMode {
 }
 
 /// An administrator's client for each member.
-pub(crate) fn targets(layout: &Layout) -> Result<Vec<ApiClient>, Failure> {
+pub fn targets(layout: &Layout) -> Result<Vec<ApiClient>, Failure> {
     let mut config = kubeconfig::read(&layout.kubeconfig())?;
     let each = (1..=layout.members).map(|number| {
         config.server = format!("https://{}", address(layout.api_port + number));

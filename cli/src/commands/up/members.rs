@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Timeout for a member or the nodes to become ready.
-pub(crate) const READY_WAIT: Duration = Duration::from_secs(60);
+pub const READY_WAIT: Duration = Duration::from_secs(60);
 
 /// Starts the existing members together, because they need a quorum to become ready. Then adds new
 /// and replacement members one at a time. Only this first start turns off the parts in `disable`,
 /// so that the restart of a member does not undo a later edit.
-pub(crate) async fn start(
+pub async fn start(
     layout: &Layout,
     disable: &[Part],
     children: &mut Vec<ChildProcess>,
@@ -97,7 +97,7 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
 
 /// Waits until member `number` is ready (`true`) or exits because it must be replaced (`false`).
 /// Fails if any child exits for another reason.
-pub(crate) async fn await_ready(
+pub async fn await_ready(
     children: &mut [ChildProcess],
     layout: &Layout,
     number: u16,

@@ -20,25 +20,19 @@ const STOP_WAIT: Duration = Duration::from_secs(10);
 const LOG_BYTES_MAX: u64 = 10 * 1024 * 1024;
 
 /// The command line and log file of a child.
-pub(crate) struct ProcessSpec {
-    pub(crate) name: String,
-    pub(crate) log: PathBuf,
+pub struct ProcessSpec {
+    pub name: String,
+    pub log: PathBuf,
     /// `None` runs this program.
-    pub(crate) program: Option<PathBuf>,
-    pub(crate) arguments: Vec<String>,
+    pub program: Option<PathBuf>,
+    pub arguments: Vec<String>,
     /// A join token. Others can read a process's arguments, but not its environment.
-    pub(crate) token: Option<String>,
+    pub token: Option<String>,
 }
 
 impl ProcessSpec {
     /// A node in `dir/nodes` that shares this machine with all others. `join` lists the members.
-    pub(crate) fn node(
-        dir: &Path,
-        name: &str,
-        join: &str,
-        flags: &[String],
-        token: String,
-    ) -> Self {
+    pub fn node(dir: &Path, name: &str, join: &str, flags: &[String], token: String) -> Self {
         let home = dir.join("nodes").join(name).display().to_string();
         let words = ["node", "--name", name, "--dir", &home, "--join", join, "--with-parent"];
         let mut arguments = words.map(str::to_owned).to_vec();
@@ -51,21 +45,21 @@ impl ProcessSpec {
 }
 
 /// A started child.
-pub(crate) struct ChildProcess {
-    pub(crate) process: ProcessSpec,
-    pub(crate) child: Child,
+pub struct ChildProcess {
+    pub process: ProcessSpec,
+    pub child: Child,
     started: rt::Instant,
     wait: Duration,
 }
 
 impl ChildProcess {
-    pub(crate) fn start(process: ProcessSpec) -> Result<Self, Failure> {
+    pub fn start(process: ProcessSpec) -> Result<Self, Failure> {
         let child = spawn(&process)?;
         Ok(Self { process, child, started: rt::now(), wait: RESTART_MIN })
     }
 
     /// If the child has exited: its status and the last line of its log.
-    pub(crate) fn exit_message(&mut self) -> Option<String> {
+    pub fn exit_message(&mut self) -> Option<String> {
         let status = self.child.try_wait().ok().flatten()?;
         let name = &self.process.name;
         Some(match status.code() {
@@ -81,7 +75,7 @@ impl ChildProcess {
     }
 
     /// Fails if the child has exited.
-    pub(crate) fn check(&mut self) -> Result<(), Failure> {
+    pub fn check(&mut self) -> Result<(), Failure> {
         match self.exit_message() {
             None => Ok(()),
             Some(ended) => Err(Failure::new(ended, format!("see {}", self.process.log.display()))),
@@ -89,7 +83,7 @@ impl ChildProcess {
     }
 
     /// Restarts the child without backoff.
-    pub(crate) fn restart(&mut self) -> Result<(), Failure> {
+    pub fn restart(&mut self) -> Result<(), Failure> {
         self.child = spawn(&self.process)?;
         self.started = rt::now();
         Ok(())
@@ -122,7 +116,7 @@ impl ChildProcess {
 
     /// Sends SIGTERM and waits. Kills the child after `STOP_WAIT`, unless the machine shuts down: a
     /// node then stops its pods first, and systemd limits the time.
-    pub(crate) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
             // The child may have exited already.
             let _ = nix::sys::signal::kill(
@@ -139,7 +133,7 @@ impl ChildProcess {
     }
 
     /// Sends SIGKILL.
-    pub(crate) async fn kill(&mut self) {
+    pub async fn kill(&mut self) {
         // The child may have exited already.
         let _ = self.child.kill().await;
     }
@@ -190,7 +184,7 @@ fn rotate_log(path: &Path) -> std::io::Result<()> {
     log.set_len(0).and(copied.map(|_| ()))
 }
 
-pub(crate) fn last_line(log: &Path) -> String {
+pub fn last_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
 }

@@ -29,7 +29,7 @@ pub(crate) async fn supervise(
     layout: &Layout,
     report: &impl Fn(&str, String),
 ) -> Result<(), Failure> {
-    let mut interrupt = std::pin::pin!(crate::stopped());
+    let mut interrupt = std::pin::pin!(crate::program::stopped());
     let mut replacements = BTreeMap::new();
     let mut removed = Vec::new();
     let mut refreshed = rt::now();

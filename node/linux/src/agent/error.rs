@@ -40,8 +40,8 @@ pub enum AgentError {
     ImageLimitWithCri,
     #[error("{socket}: {source}; check that the runtime listens on this socket")]
     CriUnreachable { socket: PathBuf, source: RuntimeError },
-    #[error("--runtime oci needs root; run as root, or choose --runtime process")]
-    OciNeedsRoot,
+    #[error("cannot run containers: {0}; run as the machine's root, or choose --runtime process")]
+    ContainersDenied(crate::privileges::Denial),
     #[error(
         "--runtime-handler needs root and --runtime oci; a CRI runtime has handlers in its own \
          configuration"

@@ -191,7 +191,7 @@ impl Layers<'_> {
 
 /// Makes a layer hide the file at `location` of the layers below it.
 pub(super) fn write_whiteout(location: &Path) -> io::Result<()> {
-    if nix::unistd::geteuid().is_root() {
+    if crate::privileges::may_mount() {
         return Ok(mknod(location, SFlag::S_IFCHR, Mode::empty(), 0)?);
     }
     write_marker(&whiteout_marker(location))
@@ -199,7 +199,7 @@ pub(super) fn write_whiteout(location: &Path) -> io::Result<()> {
 
 /// Makes a layer hide what the layers below it have in `directory`.
 pub(super) fn write_opaque(directory: &Path) -> io::Result<()> {
-    if nix::unistd::geteuid().is_root() {
+    if crate::privileges::may_mount() {
         return Ok(attributes::set_extended(directory, OPAQUE_ATTRIBUTE, b"y")?);
     }
     write_marker(&directory.join(OPAQUE_MARKER))

@@ -68,6 +68,11 @@ impl Bridge {
         self.mtu
     }
 
+    /// The last setting of [`PodNetwork::set_source_checks`].
+    pub(crate) fn checks_sources(&self) -> bool {
+        self.checks_sources.load(Ordering::Relaxed)
+    }
+
     /// Whether an agent has created the bridge, and no purge has removed it.
     pub(crate) fn was_used(&self) -> bool {
         self.dir.join("addresses").exists()
@@ -201,7 +206,7 @@ impl Bridge {
         state: &mut State,
         range: Cidr,
     ) -> Result<(), NetworkError> {
-        let enabled = self.checks_sources.load(Ordering::Relaxed);
+        let enabled = self.checks_sources();
         let addresses = if enabled { self.addresses()? } else { BTreeSet::new() };
         let blocks: BTreeSet<Cidr> =
             addresses.iter().map(|ip| source_checks::block(*ip, range)).collect();

@@ -37,7 +37,7 @@ pub(super) fn is_namespace(path: &Path) -> bool {
 
 /// Runs `body` on a new thread in the namespace at `path`, or in a new namespace. The thread is
 /// never reused.
-pub(super) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, NetworkError>
+pub(crate) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, NetworkError>
 where
     T: Send + 'static,
     F: FnOnce() -> R + Send + 'static,

@@ -31,6 +31,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Notify, watch};
 
 /// The record of a sandbox while it is being attached to the network. If the agent exits meanwhile,
 /// or cannot undo the attachment, this becomes the record of a dead sandbox. The agent stops that
@@ -49,6 +50,16 @@ pub struct Embedded {
     changed: UnboundedSender<String>,
     changes: Mutex<Option<UnboundedReceiver<String>>>,
     limitations: Vec<String>,
+    pub(crate) starts: Arc<StartHealth>,
+}
+
+/// Connects the runtime with the task that runs trial pods.
+#[derive(Default)]
+pub(crate) struct StartHealth {
+    /// Notified when a sandbox or a container does not start. The pod itself may be the cause.
+    pub(crate) failed: Notify,
+    /// Why no pod can start.
+    pub(crate) problem: watch::Sender<Option<String>>,
 }
 
 impl Embedded {
@@ -80,6 +91,7 @@ impl Embedded {
             changed,
             changes: Mutex::new(Some(changes)),
             limitations,
+            starts: Arc::default(),
         };
         for id in runtime.ids() {
             match runtime.sandbox(&id) {
@@ -120,6 +132,11 @@ impl Embedded {
             gvisor::check_pod(pod)?;
         }
         Ok(Some(handler.clone()))
+    }
+
+    /// Runs a step of a pod's start, and asks for a trial pod if it fails.
+    fn starting<'a, T: 'a>(&'a self, step: RuntimeFuture<'a, T>) -> RuntimeFuture<'a, T> {
+        Box::pin(async move { step.await.inspect_err(|_| self.starts.failed.notify_one()) })
     }
 
     fn ids(&self) -> Vec<String> {
@@ -657,7 +674,7 @@ impl Runtime for Embedded {
     }
 
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
-        Box::pin(self.create_sandbox(spec))
+        self.starting(Box::pin(self.create_sandbox(spec)))
     }
 
     fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
@@ -669,16 +686,20 @@ impl Runtime for Embedded {
     }
 
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
-        Box::pin(self.create_container(sandbox, spec))
+        self.starting(Box::pin(self.create_container(sandbox, spec)))
     }
 
     fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
-        Box::pin(async move {
+        self.starting(Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
             self.call_shim(&sandbox, &ShimRequest::Start { id: container.to_owned() }).await?;
             self.limit_pod(&sandbox);
             Ok(())
-        })
+        }))
+    }
+
+    fn start_problem(&self) -> Option<String> {
+        self.starts.problem.borrow().clone()
     }
 
     fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {

@@ -16,7 +16,7 @@ use std::path::Path;
 pub fn limitations(cause: &str) -> Vec<String> {
     vec![
         format!(
-            "Containers are plain processes of this machine ({cause}): no isolation, no limits, \
+            "Pods are plain processes of this machine ({cause}): no isolation, no limits, \
              the machine's network, and two pods cannot use the same port."
         ),
         "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>."

@@ -2,6 +2,7 @@
 use super::mount;
 use crate::context::Context as _;
 use crate::image::layers::Layers;
+use crate::privileges::may_mount;
 use crate::{overlay, tree};
 use node::volume::VolumeError;
 use std::io::ErrorKind;
@@ -12,12 +13,12 @@ use std::path::{Path, PathBuf};
 /// # Errors
 /// If there are no layers or a system call fails.
 pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(), VolumeError> {
-    let exists = if mount::is_root() { mount::mounted(mount_point)? } else { mount_point.is_dir() };
+    let exists = if may_mount() { mount::mounted(mount_point)? } else { mount_point.is_dir() };
     if exists {
         return Ok(());
     }
     let layers = layers.filter(|layers| !layers.is_empty()).ok_or(VolumeError::ImageNotPulled)?;
-    if mount::is_root() {
+    if may_mount() {
         mount::directory(mount_point, 0o755).at(mount_point)?;
         let mut lowers = layers.to_vec();
         // An overlay without an upper directory needs at least two lower ones.

@@ -2,6 +2,7 @@
 use super::*;
 use serde_json::{Value, json};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use testing::{Need, require, require_for};
 
 struct Fixture {
     dir: tempfile::TempDir,
@@ -186,7 +187,7 @@ fn an_image_volume_has_the_files_of_all_layers_and_is_read_only() {
     );
     assert_eq!(
         std::fs::write(at.join("new"), "").is_err(),
-        mount::is_root(),
+        Need::Mounts.is_met(),
         "only a mount can be read-only"
     );
     let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
@@ -195,7 +196,7 @@ fn an_image_volume_has_the_files_of_all_layers_and_is_read_only() {
     let named = table.lines().any(|line| {
         line.contains(&*at.to_string_lossy()) && crate::overlay::is_in_volume(line, &layers[0])
     });
-    assert_eq!(named, mount::is_root(), "garbage collection must find the layers of a mount");
+    assert_eq!(named, Need::Mounts.is_met(), "garbage collection must find the layers of a mount");
     fixture.volumes.remove("u1").expect("removed");
     assert!(layers[0].join("a").is_file(), "the image stays");
 }
@@ -265,11 +266,9 @@ fn an_empty_dir_keeps_its_files_when_it_is_set_up_again() {
             "{name}"
         );
     }
-    if mount::mounted(&fixture.of("memory")).expect("known") {
+    if require_for("the size limit", &[Need::Mounts]) {
         let much = std::fs::write(fixture.of("memory").join("much"), vec![0; 2 << 20]);
         assert!(much.is_err(), "the limit holds");
-    } else {
-        eprintln!("no tmpfs here: the limit is not tried");
     }
     // Teardown removes a container's symlink, but not its target.
     let outside = fixture.dir.path().join("outside");
@@ -282,8 +281,8 @@ fn an_empty_dir_keeps_its_files_when_it_is_set_up_again() {
 
 #[test]
 fn volume_files_belong_to_the_fs_group() {
-    if !mount::is_root() {
-        return eprintln!("needs root");
+    if !require(&[Need::Root]) {
+        return;
     }
     let fixture = Fixture::new();
     let volumes = json!([{"name": "v", "configMap": {"name": "m", "defaultMode": 0o400}}]);
@@ -299,8 +298,8 @@ fn volume_files_belong_to_the_fs_group() {
 
 #[test]
 fn a_token_belongs_to_the_only_user_and_to_the_fs_group() {
-    if !mount::is_root() {
-        return eprintln!("needs root");
+    if !require(&[Need::Root]) {
+        return;
     }
     let fixture = Fixture::new();
     let token = json!({"sources": [{"serviceAccountToken": {"path": "token"}}]});
@@ -486,10 +485,8 @@ fn secrets_are_not_on_the_disk() {
         );
     }
     assert!(!mount::mounted(&fixture.of("m")).expect("known"));
-    match mount::mounted(&fixture.of("p")).expect("known") {
-        false if mount::is_root() => eprintln!("no tmpfs here"),
-        in_memory => assert_eq!(in_memory, mount::is_root()),
-    }
+    let in_memory = mount::mounted(&fixture.of("p")).expect("known");
+    assert_eq!(in_memory, require_for("the tmpfs", &[Need::Mounts]));
     fixture.volumes.remove("u1").expect("removed");
     assert!(!fixture.of("").exists());
 }
@@ -500,11 +497,11 @@ fn mount_propagation_requires_a_shared_mount() {
     let host = fixture.dir.path().join("host");
     std::fs::create_dir(&host).expect("made");
     let none = None::<&str>;
-    if !mount::is_root()
-        || nix::mount::mount(Some(&host), &host, none, nix::mount::MsFlags::MS_BIND, none).is_err()
-    {
-        return eprintln!("SKIPPED: mounting is not allowed here");
+    if !require(&[Need::Mounts]) {
+        return;
     }
+    nix::mount::mount(Some(&host), &host, none, nix::mount::MsFlags::MS_BIND, none)
+        .expect("mounts");
     let kind =
         |flags| nix::mount::mount(none, &host, none, flags, none).expect("changes the mount");
     for propagation in ["HostToContainer", "Bidirectional", "None"] {

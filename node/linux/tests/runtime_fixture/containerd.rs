@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use testing::{Need, require};
 
 /// A local pause image, because tests have no registry.
 const PAUSE: &str = "localhost/pause:test";
@@ -14,20 +15,19 @@ pub(crate) struct Containerd {
 }
 
 impl Containerd {
+    /// Reports the test as skipped unless the machine can run containerd.
+    pub(crate) fn is_supported() -> bool {
+        require(&[
+            Need::Containers,
+            Need::Program("containerd"),
+            Need::Program("ctr"),
+            testing::CNI_PLUGINS,
+            Need::Busybox,
+        ])
+    }
+
     /// With `network` it gets a CNI configuration; otherwise the test must write one.
     pub(crate) async fn start(dir: &Path, network: bool) -> Result<Self, String> {
-        if !nix::unistd::geteuid().is_root() {
-            return Err("needs root".into());
-        }
-        for tool in ["containerd", "ctr", "runc"] {
-            if !super::on_path(tool) {
-                return Err(format!("needs {tool}"));
-            }
-        }
-        let plugins = ["/usr/lib/cni", "/opt/cni/bin"]
-            .into_iter()
-            .find(|dir| Path::new(dir).join("bridge").exists());
-        let plugins = plugins.ok_or("needs the CNI plugins")?;
         let (bridge, describe) =
             (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
         std::fs::create_dir_all(dir.join("cni")).map_err(describe)?;
@@ -45,7 +45,7 @@ impl Containerd {
             std::fs::write(dir.join("cni/10-test.conflist"), network.to_string())
                 .map_err(describe)?;
         }
-        std::fs::write(dir.join("config.toml"), config(dir, plugins)).map_err(describe)?;
+        std::fs::write(dir.join("config.toml"), config(dir)).map_err(describe)?;
         let log = std::fs::File::create(dir.join("containerd.log")).map_err(describe)?;
         let child = Command::new("containerd")
             .arg("--config")
@@ -138,7 +138,7 @@ impl Drop for Containerd {
 
 /// Sets `restrict_oom_score_adj`, without which sandboxes need the capability to lower the OOM
 /// score.
-fn config(dir: &Path, plugins: &str) -> String {
+fn config(dir: &Path) -> String {
     let dir = dir.display();
     format!(
         r#"version = 2
@@ -171,7 +171,7 @@ disabled_plugins = [
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         SystemdCgroup = false
   [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "{plugins}"
+    bin_dir = "/usr/lib/cni"
     conf_dir = "{dir}/cni"
 "#
     )

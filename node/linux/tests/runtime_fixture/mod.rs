@@ -15,6 +15,7 @@ use node_linux::shim::protocol::Engine;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use testing::{Need, require};
 
 pub(crate) const IMAGE: &str = "localhost/busybox:test";
 
@@ -30,42 +31,44 @@ enum Kind {
 
 #[allow(dead_code, reason = "each test file uses its part")]
 impl RuntimeFixture {
-    pub(crate) fn process() -> Result<Self, String> {
-        Self::new(Engine::Process, "", &std::env::temp_dir())
+    /// Each constructor returns `None` if the machine lacks a prerequisite, and panics on an error.
+    pub(crate) fn process() -> Option<Self> {
+        require(&[Need::Busybox]).then(|| Self::new(Engine::Process, "", &std::env::temp_dir()))
     }
 
-    pub(crate) fn oci() -> Result<Self, String> {
+    pub(crate) fn oci() -> Option<Self> {
         Self::oci_in(&std::env::temp_dir())
     }
 
-    pub(crate) fn oci_in(parent: &Path) -> Result<Self, String> {
-        if !nix::unistd::geteuid().is_root() {
-            return Err("needs root".into());
-        }
-        Self::new(Engine::Oci, &format!("rx{}", std::process::id()), parent)
+    pub(crate) fn oci_in(parent: &Path) -> Option<Self> {
+        let bridge = format!("rx{}", std::process::id());
+        require(&[Need::Containers, Need::Busybox]).then(|| Self::new(Engine::Oci, &bridge, parent))
     }
 
     /// Starts a private containerd.
-    pub(crate) async fn containerd() -> Result<Self, String> {
+    pub(crate) async fn containerd() -> Option<Self> {
         Self::containerd_in(&std::env::temp_dir()).await
     }
 
-    pub(crate) async fn containerd_in(parent: &Path) -> Result<Self, String> {
-        let dir = tempfile::tempdir_in(parent).map_err(|error| error.to_string())?;
-        let kind = Kind::Cri(Containerd::start(dir.path(), true).await?);
-        Ok(Self { dir, kind })
+    pub(crate) async fn containerd_in(parent: &Path) -> Option<Self> {
+        if !Containerd::is_supported() {
+            return None;
+        }
+        let dir = tempfile::tempdir_in(parent).expect("a directory");
+        let kind = Kind::Cri(Containerd::start(dir.path(), true).await.expect("containerd starts"));
+        Some(Self { dir, kind })
     }
 
-    fn new(engine: Engine, bridge: &str, parent: &Path) -> Result<Self, String> {
-        let dir = tempfile::tempdir_in(parent).map_err(|error| error.to_string())?;
+    fn new(engine: Engine, bridge: &str, parent: &Path) -> Self {
+        let dir = tempfile::tempdir_in(parent).expect("a directory");
         let archive_path = dir.path().join("busybox.tar");
-        busybox(&archive_path)?;
-        let images = ImageStore::open(&dir.path().join("images"), &shim())
-            .map_err(|error| error.to_string())?;
-        archive::load(&images, &archive_path, None).map_err(|error| error.to_string())?;
+        busybox(&archive_path).expect("writes the image");
+        let images = ImageStore::open(&dir.path().join("images"), &shim()).expect("opens");
+        archive::load(&images, &archive_path, None).expect("loads the image");
+
         let network = Bridge::new(dir.path(), &format!("test{}", std::process::id()), bridge);
-        network.set_pod_cidr("10.244.200.0/24").map_err(|error| error.to_string())?;
-        Ok(Self { dir, kind: Kind::Embedded { engine, network: Arc::new(network) } })
+        network.set_pod_cidr("10.244.200.0/24").expect("a valid range");
+        Self { dir, kind: Kind::Embedded { engine, network: Arc::new(network) } }
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -179,11 +182,6 @@ pub(crate) fn kill_shim(sandbox: &str) {
             .expect("kills");
         }
     }
-}
-
-pub(crate) fn on_path(tool: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(tool).exists())
 }
 
 /// An OCI archive with busybox and its links, as a registry would hold it.

@@ -4,6 +4,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
+use testing::{Need, require};
 
 /// A handle that keeps a network namespace alive.
 pub(crate) struct NetworkNamespace(File);
@@ -46,15 +47,7 @@ impl NetworkNamespace {
 
 /// Whether this machine supports namespaces and nftables. Prints a message if not.
 pub(crate) fn is_supported() -> bool {
-    let is_supported = nix::unistd::geteuid().is_root() && has("nft") && has("ip");
-    if !is_supported {
-        eprintln!("SKIPPED: needs root, nft and ip");
-    }
-    is_supported
-}
-
-fn has(tool: &str) -> bool {
-    Command::new(tool).arg("--version").output().is_ok()
+    require(&[Need::Networks])
 }
 
 /// Runs a space-separated command, which must succeed.

@@ -42,12 +42,16 @@ pub(in crate::runtime) fn enable(root: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::cgroup::{CGROUPS, unified};
+    use crate::runtime::cgroup::CGROUPS;
+    use testing::{Need, require};
 
     #[test]
     fn root_processes_are_moved_to_enable_controllers() {
-        if !unified() || !nix::unistd::geteuid().is_root() {
-            return eprintln!("SKIPPED: needs root and cgroup v2 alone");
+        if !require(&[
+            Need::File("/sys/fs/cgroup/cgroup.controllers", "cgroup v2 alone"),
+            Need::Mounts,
+        ]) {
+            return;
         }
         enable(Path::new(CGROUPS)).expect("the machine's controllers");
         let root = Path::new(CGROUPS).join(format!("rutter-test-{}", std::process::id()));

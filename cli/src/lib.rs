@@ -1,0 +1,242 @@
+//! The command line of `rutter`. The public modules serve `rutter-bench` and the tests: the API
+//! client, and the processes of a local cluster.
+#[macro_use]
+mod print;
+
+mod allocator;
+pub mod client;
+pub mod commands;
+mod entry_text;
+mod escape;
+pub mod failure;
+pub mod flags;
+pub mod kubeconfig;
+mod listing;
+mod local_time;
+mod manifests;
+pub mod operator;
+pub mod output;
+pub mod program;
+mod stopped;
+
+use crate::commands::{
+    asof, control, image, log, manual, member, node, purge, replay, simulate, status, token, up,
+    why,
+};
+use crate::flags::{cluster, scope};
+use clap::{CommandFactory as _, Parser};
+use failure::{Failure, Output};
+use std::process::ExitCode;
+
+/// A Kubernetes-compatible cluster manager built on one replicated event log.
+#[derive(Debug, Parser)]
+#[command(name = "rutter", version, arg_required_else_help = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+    /// Format of results and errors.
+    #[arg(short, long, global = true, value_enum, default_value = "text")]
+    output: Output,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Runs a whole cluster on this machine. Ctrl-C stops it, and the same command resumes it.
+    Up(up::Up),
+    /// Runs one control plane member.
+    Control(control::Control),
+    /// Runs one worker node.
+    Node(node::Node),
+    /// Runs the ingress proxy. The cluster starts it in a pod while an Ingress exists.
+    Ingress(commands::ingress::Ingress),
+    /// Imports, lists or removes the images of this machine's nodes.
+    #[command(subcommand)]
+    Image(image::Image),
+    /// Shows the leader, the health and state hash of each member, and the nodes.
+    ///
+    /// If the cluster is degraded, it says what to do and exits with 5.
+    Status(cluster::ClusterFlags),
+    /// Opens the cluster in a browser: its objects, their history, and who changed them.
+    ///
+    /// The console runs on 127.0.0.1 until Ctrl-C, and acts with the identity of the kubeconfig, so
+    /// keep its URL to yourself. With --dir, it also shows a stopped member, a backup, or the
+    /// directory of `rutter simulate --log`. Each member serves the same page at /console/, where
+    /// it asks for a token.
+    Console(commands::console::ConsoleFlags),
+    /// Rotates and forgets the keys that encrypt Secrets.
+    #[command(subcommand)]
+    Secrets(commands::secrets::SecretsCommand),
+    /// Prints who changed what, with the old and the new values: `rutter log configmap/web`.
+    Log(log::Log),
+    /// Prints an object with the author of each field: `rutter blame deployment/web`.
+    Blame(commands::blame::BlameFlags),
+    /// Prints how the objects differ between two moments: `rutter diff 15m`.
+    Diff(commands::diff::Diff),
+    /// Names the present moment for the other commands: `rutter mark before-upgrade`.
+    Mark(commands::mark::Mark),
+    /// Explains what is wrong with an object, who caused it, and which command repairs it:
+    /// `rutter why deployment/web`.
+    ///
+    /// Without an object, it finds what is unhealthy in the namespace. A name alone is that of a
+    /// pod. With a revision, it follows that change back to a person.
+    Why(why::Why),
+    /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
+    /// version would make differently.
+    Verify(commands::verify::Verify),
+    /// Says what a drain, a lost node, a scaling or a manifest would do, and changes nothing.
+    Forecast(commands::forecast::ForecastFlags),
+    /// Applies the objects of files as one change: all of them, or none.
+    Apply(commands::transaction::Apply),
+    /// Takes back a change, a field, or a whole operation such as a Helm upgrade.
+    Undo(commands::transaction::Undo),
+    /// Brings back a deleted object or namespace: `rutter restore namespace/shop`.
+    Restore(commands::transaction::Restore),
+    /// Runs a client such as kubectl or k9s against a past state:
+    /// `rutter asof 15m -- kubectl get pods`.
+    #[command(name = "asof")]
+    AsOf(asof::AsOf),
+    /// Prints the administrator's kubeconfig, or merges it into your own.
+    ///
+    /// Only root can read the kubeconfig of the systemd service. To merge it into that of another
+    /// user: `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
+    Kubeconfig(commands::kubeconfig::Export),
+    /// Copies the cluster's log and keys into a directory, once or continuously.
+    Backup(commands::backup::BackupFlags),
+    /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
+    Recover(commands::recover::Recover),
+    /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
+    Fork(commands::fork::Fork),
+    /// Replays the log of a stopped member and prints the resulting revision and state hash.
+    Replay(replay::Replay),
+    /// Runs deterministic simulations of clusters with injected faults.
+    Simulate(simulate::Simulate),
+    /// Creates a join token for a node or a member.
+    Token(token::Token),
+    /// Adds, removes, replaces or lists members.
+    #[command(subcommand)]
+    Member(member::MemberCommand),
+    /// Rotates the cluster's certificate authority.
+    #[command(subcommand)]
+    Authority(commands::authority::AuthorityCommand),
+    /// Runs and operates the local cloud, which has zones, machines and load balancers.
+    #[command(subcommand)]
+    Cloud(commands::cloud::CloudCommand),
+    /// Removes the pods, networks and mounts that stopped nodes left on this machine.
+    Purge(purge::Purge),
+    /// Prints the completion script for a shell: `source <(rutter completion bash)`.
+    Completion {
+        /// The shell to generate the script for.
+        shell: clap_complete::Shell,
+    },
+    /// Writes the manual pages into a folder.
+    Manual {
+        /// The folder to write to.
+        folder: std::path::PathBuf,
+    },
+}
+
+/// Runs the command that the arguments of this process name.
+pub fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
+    // its own, and the others need none.
+    let code = match arguments.first().map(String::as_str) {
+        Some("pod-shim") => Some(node_linux::shim::main(&arguments[1..])),
+        Some("pod-pause") => node_linux::shim::reap_forever(),
+        Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
+        Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
+        _ => None,
+    };
+    if let Some(code) = code {
+        return ExitCode::from(u8::try_from(code).unwrap_or(1));
+    }
+    let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
+    let definition = Cli::command().bin_name(name);
+    let arguments = scope::move_behind_subcommands(&definition, &arguments);
+    let cli: Cli = match program::parse(definition, &arguments) {
+        Ok(cli) => cli,
+        Err(code) => return code,
+    };
+    if matches!(cli.command, Command::Control(_)) {
+        // SAFETY: no other thread has started yet.
+        unsafe { allocator::delay_purges() };
+    }
+    // Simulated clusters would flood the output.
+    let is_simulation = matches!(cli.command, Command::Simulate(_));
+    program::init_logging(if is_simulation { "off" } else { program::DEFAULT_LOG_FILTER });
+    program::run("rutter", cli.output, Box::pin(run(&cli)))
+}
+
+async fn run(cli: &Cli) -> Result<(), Failure> {
+    match &cli.command {
+        Command::Up(up) => up::run(up, cli.output).await,
+        Command::Control(control) => control::run(control).await,
+        Command::Node(node) => node::run(node, cli.output).await,
+        Command::Ingress(ingress) => commands::ingress::run(ingress, cli.output).await,
+        Command::Image(image) => image::run(image, cli.output).await,
+        Command::Status(cluster) => status::run(cluster, cli.output).await,
+        Command::Console(flags) => commands::console::run(flags, cli.output).await,
+        Command::Authority(command) => commands::authority::run(command, cli.output).await,
+        Command::Secrets(secrets) => commands::secrets::run(secrets, cli.output).await,
+        Command::Log(log) => log::run(log, cli.output).await,
+        Command::Blame(blame) => commands::blame::run(blame, cli.output).await,
+        Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
+        Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
+        Command::Why(why) => why::run(why, cli.output).await,
+        Command::Verify(verify) => commands::verify::run(verify, cli.output),
+        Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,
+        Command::Apply(apply) => commands::transaction::apply(apply, cli.output).await,
+        Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
+        Command::Restore(restore) => commands::transaction::restore(restore, cli.output).await,
+        Command::AsOf(asof) => asof::run(asof).await,
+        Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
+        Command::Completion { shell } => {
+            manual::completion(Cli::command(), *shell, cli.output);
+            Ok(())
+        }
+        Command::Manual { folder } => manual::pages(Cli::command(), folder, cli.output),
+        Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
+        Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
+        Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
+        Command::Replay(replay) => replay::run(replay, cli.output),
+        Command::Simulate(simulate) => simulate::run(simulate, cli.output),
+        Command::Token(token) => token::run(token, cli.output).await,
+        Command::Member(command) => member::run(command, cli.output).await,
+        Command::Cloud(command) => commands::cloud::run(command, cli.output).await,
+        Command::Purge(purge) => purge::run(purge, cli.output).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cli, scope};
+    use clap::{CommandFactory as _, Parser as _};
+
+    #[test]
+    fn the_namespace_and_the_context_may_precede_the_subcommand() {
+        for (line, want) in [
+            ("-n a log cm/web", "log -n a cm/web"),
+            ("--context=c -o json -na log", "-o json log --context=c -na"),
+            ("forecast --namespace a scale web 2", "forecast scale --namespace a web 2"),
+            ("asof 1m -- kubectl -n a get pods", "asof 1m -- kubectl -n a get pods"),
+            ("-n", "-n"),
+        ] {
+            let words: Vec<String> = line.split(' ').map(String::from).collect();
+            assert_eq!(scope::move_behind_subcommands(&Cli::command(), &words).join(" "), want);
+        }
+    }
+
+    #[test]
+    fn the_commands_that_why_prints_are_accepted() {
+        for line in [
+            "rutter undo 7",
+            "rutter undo -n shop 7 --force",
+            "rutter restore namespace/shop",
+            "rutter restore -n shop configmap/web --at 7",
+            "rutter why -n shop deployment/web",
+            "rutter token --role node",
+        ] {
+            Cli::try_parse_from(line.split(' ')).expect(line);
+        }
+    }
+}

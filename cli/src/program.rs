@@ -1,0 +1,150 @@
+//! The start and the end of a program: its command line, logging, runtime, signals and exit code.
+use crate::escape;
+use crate::failure::{EXIT_USAGE, Failure, Output};
+use futures::future::LocalBoxFuture;
+use std::process::ExitCode;
+use tracing_subscriber::field::MakeExt as _;
+
+/// The log filter of most commands.
+pub const DEFAULT_LOG_FILTER: &str = "info,openraft=error";
+
+/// Parses the arguments that follow the program's name.
+///
+/// # Errors
+/// The exit code, after the help or an error has been printed.
+pub fn parse<T: clap::FromArgMatches>(
+    mut definition: clap::Command,
+    arguments: &[String],
+) -> Result<T, ExitCode> {
+    let line = std::env::args().take(1).chain(arguments.iter().cloned());
+    let matches = definition.try_get_matches_from_mut(line);
+    let parsed = matches.and_then(|matches| T::from_arg_matches(&matches));
+    parsed.map_err(|error| report_usage_error(&definition, &error, arguments))
+}
+
+/// Runs a command of the program `name`, prints its failure, and exits.
+pub fn run(
+    name: &str,
+    output: Output,
+    command: LocalBoxFuture<'_, Result<(), Failure>>,
+) -> ExitCode {
+    raise_open_file_limit();
+    // The blocking threads get this stack too.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        match builder.enable_all().thread_stack_size(api::expressions::STACK_BYTES).build() {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                Failure::new(
+                    format!("cannot start the async runtime: {error}"),
+                    "check the limits on threads and open files",
+                )
+                .print(name, output);
+                return ExitCode::FAILURE;
+            }
+        };
+    let result = runtime.block_on(command);
+    // A system call that hangs, such as a mount, must not prevent the exit.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(5));
+    if let Err(failure) = &result {
+        failure.print(name, output);
+    }
+    exit_without_destructors(result.map_or_else(|failure| failure.code, |()| 0))
+}
+
+/// Waits for SIGINT or SIGTERM.
+pub async fn stopped() {
+    use tokio::signal::unix::{SignalKind, signal};
+    let (Ok(mut interrupt), Ok(mut terminate)) =
+        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return std::future::pending().await;
+    };
+    futures::future::select(std::pin::pin!(interrupt.recv()), std::pin::pin!(terminate.recv()))
+        .await;
+}
+
+/// Logs to standard error with the filter in `RUTTER_LOG`, or else with `default`.
+pub fn init_logging(default: &str) {
+    let filter = tracing_subscriber::EnvFilter::try_from_env("RUTTER_LOG")
+        .unwrap_or_else(|_| default.into());
+    let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    // A value may come from a tenant, a node or a registry, and must not forge lines of the log.
+    let fields = tracing_subscriber::fmt::format::debug_fn(|writer, field, value| {
+        let value = escape::escape(&format!("{value:?}"));
+        match field.name() {
+            "message" => write!(writer, "{value}"),
+            name => write!(writer, "{name}={value}"),
+        }
+    });
+    tracing_subscriber::fmt()
+        .fmt_fields(fields.delimited(" "))
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        // It would report a failed write with a macro that panics.
+        .log_internal_errors(false)
+        .with_ansi(colours)
+        .with_target(false)
+        .init();
+}
+
+/// Asks the kernel for SIGTERM when the parent process exits.
+pub(crate) fn follow_parent(asked: bool) {
+    if asked {
+        // This fails only for an invalid signal.
+        let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
+    }
+}
+
+/// RocksDB's threads may still use its global objects, whose destructors a normal exit would run.
+fn exit_without_destructors(code: u8) -> ! {
+    // The output may be a closed pipe.
+    let _ = std::io::Write::flush(&mut std::io::stdout());
+    // SAFETY: `_exit` has no preconditions.
+    unsafe { nix::libc::_exit(code.into()) }
+}
+
+/// Reports an invalid command line in one line. `--help` and `--version` exit with success.
+fn report_usage_error(
+    definition: &clap::Command,
+    error: &clap::Error,
+    arguments: &[String],
+) -> ExitCode {
+    use clap::error::ErrorKind;
+    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
+        // The output may be a closed pipe.
+        let _ = error.print();
+        return ExitCode::SUCCESS;
+    }
+    let json = arguments
+        .iter()
+        .any(|text| matches!(text.as_str(), "--output=json" | "-o=json" | "-ojson"))
+        || arguments
+            .windows(2)
+            .any(|pair| matches!(pair[0].as_str(), "--output" | "-o") && pair[1] == "json");
+    let name = definition.get_name();
+    let output = if json { Output::Json } else { Output::Text };
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        if output == Output::Text {
+            let _ = error.print();
+        }
+        Failure::new("no command given", format!("`{name} help` lists the commands"))
+            .print(name, output);
+        return ExitCode::from(EXIT_USAGE);
+    }
+    let command =
+        arguments.iter().find(|text| *text != "help" && definition.find_subcommand(text).is_some());
+    Failure::from_clap(error, name, command.map(String::as_str)).print(name, output);
+    ExitCode::from(EXIT_USAGE)
+}
+
+/// Raises the open file limit to the hard limit. Members and benchmarks with many watchers need it.
+fn raise_open_file_limit() {
+    use nix::sys::resource::{Resource, getrlimit, setrlimit};
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
+        && soft < hard
+    {
+        // On failure the old limit remains.
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+    }
+}

@@ -1,0 +1,134 @@
+//! Watches Nodes and Deployments, and keeps the few fields that tell how far a phase is.
+use super::caller::Caller;
+use cli::client::ApiClient;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+#[derive(Default)]
+pub(super) struct Observed {
+    pub(super) ready_nodes: BTreeSet<String>,
+    /// The nodes that were Ready and stopped being so, since this was last emptied.
+    pub(super) lost_nodes: BTreeSet<String>,
+    /// By name: the newest generation of the Deployment whose pods were all new and available.
+    complete: BTreeMap<String, u64>,
+}
+
+impl Observed {
+    pub(super) fn is_complete(&self, deployment: &str, generation: u64) -> bool {
+        self.complete.get(deployment).is_some_and(|complete| *complete >= generation)
+    }
+
+    pub(super) fn complete_deployments(&self) -> usize {
+        self.complete.len()
+    }
+
+    fn note_node(&mut self, node: ObjectSummary) {
+        let mut conditions = node.status.conditions.iter();
+        if conditions.any(|condition| condition.r#type == "Ready" && condition.status == "True") {
+            self.ready_nodes.insert(node.metadata.name);
+        } else if self.ready_nodes.remove(&node.metadata.name) {
+            self.lost_nodes.insert(node.metadata.name);
+        }
+    }
+
+    fn note_deployment(&mut self, deployment: ObjectSummary) {
+        let ObjectSummary { metadata, spec, status } = deployment;
+        let counts = [status.replicas, status.updated_replicas, status.available_replicas];
+        if status.observed_generation == metadata.generation && counts == [spec.replicas; 3] {
+            self.complete.insert(metadata.name, metadata.generation);
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Observer(Arc<Mutex<Observed>>);
+
+impl Observer {
+    /// The watches use the last member, which is usually a follower.
+    pub(super) fn start(members: &Arc<[ApiClient]>) -> Self {
+        let observer = Self::default();
+        let watch = |path, note| observer.clone().watch(Caller::new(members, 2), path, note);
+        rt::spawn("watch of nodes", watch("/api/v1/nodes", Observed::note_node as Note));
+        let deployments = watch("/apis/apps/v1/deployments", Observed::note_deployment);
+        rt::spawn("watch of deployments", deployments);
+        observer
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Observed> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn watch(self, mut caller: Caller, path: &'static str, note: Note) {
+        // Without a version, the watch begins with all objects.
+        let mut version = String::new();
+        loop {
+            let path = format!("{path}?watch=true&resourceVersion={version}");
+            let mut line = Vec::new();
+            let on_data = |data: &[u8]| {
+                for piece in data.split_inclusive(|byte| *byte == b'\n') {
+                    line.extend_from_slice(piece);
+                    if !line.ends_with(b"\n") {
+                        continue;
+                    }
+                    match serde_json::from_slice::<WatchLine>(&line) {
+                        Ok(WatchLine { object }) => {
+                            version.clone_from(&object.metadata.resource_version);
+                            note(&mut self.lock(), object);
+                        }
+                        // The `Status` of an error has other fields.
+                        Err(_) => version.clear(),
+                    }
+                    line.clear();
+                }
+            };
+            caller.stream(&path, on_data).await;
+        }
+    }
+}
+
+type Note = fn(&mut Observed, ObjectSummary);
+
+#[derive(Deserialize)]
+struct WatchLine {
+    object: ObjectSummary,
+}
+
+/// Fields of a Node or a Deployment.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ObjectSummary {
+    metadata: MetadataSummary,
+    spec: SpecSummary,
+    status: StatusSummary,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct MetadataSummary {
+    name: String,
+    generation: u64,
+    resource_version: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SpecSummary {
+    replicas: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct StatusSummary {
+    conditions: Vec<ConditionSummary>,
+    observed_generation: u64,
+    replicas: u64,
+    updated_replicas: u64,
+    available_replicas: u64,
+}
+
+#[derive(Deserialize)]
+struct ConditionSummary {
+    r#type: String,
+    status: String,
+}
