@@ -40,3 +40,14 @@ jobs:
           key: rust-1.95-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
           restore-keys: rust-1.95-
       - run: .ci/run
+
+  # A user's first run: the default build, no privileges and no micromamba.
+  container:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: make test

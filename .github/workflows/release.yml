@@ -18,7 +18,9 @@ jobs:
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: make dist VERSION="${GITHUB_REF_NAME#v}"
+      - name: The tag is the version in Cargo.toml
+        run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: make dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ runner.arch }}

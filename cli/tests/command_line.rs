@@ -1,13 +1,18 @@
 //! The command line: invalid arguments give one line with advice, the right exit code, and no
 //! panic.
 
-use crate::cluster::{rutter, text};
+use crate::cluster::{rutter, rutter_bench, text};
 use serde_json::Value;
 use std::process::{Command, Output};
 
+/// Runs `rutter` with these arguments, or `rutter-bench` if the first one is `bench`.
 fn run(line: &str) -> Output {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut command = Command::new(rutter());
+    let (program, line) = match line.strip_prefix("bench ") {
+        Some(rest) => (rutter_bench(), rest),
+        None => (rutter(), line),
+    };
+    let mut command = Command::new(program);
     command
         .args(line.split(' ').filter(|word| !word.is_empty()))
         .current_dir(dir.path())
@@ -111,7 +116,7 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("console --port 70000", 2, "--port"),
     ("bench log --clients 0", 2, "1 to 10000"),
     ("bench log --rounds 0", 2, "1 to 100"),
-    ("bench api --rate 0", 2, "rutter help bench"),
+    ("bench api --rate 0", 2, "rutter-bench help api"),
     ("bench api --operation fly", 2, "status-patch"),
 ];
 
@@ -199,8 +204,9 @@ fn invalid_arguments_give_one_line_with_advice() {
         let output = run(line);
         let printed = text(&output.stderr);
         assert_eq!(output.status.code(), Some(*code), "rutter {line}: {printed}");
+        let prefix = if line.starts_with("bench ") { "rutter-bench: " } else { "rutter: " };
         assert!(
-            printed.contains(expected) && printed.starts_with("rutter: "),
+            printed.contains(expected) && printed.starts_with(prefix),
             "rutter {line}: {printed}"
         );
         assert!(

@@ -30,7 +30,7 @@ fn a_local_cluster_runs_processes_if_a_container_fails() {
 }
 
 #[test]
-fn a_node_that_has_run_containers_does_not_fall_back() {
+fn a_node_that_has_run_containers_falls_back_only_after_a_purge_and_up_says_so() {
     if !require(&[Need::Containers]) {
         return;
     }
@@ -42,6 +42,14 @@ fn a_node_that_has_run_containers_does_not_fall_back() {
     let output = node.arg(cluster.home().join("nodes/n1")).output().expect("rutter runs");
     let error = text(&output.stderr);
     assert!(error.contains("cannot run containers: root may not mount here"), "{error}");
+
+    for user in [User::ContainerRoot, User::Own] {
+        cluster.rutter(&["purge", "--dir", "home"]);
+        cluster.user = user;
+        cluster.up();
+        assert_eq!(cluster.printed().contains(PLAIN_PROCESSES), user == User::ContainerRoot);
+        cluster.stop();
+    }
 }
 
 #[test]

@@ -109,7 +109,12 @@ async fn retention_deletes_old_entries_and_later_revisions_stay_readable() -> Te
         // Retention continues during the test. A read may fail only if its revision was deleted
         // meanwhile.
         for (revision, hash) in made.iter().filter(|(revision, _)| *revision >= first) {
-            match member.view_at(*revision).await? {
+            let mut found = member.view_at(*revision).await;
+            if found.is_err() && member.oldest() > first {
+                // Retention has replaced the base snapshot during the read, which asks for a retry.
+                found = member.view_at(*revision).await;
+            }
+            match found? {
                 Some(view) => assert_eq!(view.hash(), *hash, "{revision}"),
                 None => assert!(member.oldest() > *revision, "{revision} is kept"),
             }

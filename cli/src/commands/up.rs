@@ -241,7 +241,7 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> S
             quoted(environment)
         );
     }
-    let notice = ready.iter().find_map(|node| node.process_notice.as_ref());
+    let notice = nodes::process_notice(&up.dir, ready);
     let how = notice.map(|notice| format!("{notice}\n\n")).unwrap_or_default();
     let (zones, columns, kind, status) = match up.cloud {
         Some(_) => (

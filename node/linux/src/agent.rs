@@ -58,6 +58,10 @@ use trial::Trial;
 /// The host's resolver configuration.
 const RESOLVER: &str = "/etc/resolv.conf";
 
+/// The file in the agent's directory that says why pods are plain processes, and what they lack. It
+/// is empty with containers. The agent writes it before it connects.
+pub const LIMITATIONS_FILE: &str = "limitations.txt";
+
 /// Which runtime runs the pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeChoice {
@@ -217,9 +221,7 @@ async fn open_agent(
         open_network(network, cni, &identity, dir, &machine.ip, config.pod_routes);
     let services = open_service_proxy(config, dir, network.as_deref()).await?;
     let names = open_dns(config, dir, &runtime.info());
-    for limitation in runtime.info().limitations {
-        tracing::warn!("{limitation}");
-    }
+    report_limitations(dir, &runtime.info());
 
     let may_mount = privileges::may_mount() && !runtime.info().plain_processes;
     let layout = config.volumes.apply(dir, may_mount)?;
@@ -267,6 +269,16 @@ async fn open_agent(
 /// If the machine does not have the address.
 pub fn check_node_ip(ip: IpAddr) -> Result<(), AgentError> {
     if Interfaces::read().has(ip) { Ok(()) } else { Err(AgentError::NodeIpNotLocal(ip)) }
+}
+
+fn report_limitations(dir: &Path, runtime: &RuntimeInfo) {
+    for limitation in &runtime.limitations {
+        tracing::warn!("{limitation}");
+    }
+    let text = if runtime.plain_processes { runtime.limitations.join("\n") } else { String::new() };
+    if let Err(error) = std::fs::write(dir.join(LIMITATIONS_FILE), text) {
+        tracing::warn!(%error, "cannot save the limitations; `rutter up` will not print them");
+    }
 }
 
 async fn known_members(dir: &Path, identity: &NodeIdentity) -> Result<KnownMembers, AgentError> {

@@ -89,8 +89,8 @@ impl fmt::Display for Need<'_> {
     }
 }
 
-const NETWORK_PROBE: &str =
-    "unshare -n sh -ec 'ip link add probe type bridge; nft add table bridge probe'";
+const NETWORK_PROBE: &str = "unshare -n sh -ec 'ip link add probe type bridge; \
+    nft add table bridge probe; echo 1 >/proc/sys/net/ipv4/ip_forward'";
 
 const CONTAINER_PROBE: &str = r#"
     [ -w /sys/fs/cgroup/cgroup.procs ] || [ -w /sys/fs/cgroup/pids/cgroup.procs ] || exit 1

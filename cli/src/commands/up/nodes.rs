@@ -5,20 +5,22 @@ use super::process::ChildProcess;
 use crate::client::ApiClient;
 use crate::escape::escape;
 use crate::failure::Failure;
+use crate::operator;
 use api::typed::core_v1::Node;
 use hyper::Method;
+use node_linux::agent::LIMITATIONS_FILE;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 /// Healthy nodes are ready sooner, so their reasons are not printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct NodeState {
+    name: String,
     /// Why the node is not Ready.
     problem: Option<String>,
-    /// Why its pods are plain processes, and what they lack.
-    pub(super) process_notice: Option<String>,
 }
 
 /// Waits until `count` nodes are Ready, and returns them. Fails as soon as a child exits.
@@ -67,22 +69,28 @@ pub(super) async fn await_ready(
     Ok(ready)
 }
 
+/// Why the pods of these nodes of the cluster in `dir` are plain processes, if they are.
+pub(super) fn process_notice(dir: &Path, nodes: &[NodeState]) -> Option<String> {
+    let files = nodes.iter().map(|node| dir.join("nodes").join(&node.name).join(LIMITATIONS_FILE));
+    // A node that was started by hand may have its directory elsewhere.
+    files.filter_map(|file| std::fs::read_to_string(file).ok()).find(|text| !text.is_empty())
+}
+
+/// Lists the nodes whose agent has connected. Any other Node shows its state of an earlier run.
 async fn list(target: &ApiClient) -> Result<Vec<NodeState>, Failure> {
+    let mut connected = operator::status(target).await?.nodes;
+    connected.retain(|node| node.session.is_some());
+
     let list = target.connect().await?.json(Method::GET, "/api/v1/nodes", None).await?;
-    Ok(list["items"].as_array().into_iter().flatten().map(state).collect())
+    let nodes = list["items"].as_array().into_iter().flatten().map(state);
+    Ok(nodes.filter(|node| connected.iter().any(|other| other.name == node.name)).collect())
 }
 
 fn state(json: &Value) -> NodeState {
     let node = Node::new(json);
-    let metadata = node.metadata();
-    let ready = node.status().conditions().into_iter().find(|one| one.r#type() == "Ready");
+    let name = node.metadata().name().to_owned();
+    let ready = node.status().conditions().iter().find(|one| one.r#type() == "Ready");
     let message = ready.map_or("it has no status yet", |ready| ready.message());
-    let is_ready = api::kinds::conditions::is_true(json, "Ready");
-
-    let has_processes = metadata.labels().get("rutter.dev/runtime") == Some("process");
-    let limitations = metadata.annotations().get("rutter.dev/lacks").unwrap_or_default();
-    NodeState {
-        problem: (!is_ready).then(|| format!("node {} is not ready: {message}", metadata.name())),
-        process_notice: has_processes.then(|| escape(limitations).replace(".; ", ".\n")),
-    }
+    let is_ready = ready.is_some_and(|ready| ready.status().is_true());
+    NodeState { problem: (!is_ready).then(|| format!("node {name} is not ready: {message}")), name }
 }

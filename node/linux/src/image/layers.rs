@@ -2,8 +2,8 @@
 //! within the image, so no path leads to a file of the host. Only Rutter writes to a layer, so a
 //! path that was checked cannot change.
 //!
-//! With root, a whiteout is the character device 0:0, and an opaque directory has an extended
-//! attribute. Without root, both are the empty `.wh.` files of the OCI image specification.
+//! If the agent may mount, a whiteout is the character device 0:0, and an opaque directory has an
+//! extended attribute. Otherwise, both are the empty `.wh.` files of the OCI image specification.
 use super::attributes::{self, Attributes};
 use crate::limits::{IMAGE_LOOKUPS_MAX, IMAGE_SYMLINKS_MAX};
 use nix::errno::Errno;

@@ -20,8 +20,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// The version of unpacking. It is part of each layer's name. An image of an earlier version is
-/// unpacked again when it is next used.
-const FORMAT: u32 = 1;
+/// unpacked again when it is next used. A process that may not mount writes whiteouts that
+/// overlayfs ignores, so its version is the earlier one.
+fn format() -> u32 {
+    if crate::privileges::may_mount() { 2 } else { 1 }
+}
 
 /// An image store in one directory.
 pub struct ImageStore {
@@ -111,7 +114,7 @@ impl ImageStore {
         if reference.is_builtin() {
             return builtin::image(&self.dir, &self.binary, &reference).map(Some);
         }
-        if self.record(&reference)?.is_some_and(|record| record.format < FORMAT)
+        if self.record(&reference)?.is_some_and(|record| record.format < format())
             && let Err(error) = self.upgrade(&reference)
         {
             tracing::warn!(image = name, %error, "cannot unpack an image again, will retry");
@@ -224,7 +227,7 @@ impl ImageStore {
     /// an image cannot get a private layer by naming its `diff`.
     fn layer_dir(&self, blob: &str, diff: &str, lowers: &[PathBuf]) -> Result<PathBuf, ImageError> {
         let below = lowers.first().and_then(|lower| lower.file_name()).unwrap_or_default();
-        let chain = format!("{FORMAT} {} {} {}", below.display(), hex(diff)?, hex(blob)?);
+        let chain = format!("{} {} {} {}", format(), below.display(), hex(diff)?, hex(blob)?);
         Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
     }
 
@@ -234,7 +237,7 @@ impl ImageStore {
         let _upgrading = self.upgrading.lock().unwrap_or_else(PoisonError::into_inner);
         let _store_lock = self.hold()?;
         let outdated = || {
-            let record = self.record(reference)?.filter(|record| record.format < FORMAT);
+            let record = self.record(reference)?.filter(|record| record.format < format());
             Ok::<_, ImageError>(record.map(|record| record.image))
         };
         let Some(old) = outdated()? else { return Ok(()) };
@@ -264,7 +267,7 @@ impl ImageStore {
     fn write_record(&self, reference: &Reference, image: &Image) -> Result<(), ImageError> {
         let lowers =
             image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
-        let record = Record { image: Image { lowers, ..image.clone() }, format: FORMAT };
+        let record = Record { image: Image { lowers, ..image.clone() }, format: format() };
         let text = serde_json::to_vec(&record).cannot("encode the image's metadata")?;
         self.write(&self.dir.join("names").join(reference.file()), &text)
     }
