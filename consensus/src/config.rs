@@ -71,20 +71,14 @@ pub struct Tuning {
     pub checkpoint_every: Duration,
     /// How often all old files are verified.
     pub verify_every: Duration,
-    /// The lower bound of the election timeout. Members may have different values.
+    /// A follower campaigns when it has heard no leader for 2.8 to 3.6 times this long. Members may
+    /// have different values.
     pub election_timeout: Duration,
     /// Injects a bug into this member alone. Has no effect in a release.
     pub bug: Option<Bug>,
 }
 
 impl Tuning {
-    /// The bounds of the election timeout, in milliseconds. A follower starts an election when it
-    /// has heard no leader for the upper bound plus a random time between the bounds.
-    pub(crate) fn election_ms(&self) -> (u64, u64) {
-        let lower = self.election_timeout.as_millis() as u64;
-        (lower, lower * 9 / 5)
-    }
-
     /// Whether `bug` is injected into this member or into the whole thread.
     pub(crate) fn injected(&self, bug: Bug) -> bool {
         injected_bugs::ENABLED && (self.bug == Some(bug) || injected_bugs::injected(bug))

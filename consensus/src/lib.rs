@@ -28,7 +28,7 @@ pub use history::entries::{LogLine, Logged};
 pub use limits::{ELECTION_TIMEOUT_MAX, ELECTION_TIMEOUT_MIN};
 pub use member::raft_node::{Role, Status};
 pub use member::start::{Options, StartError};
-pub use member::{LeadershipWatch, Member};
+pub use member::{Leader, LeadershipWatch, Member};
 pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
 pub use state::clock::ClockReading;

@@ -34,6 +34,8 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const FORWARD_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a leader may take to confirm a read index.
 pub(crate) const READ_ROUND_MAX: Duration = Duration::from_secs(2);
+/// The next round of reads waits at most this long for the previous one.
+pub(crate) const READ_ROUND_INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// Base timeout of an append, for the network and the follower's disk. Time for the bytes in flight
 /// is added.
 pub(crate) const APPEND_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -43,6 +45,17 @@ pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 /// Interval of the leader's heartbeats, in milliseconds. It does not grow with the election
 /// timeout, so a follower with a short timeout can follow a leader with a long one.
 pub(crate) const HEARTBEAT_MS: u64 = 60;
+/// How often an unanswered heartbeat is repeated. That covers a round trip of 400 ms.
+pub(crate) const HEARTBEAT_REPEATS_MAX: u32 = 6;
+/// A leader accepts writes for at least this long after it has sent a request that a majority
+/// answered. Then it sends nothing for twice as long, so that the others can elect a leader.
+pub(crate) const LEADER_LEASE_MIN: Duration = Duration::from_millis(1_200);
+/// The range of the random part of the election timeout, after one and after many split votes.
+pub(crate) const SPLIT_VOTE_SPREAD_MIN: Duration = Duration::from_millis(400);
+pub(crate) const SPLIT_VOTE_SPREAD_MAX: Duration = Duration::from_millis(1_600);
+/// How often a member tries a consistent read, and how long the leader trusts its success.
+pub(crate) const SERVICE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const SERVICE_REPORT_DURATION: Duration = Duration::from_secs(15);
 /// How long a member's requests fail, or a leader is not heard, before it counts as down.
 pub(crate) const PEER_SILENCE: Duration = Duration::from_secs(2);
 /// How long one sync of the log takes before it is reported as a problem.

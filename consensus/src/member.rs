@@ -1,6 +1,7 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
 mod disk_alarm;
 pub(crate) mod raft_node;
+mod service_check;
 pub(crate) mod standalone;
 pub(crate) mod start;
 
@@ -25,7 +26,9 @@ use model::cluster::Format;
 use model::command::{Command, Outcome};
 use model::revision::{Millis, Revision};
 use openraft_rt::WatchReceiver as _;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use store::history::query::{Point, Scope};
 use store::log::frame::ChainHash;
 use store::replay::Line;
@@ -44,6 +47,67 @@ pub struct Member {
 enum Backend {
     Standalone(Arc<StandaloneMember>),
     Raft(Arc<RaftNode>),
+}
+
+/// A member as the leader of one term. Code that acts on what only a leader knows takes this in
+/// place of a `Member`, and so cannot write through a later leader.
+#[derive(Clone, Copy)]
+pub struct Leader<'a> {
+    member: &'a Member,
+    term: u64,
+}
+
+impl Leader<'_> {
+    /// The term in which the member led when the handle was made.
+    #[must_use]
+    pub fn term(self) -> u64 {
+        self.term
+    }
+
+    /// Whether the member still leads in that term, as far as it knows.
+    #[must_use]
+    pub fn is_current(self) -> bool {
+        self.member.leading() == Some(self.term)
+    }
+
+    /// Whether a majority confirms that the member still leads in that term.
+    pub async fn confirm(self) -> bool {
+        self.member.linearizable().await.is_ok() && self.is_current()
+    }
+
+    /// See `Member::view`.
+    #[must_use]
+    pub fn view(self) -> Arc<View> {
+        self.member.view()
+    }
+
+    /// See `Member::now`.
+    #[must_use]
+    pub fn now(self) -> Millis {
+        self.member.now()
+    }
+
+    /// The ids of the members to which clients should be sent, at least one. A new leader needs a
+    /// few round trips to learn of the others, so those in `assumed` count unless they object.
+    #[must_use]
+    pub fn serving_members(self, assumed: BTreeSet<u64>) -> BTreeSet<u64> {
+        let mut ids = self.member.node().map(|node| node.serving_followers()).unwrap_or_default();
+        let service = &self.member.shared.service;
+        let others = assumed.into_iter().filter(|id| *id != self.member.id());
+        ids.extend(others.filter(|id| service.last_report(*id) != Some(false)));
+        if ids.is_empty() || !service.is_withdrawn.load(Relaxed) {
+            ids.insert(self.member.id());
+        }
+        ids
+    }
+
+    /// Appends the command in that term, or not at all.
+    ///
+    /// # Errors
+    /// As `Member::submit_as_leader`.
+    pub async fn submit(self, command: Command) -> Result<Outcome, SubmitError> {
+        self.member.submit_as_leader(self.term, command).await
+    }
 }
 
 impl Member {
@@ -379,6 +443,18 @@ impl Member {
     #[must_use]
     pub fn majority_answered_within(&self, time: std::time::Duration) -> bool {
         self.node().map_or(true, |node| node.majority_answered_within(time))
+    }
+
+    /// Returns a handle for the current term, under the conditions of `leading`.
+    #[must_use]
+    pub fn as_leader(&self) -> Option<Leader<'_>> {
+        Some(Leader { member: self, term: self.leading()? })
+    }
+
+    /// Asks the leader to send no more clients to this member, which is about to stop.
+    pub fn withdraw(&self) {
+        self.shared.service.is_withdrawn.store(true, Relaxed);
+        self.shared.service.check_now.notify_one();
     }
 
     /// Subscribes to changes of the leader.

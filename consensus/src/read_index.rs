@@ -1,7 +1,7 @@
 //! Linearizable reads by read index (Raft dissertation, section 6.4). The leader confirms its
 //! leadership with a majority, and a follower asks the leader. Leases are not used, because the
 //! clock of a suspended machine stops.
-use crate::limits::{READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE};
+use crate::limits::{READ_ROUND_INTERVAL_MAX, READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{Request, Response};
@@ -94,10 +94,17 @@ async fn rounds(
         while let Ok(more) = queue.try_recv() {
             asked.push(more);
         }
-        let index = round(me, &shared, &raft, &peers).await;
-        for sender in asked {
-            // The read may have timed out.
-            let _ = sender.send(index.clone());
+        let (shared, raft, peers) = (shared.clone(), raft.clone(), peers.clone());
+        let mut answering = Box::pin(async move {
+            let index = round(me, &shared, &raft, &peers).await;
+            for sender in asked {
+                // The read may have timed out.
+                let _ = sender.send(index.clone());
+            }
+        });
+        // Between regions, the wait for an earlier round would double the time of a read.
+        if rt::timeout(READ_ROUND_INTERVAL_MAX, &mut answering).await.is_none() {
+            rt::spawn("read round", answering);
         }
     }
 }

@@ -2,6 +2,7 @@
 //! the member's health.
 pub(crate) mod clock;
 pub(crate) mod disk_alarms;
+mod service;
 pub(crate) mod sizes;
 pub(crate) mod watermark;
 
@@ -103,7 +104,7 @@ pub(crate) struct MemberState {
     pub(crate) metrics: Metrics,
     pub(crate) leadership: WatchSender<Leadership>,
     /// This member's id, or 0 for a standalone member.
-    me: u64,
+    pub(crate) me: u64,
     ids: Mutex<MemberIds>,
     health: WatchSender<Health>,
     clock: Mutex<Clock>,
@@ -113,6 +114,7 @@ pub(crate) struct MemberState {
     pub(crate) rebuilding: Arc<Semaphore>,
     pub(crate) sizes: StateSizes,
     pub(crate) disk_alarms: DiskAlarms,
+    pub(crate) service: service::ServiceState,
     /// The disk for the divergence marker.
     disk: Option<Arc<dyn Disk>>,
     /// The log is only read, and the time stays that of its last entry.
@@ -139,6 +141,7 @@ impl Default for MemberState {
             rebuilding: Arc::new(Semaphore::new(REBUILDS_MAX)),
             sizes: StateSizes::default(),
             disk_alarms: DiskAlarms::default(),
+            service: service::ServiceState::default(),
             disk: None,
             is_stopped: false,
         }

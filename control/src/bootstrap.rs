@@ -6,7 +6,7 @@ pub(crate) mod parts;
 
 use crate::authority::CurrentAuthority;
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::limits::SETUP_RETRY_PAUSE;
+use crate::limits::{SERVICE_REPORTS_WAIT, SETUP_RETRY_PAUSE, WITHDRAWAL_TIMEOUT};
 use crate::stop::Stop;
 use api::kinds::core::service::cluster_ips::{
     DEFAULT_NAME, LINK_ADDRESSES, MEMBER_LOOPBACK, MEMBERS_MANAGER,
@@ -16,7 +16,7 @@ use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
 use api_addresses::Resolver;
 use apiserver::server::ApiServer;
-use consensus::Member;
+use consensus::{Leader, Member};
 use controllers::service_load_balancer::ports::LINK_PORTS;
 use link::authority::Lineage;
 use model::command::{Change, Command, CommandId, Condition, Write};
@@ -34,6 +34,29 @@ const MANAGER_LABEL: &str = MEMBERS_MANAGER.0;
 const MANAGER: &str = MEMBERS_MANAGER.1;
 /// Prevents mirroring of Endpoints that already have slices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
+/// The annotation of the Endpoints with the ids of the members whose addresses are ready.
+const SERVING_MEMBERS: &str = "rutter.dev/serving-members";
+
+/// Takes a member that is about to stop out of the Service `kubernetes`, unless it is the last.
+pub(crate) async fn withdraw(member: &Member) {
+    member.withdraw();
+    let removed = async {
+        let mut view = member.view();
+        let must_leave = |ids: BTreeSet<u64>| ids.len() > 1 && ids.contains(&member.id());
+        while member.unhealthy_reason().is_none() && must_leave(serving_members(&view)) {
+            view = member.reached(Revision(view.revision().0 + 1)).await;
+        }
+    };
+    // Without a majority, nothing can be changed.
+    let _ = rt::timeout(WITHDRAWAL_TIMEOUT, removed).await;
+}
+
+fn serving_members(view: &View) -> BTreeSet<u64> {
+    let endpoints = view.get(Endpoints::RESOURCE, NAMESPACE, API).map(|object| object.value());
+    let endpoints = endpoints.unwrap_or_default();
+    let ids = Endpoints::new(&endpoints).metadata().annotations().get(SERVING_MEMBERS);
+    ids.unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect()
+}
 
 pub(crate) struct ClusterBootstrap {
     pub(crate) member: Member,
@@ -51,8 +74,13 @@ impl ClusterBootstrap {
         // The ConfigMaps with authorities, and the lineage, when they were last checked.
         let mut checked = None;
         let mut resolver = Resolver::default();
+        let mut elected = (0, rt::now());
         while !stop.stopping() {
-            if let Some(term) = self.member.leading() {
+            if let Some(leader) = self.member.as_leader() {
+                let term = leader.term();
+                if elected.0 != term {
+                    elected = (term, rt::now());
+                }
                 // The next round repeats a failed write.
                 parts::ensure(&self.member, &self.member.view(), &[]).await;
                 if completed != Some(term) {
@@ -68,7 +96,7 @@ impl ClusterBootstrap {
                 }
                 self.create_initial_objects().await;
                 self.restore_authorities(&mut checked).await;
-                self.update_endpoints(term, &mut resolver).await;
+                self.update_endpoints(leader, elected.1, &mut resolver).await;
             }
             stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
         }
@@ -125,7 +153,16 @@ impl ClusterBootstrap {
     }
 
     /// Updates the EndpointSlices and Endpoints of the Service `kubernetes` from the membership.
-    async fn update_endpoints(&self, term: u64, resolver: &mut Resolver) {
+    /// Only the members that serve are ready.
+    async fn update_endpoints(
+        &self,
+        leader: Leader<'_>,
+        elected: rt::Instant,
+        resolver: &mut Resolver,
+    ) {
+        let is_new = rt::now().since(elected) < SERVICE_REPORTS_WAIT;
+        let assumed = if is_new { serving_members(&leader.view()) } else { BTreeSet::new() };
+        let serving = leader.serving_members(assumed);
         let members = self.member.members();
         let mut addresses = Vec::new();
         for entry in &members {
@@ -133,15 +170,20 @@ impl ClusterBootstrap {
                 if entry.info.id == self.own.0 && address.port() == 0 {
                     address.set_port(self.own.1.port());
                 }
-                addresses.push(address);
+                addresses.push((address, serving.contains(&entry.info.id)));
             }
         }
         let view = self.member.view();
-        let link_ports =
+        let link_ports: BTreeSet<&str> =
             members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
+        let annotations = json!({
+            LINK_PORTS: Vec::from_iter(link_ports).join(","),
+            SERVING_MEMBERS: Vec::from_iter(serving.iter().map(u64::to_string)).join(","),
+        });
         let links: Vec<&str> = members.iter().map(|entry| entry.info.link.as_str()).collect();
-        let addresses = addresses.into_iter().map(|address| for_pods(&view, address));
-        let writes = reconcile(&view, &slices(addresses, &links.join(",")), &link_ports);
+        let addresses =
+            addresses.into_iter().map(|(address, ready)| (for_pods(&view, address), ready));
+        let writes = reconcile(&view, &slices(addresses, &links.join(",")), &annotations);
         if writes.is_empty() {
             return;
         }
@@ -155,7 +197,7 @@ impl ClusterBootstrap {
             note: "update the API server endpoints".into(),
             writes,
         };
-        if let Err(error) = self.member.submit_as_leader(term, command).await {
+        if let Err(error) = leader.submit(command).await {
             tracing::debug!(
                 %error, "cannot update the endpoints of the Service kubernetes, will retry"
             );
@@ -180,12 +222,18 @@ fn for_pods(view: &View, address: SocketAddr) -> SocketAddr {
 }
 
 /// One EndpointSlice for each address family and port. The first has the Service's name. `links` is
-/// the value of `LINK_ADDRESSES`.
-fn slices(addresses: impl Iterator<Item = SocketAddr>, links: &str) -> BTreeMap<String, Value> {
-    let mut ports: BTreeMap<(bool, u16), BTreeSet<IpAddr>> = BTreeMap::new();
-    for address in addresses.filter(|address| address.port() != 0 && !address.ip().is_unspecified())
+/// the value of `LINK_ADDRESSES`. Each address comes with its readiness.
+fn slices(
+    addresses: impl Iterator<Item = (SocketAddr, bool)>,
+    links: &str,
+) -> BTreeMap<String, Value> {
+    let mut ports: BTreeMap<(bool, u16), BTreeMap<IpAddr, bool>> = BTreeMap::new();
+    for (address, ready) in
+        addresses.filter(|(address, _)| address.port() != 0 && !address.ip().is_unspecified())
     {
-        ports.entry((address.is_ipv6(), address.port())).or_default().insert(address.ip());
+        let slice = ports.entry((address.is_ipv6(), address.port())).or_default();
+        // A replacement may have the address of its predecessor.
+        *slice.entry(address.ip()).or_default() |= ready;
     }
     let mut slices = BTreeMap::new();
     for ((six, port), addresses) in ports {
@@ -195,10 +243,10 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>, links: &str) -> BTreeMap<
         } else {
             format!("{API}-{}-{port}", family.to_lowercase())
         };
-        let endpoint = |address: IpAddr| {
+        let endpoint = |(address, ready): (IpAddr, bool)| {
             json!({
                 "addresses": [address.to_string()],
-                "conditions": {"ready": true},
+                "conditions": {"ready": ready},
             })
         };
         let slice = json!({
@@ -214,30 +262,33 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>, links: &str) -> BTreeMap<
     slices
 }
 
-/// The equivalent Endpoints object, for clients that do not read EndpointSlices. It also tells the
-/// load balancer controller the link ports.
-fn endpoints(slices: &BTreeMap<String, Value>, link_ports: &BTreeSet<&str>) -> Value {
+/// The equivalent Endpoints object, for clients that do not read EndpointSlices.
+fn endpoints(slices: &BTreeMap<String, Value>, annotations: &Value) -> Value {
     let subset = |slice: &Value| {
         let slice = EndpointSlice::new(slice);
-        let endpoints = slice.endpoints().iter();
-        let addresses: Vec<Value> =
-            endpoints.map(|endpoint| json!({"ip": endpoint.addresses().first()})).collect();
-        json!({"addresses": addresses, "ports": slice.ports().json()})
+        let mut subset = json!({"ports": slice.ports().json()});
+        for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
+            let endpoints = slice.endpoints().iter();
+            let addresses: Vec<Value> = endpoints
+                .filter(|endpoint| endpoint.conditions().ready() == Some(ready))
+                .map(|endpoint| json!({"ip": endpoint.addresses().first()}))
+                .collect();
+            if !addresses.is_empty() {
+                subset[field] = addresses.into();
+            }
+        }
+        subset
     };
     json!({
         "apiVersion": "v1", "kind": "Endpoints",
         "metadata": {"name": API, "namespace": NAMESPACE, "labels": {SKIP_MIRROR: "true"},
-            "annotations": {LINK_PORTS: Vec::from_iter(link_ports.iter().copied()).join(",")}},
+            "annotations": annotations},
         "subsets": slices.values().map(subset).collect::<Vec<_>>(),
     })
 }
 
 /// The writes that update the slices and the Endpoints. If no address is known, nothing changes.
-fn reconcile(
-    view: &View,
-    wanted: &BTreeMap<String, Value>,
-    link_ports: &BTreeSet<&str>,
-) -> Vec<Write> {
+fn reconcile(view: &View, wanted: &BTreeMap<String, Value>, annotations: &Value) -> Vec<Write> {
     if wanted.is_empty() || view.get(Namespace::RESOURCE, "", NAMESPACE).is_none() {
         return Vec::new();
     }
@@ -245,7 +296,7 @@ fn reconcile(
         .iter()
         .filter_map(|(name, slice)| put(view, EndpointSlice::RESOURCE, name, slice))
         .collect();
-    writes.extend(put(view, Endpoints::RESOURCE, API, &endpoints(wanted, link_ports)));
+    writes.extend(put(view, Endpoints::RESOURCE, API, &endpoints(wanted, annotations)));
     writes.extend(target_port(view, wanted));
     let ours = view
         .list(EndpointSlice::RESOURCE, Some(NAMESPACE))
@@ -293,7 +344,7 @@ mod tests {
     }
 
     fn at(addresses: &[&str]) -> BTreeMap<String, Value> {
-        slices(addresses.iter().map(|address| address.parse().expect("an address")), "")
+        slices(addresses.iter().map(|address| (address.parse().expect("an address"), true)), "")
     }
 
     #[tokio::test]
@@ -322,7 +373,7 @@ mod tests {
     async fn slices_follow_the_members() {
         let member = Member::standalone();
         let reconcile = |view: &View, wanted: &BTreeMap<String, Value>| {
-            reconcile(view, wanted, &["6543", "6544"].into())
+            reconcile(view, wanted, &json!({LINK_PORTS: "6543,6544"}))
         };
         assert!(
             reconcile(&member.view(), &at(&["10.0.0.1:6443"])).is_empty(),

@@ -181,6 +181,11 @@ pub(crate) const CATCH_UP_EXACT_MAX: usize = 32;
 pub(crate) const SNAPSHOT_REUSE_RATIO: usize = 10;
 /// Queued messages for a node are sent in one write until it has this many bytes.
 pub const NODE_WRITE_BYTES: usize = 16 * 1024;
+/// A new leader takes no member out of the Service `kubernetes` for this long, because it does not
+/// yet know which ones serve.
+pub(crate) const SERVICE_REPORTS_WAIT: Duration = Duration::from_secs(2);
+/// How long a member that shuts down waits to leave that Service.
+pub(crate) const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a leader that shuts down tries to transfer its leadership.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 

@@ -216,6 +216,7 @@ impl RunningMember {
     /// on disk.
     pub async fn stop(self) {
         let WiredMember { member, stop, tasks, .. } = self.wired;
+        crate::bootstrap::withdraw(&member).await;
         stop.stop();
         if member.leading().is_some() {
             // Spare the others an election timeout. A failure is harmless.

@@ -21,6 +21,8 @@ use crate::evidence::commands::AppliedCommand;
 use crate::evidence::log::LogEvidence;
 use crate::scenario::size::Size;
 use crate::world::clock::Nanos;
+use model::revision::Revision;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -120,6 +122,16 @@ pub struct RecoveryEvidence {
     pub not_removed: Vec<String>,
 }
 
+/// What the invariant `service` judges. It is empty if no fault was permanent.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceEvidence {
+    /// The first request or check that failed during the permanent faults.
+    pub error: Option<String>,
+    /// The nodes that no fault touches after the revision `from`.
+    pub healthy_nodes: BTreeSet<String>,
+    pub from: Revision,
+}
+
 /// The input of the log invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -145,6 +157,7 @@ pub struct Evidence {
     pub convergence_error: Option<String>,
     /// The commands that were written after the cluster had converged.
     pub idle_writes: Vec<String>,
+    pub service: ServiceEvidence,
     pub versions: versions::Versions,
     /// Statements about timers after the fault `wrong-clocks`, each with its truth.
     pub timers: Vec<(&'static str, bool)>,

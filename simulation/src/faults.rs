@@ -10,6 +10,7 @@ mod network;
 mod node;
 mod node_network;
 mod offline;
+pub(crate) mod permanent;
 mod process;
 mod recovery;
 mod versions;
@@ -22,15 +23,16 @@ use crate::world::random::RandomStream;
 pub(crate) use clocks::WRONG_CLOCKS;
 pub(crate) use disk::DAMAGED_HISTORY;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
+use fault::draw_fault;
 pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
-pub use fault::{Fault, PlannedFault, Process};
+pub use fault::{Fault, Plan, PlannedFault, Process};
 pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};
 pub(crate) use node_network::TAKEN_PORT;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 60] = [
+pub const ALL: [&Fault; 65] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -91,6 +93,11 @@ pub const ALL: [&Fault; 60] = [
     &migration::MIGRATE_ONE,
     &migration::MIGRATE_ALL,
     &disk::SHARED_DISK,
+    &network::HOLD,
+    &network::LATENCY,
+    &network::NO_SEND,
+    &network::NO_RECEIVE,
+    &process::STARVE,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.
@@ -107,9 +114,6 @@ pub fn find(name: &str) -> Option<&'static Fault> {
     let name = old_names::FAULTS.current(name);
     ALL.into_iter().find(|fault| fault.name == name)
 }
-
-/// Faults, ordered by start time.
-pub type Plan = Vec<PlannedFault>;
 
 /// Draws a plan from a random subset of `kinds`. Some seeds get an empty plan.
 #[must_use]
@@ -136,37 +140,9 @@ pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> 
     plan
 }
 
-fn draw_fault(
-    random: &mut RandomStream,
-    size: Size,
-    fault: &'static Fault,
-) -> Option<PlannedFault> {
-    let drawn = (fault.draw)(random, size);
-    let lasts = draw_duration(random, size, fault);
-    let at = random.below(size.fault_phase_millis);
-    let (targets, amount) = drawn?;
-    Some(PlannedFault { at, lasts, fault, targets, amount })
-}
-
-fn draw_duration(random: &mut RandomStream, size: Size, fault: &Fault) -> u64 {
-    if size.members_only() {
-        // Most faults are shorter than an election. Some last through several.
-        return if random.chance(700) {
-            random.between(5, 800)
-        } else {
-            random.between(800, 8_000)
-        };
-    }
-    // Most faults are short. Some outlast sessions, elections, and the grace period of a silent
-    // node.
-    let millis =
-        if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
-    millis.clamp(fault.lasts.0, fault.lasts.1)
-}
-
 impl PlannedFault {
     /// Parses a line as `Display` writes it: `at 3s for 500ms cut m1 n2`,
-    /// `at 0s for 9s packet-loss 120`.
+    /// `at 0s for 9s packet-loss 120`, `at 1s for ever stop m1`.
     ///
     /// # Errors
     /// If the syntax is wrong, or the targets or the amount do not suit the kind.
@@ -190,14 +166,21 @@ impl PlannedFault {
                 }
             }
         }
-        let step = Self { at: millis(at)?, lasts: millis(lasts)?, fault, targets, amount };
-        step.validate()
+        let is_permanent = *lasts == "ever";
+        let lasts = if is_permanent { 0 } else { millis(lasts)? };
+        Self { at: millis(at)?, lasts, is_permanent, fault, targets, amount }.validate()
     }
 
     /// Checks the targets and the amount against the kind.
     fn validate(self) -> Result<Self, String> {
         let wanted = self.fault.target_count(Size::default()).unwrap_or(0);
         let (name, amount_max) = (self.fault.name, self.fault.amount_max);
+        if self.is_permanent && !self.is(&permanent::KINDS) {
+            let kinds = permanent::KINDS.map(|kind| kind.name).join(", ");
+            return Err(format!(
+                "`{name}` cannot last for ever: give a time, or use one of {kinds}"
+            ));
+        }
         if self.targets.len() != wanted {
             return Err(format!(
                 "`{name}` needs {wanted} processes, but the line names {}",
@@ -301,6 +284,7 @@ mod tests {
             "at 1s for 2s disk-stall n1",
             "at 1s for 2s failing-volumes m1",
             "at 1s for 2s stop m0",
+            "at 1s for ever power-loss",
             "at 99999999999999999999h for 2s stop m1",
         ] {
             assert!(PlannedFault::read(line).is_err(), "{line}");
@@ -324,6 +308,6 @@ mod tests {
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 26, "{kinds:?}");
+        assert_eq!(kinds.len(), 31, "{kinds:?}");
     }
 }

@@ -16,6 +16,7 @@ pub(crate) mod log_endpoint;
 mod migration;
 mod operator_state;
 mod recovery;
+pub(crate) mod service;
 mod shutdown;
 mod storage;
 mod versions;
@@ -473,8 +474,7 @@ impl Harness {
     /// Only the last member gets the scenario's retention limit, so that the logs of the others can
     /// be compared.
     fn tuning(&self, node: Node) -> Tuning {
-        let (ring_events, checkpoint_entries) =
-            (self.scenario.ring_events, self.scenario.checkpoint_entries);
+        let Scenario { ring_events, checkpoint_entries, .. } = *self.scenario;
         let format_max = self.format_max(node);
         let election_timeout = self.scenario.election_timeout(node.0);
         let tuning = Tuning {

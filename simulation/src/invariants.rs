@@ -47,6 +47,7 @@ mod resource_quota;
 mod revision_monotonic;
 mod rollout_surge;
 mod secrets_encrypted;
+mod service;
 mod state_machine_safety;
 mod stateful_set_identity;
 mod stateful_set_order;
@@ -130,6 +131,10 @@ pub const ALL: &[Invariant] = &[
     log_invariant!(
         availability,
         "after the last fault there is a leader, writes succeed, and all members are equal"
+    ),
+    invariant!(
+        service,
+        "during permanent faults, healthy members and nodes serve, and Services avoid dead ones"
     ),
     invariant!(record_version, "no record of version 2 is written while a member reads only 1"),
     invariant!(

@@ -1,12 +1,12 @@
 //! One run: forms the cluster, runs the workloads under faults, lets the cluster recover, and
 //! checks the invariants.
-use super::evidence::{ApiWatches, Evidence, Transition, idle_period};
+use super::evidence::{ApiWatches, Evidence, ServiceEvidence, Transition, idle_period};
 use super::evidence::{commands, counters};
-use super::faults::{self, FaultTarget};
+use super::faults::{self, FaultTarget, permanent};
 use super::harness::Harness;
 use super::harness::addresses::{CLIENTS, LOG_WATCHERS, WATCH_SELECTORS, WATCHERS};
-use super::harness::convergence;
 use super::harness::watch_client::ApiWatcher;
+use super::harness::{convergence, service};
 use super::scenario::Scenario;
 use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
@@ -99,6 +99,7 @@ struct RecoveryResult {
     convergence_error: Option<String>,
     idle_writes: Vec<String>,
     timers: Vec<(&'static str, bool)>,
+    service: ServiceEvidence,
 }
 
 /// Runs a scenario in the calling thread. The thread should be new, because thread-local state
@@ -152,7 +153,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         }
         over.load(Ordering::Relaxed)
     });
-    let RecoveryResult { recovery, convergence_error, idle_writes, timers } =
+    let RecoveryResult { recovery, convergence_error, idle_writes, timers, service } =
         std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
     let livelock = match last {
         Step::Livelock(task) => Some(task.to_owned()),
@@ -191,6 +192,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         convergence_error,
         idle_writes,
         timers,
+        service,
         versions: harness.versions(),
         answered: count(&counts.answered),
         unanswered: count(&counts.unanswered),
@@ -222,14 +224,8 @@ async fn run_phases(
     harness.set_failure_rates(scenario.failure_rates);
     schedule_faults(harness, scenario);
     harness.record_event(Node::default(), Transition::Up);
-    let last = scenario.plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0);
-    let end = rt::now().after(Duration::from_millis(last.max(scenario.size.fault_phase_millis)));
-    while rt::now() < end {
-        rt::sleep(POLL_INTERVAL).await;
-        harness.record_divergence();
-        harness.record_full_disks();
-        harness.restart_failed();
-    }
+    let (end, service) =
+        futures::future::join(await_faults(harness, scenario), service::observe(harness)).await;
     harness.heal();
     harness.record_event(Node::default(), Transition::Down);
     let done = until(CONVERGE_MAX, || {
@@ -268,7 +264,22 @@ async fn run_phases(
         convergence_error: converged.err(),
         idle_writes,
         timers,
+        service,
     }
+}
+
+/// Acts as the operator until the last fault has ended, and returns the time of that end.
+async fn await_faults(harness: &Harness, scenario: &Scenario) -> rt::Instant {
+    let plan = permanent::with_durations(&scenario.plan);
+    let last = plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0);
+    let end = rt::now().after(Duration::from_millis(last.max(scenario.size.fault_phase_millis)));
+    while rt::now() < end {
+        rt::sleep(POLL_INTERVAL).await;
+        harness.record_divergence();
+        harness.record_full_disks();
+        harness.restart_failed();
+    }
+    end
 }
 
 /// Returns whether a write to the log succeeded, and whether the members then became equal.
@@ -282,6 +293,12 @@ async fn recover_members(
     };
     let wrote =
         until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
+    // After wrong clocks, the leader sets the log's time back with an entry. Format 1 cannot.
+    let is_on_time = || match harness.view() {
+        Some(view) if view.time() > rt::wall() => Err(String::new()),
+        _ => Ok(()),
+    };
+    let _ = until(MEMBERS_RECOVERY_MAX, is_on_time).await;
     let converged = || {
         harness.restart_failed();
         convergence::check_members(harness)
@@ -459,7 +476,7 @@ pub(crate) fn start_clients(
 
 pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
     let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
-    for (number, step) in scenario.plan.iter().cloned().enumerate() {
+    for (number, step) in permanent::with_durations(&scenario.plan).into_iter().enumerate() {
         let (here, active) = (harness.clone(), active.clone());
         harness.world.spawn_on(Node::default(), "fault", async move {
             rt::sleep(Duration::from_millis(step.at)).await;

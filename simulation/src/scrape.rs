@@ -55,24 +55,12 @@ async fn search(
     while rt::now().since(began) < Duration::from_millis(scenario.size.fault_phase_millis) {
         let time = rt::now().since(began);
         let targets = harness.members().into_iter().chain(harness.lost_member());
-        let pages: Vec<_> = targets.map(|node| ask(harness, node)).collect();
-        rt::sleep(INTERVAL).await;
+        let pages: Vec<_> = targets.map(|node| harness.scrape(node, INTERVAL)).collect();
+        let pages = futures::future::join_all(pages).await;
         harness.restart_failed();
-        if pages.iter().any(|page| is_found(&page.lock().unwrap_or_else(PoisonError::into_inner))) {
+        if pages.iter().any(|page| is_found(page)) {
             return Some(time);
         }
     }
     None
-}
-
-/// The page is made in the member's process, so it has that process's clocks and pauses.
-fn ask(harness: &Harness, node: Node) -> Arc<Mutex<String>> {
-    let page = Arc::new(Mutex::new("up 0\n".to_owned()));
-    if let Some(member) = harness.member(node) {
-        let page = page.clone();
-        harness.world.spawn_on(node, "metrics", async move {
-            *page.lock().unwrap_or_else(PoisonError::into_inner) = member.monitor().report().text();
-        });
-    }
-    page
 }

@@ -24,6 +24,7 @@ macro_rules! file_cases {
 mod backup;
 mod determinism;
 mod disks;
+mod elections;
 mod fault_metrics;
 mod faults;
 mod forecasts;

@@ -171,7 +171,7 @@ groups:
           summary: Secrets are stored in plain text.
           runbook: docs/operations/runbooks.md#ruttersecretsunencrypted
       - alert: RutterProblem
-        expr: rutter_problem{name!~"node-not-ready|peer-down|disk-stalled"} == 1
+        expr: rutter_problem{name!~"node-not-ready|peer-down|disk-stalled|reads-fail"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:

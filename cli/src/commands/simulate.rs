@@ -33,7 +33,7 @@ pub(crate) struct Simulate {
     /// simulated nodes get the names of the real ones.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
     from: Option<PathBuf>,
-    /// Use only these faults: names separated by commas, `all` or `none`.
+    /// Use only these faults: names separated by commas, `all`, `none` or `permanent`.
     #[arg(long)]
     faults: Option<String>,
     /// Run each seed twice and compare the traces.

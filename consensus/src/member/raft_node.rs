@@ -1,9 +1,10 @@
 //! A member that runs Raft: its membership changes, its status and its shutdown.
 use crate::history::entries::{LogLine, lines};
-use crate::limits::{MEMBERSHIP_WAIT_MAX, RETRY_PAUSE};
+use crate::limits::{MEMBERSHIP_WAIT_MAX, PEER_SILENCE, RETRY_PAUSE};
 use crate::membership::{ChangeError, MembershipEntry, change, members_of};
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
+use crate::raft::role::RoleWatch;
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::raft::types::MemberInfo;
 use crate::read_index::{ReadIndexClient, Unavailable};
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use model::command::{Command, Outcome};
 use model::revision::Revision;
 use openraft_rt::{Instant as _, WatchReceiver};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use store::view::StateHash;
@@ -66,6 +67,7 @@ pub(crate) struct RaftNode {
     pub(super) info: MemberInfo,
     pub(super) shared: Arc<MemberState>,
     pub(super) raft: Raft,
+    pub(super) role: RoleWatch,
     pub(super) log: LogStorage,
     pub(super) snapshots: SnapshotStore,
     pub(super) peers: Peers,
@@ -104,7 +106,7 @@ impl RaftNode {
         &self,
         known: &[MembershipEntry],
     ) -> Option<Vec<MembershipEntry>> {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.role.clone();
         loop {
             let members = members_of(metrics.borrow_and_update().membership_config.membership());
             if members != known {
@@ -197,6 +199,18 @@ impl RaftNode {
         let metrics = metrics.borrow_watched();
         let is_only_voter = metrics.membership_config.voter_ids().eq([self.info.id]);
         is_only_voter || metrics.last_quorum_acked.is_some_and(|sent| sent.elapsed() < time)
+    }
+
+    /// The other members that have reported their service, and still answer heartbeats.
+    pub(crate) fn serving_followers(&self) -> BTreeSet<u64> {
+        let heartbeats = self.raft.metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let answering = heartbeats
+            .into_iter()
+            .filter(|(_, sent)| sent.is_some_and(|sent| sent.elapsed() < PEER_SILENCE));
+        answering
+            .map(|(id, _)| id)
+            .filter(|id| self.shared.service.last_report(*id) == Some(true))
+            .collect()
     }
 
     /// The revision and the state hash after the entry at `index`, if that is one of the newest.

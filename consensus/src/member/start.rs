@@ -5,13 +5,15 @@ use crate::divergence::{self, marker};
 use crate::history::fetch::Fetcher;
 use crate::history::indexing;
 use crate::history::maintenance::{Maintenance, Schedule};
-use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
+use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, LEADER_LEASE_MIN, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::disk_alarm::AlarmTask;
 use crate::member::raft_node::RaftNode;
+use crate::member::service_check;
+use crate::raft::elections::Elections;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
+use crate::raft::role::{self, RoleWatch};
 use crate::raft::state_machine::{Raft, SnapshotStore, StateMachine};
-use crate::raft::timers;
 use crate::raft::types::MemberInfo;
 use crate::read_index::ReadIndexClient;
 use crate::retention::RetentionTask;
@@ -75,19 +77,24 @@ pub enum StartError {
     Raft(String),
 }
 
-/// openraft's settings. Leader restore stays off: with it, a leader that lost its unsynced tail
-/// numbers new entries with ids that followers already hold, and members diverge without a sign.
+/// openraft's settings. Its election timeouts are only the leader's lease: see `Elections`.
 pub(crate) fn config(tuning: &Tuning) -> Config {
+    let lease_ms = LEADER_LEASE_MIN.max(2 * tuning.election_timeout).as_millis() as u64;
     Config {
         cluster_name: "rutter".into(),
         heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: tuning.election_ms().0,
-        election_timeout_max: tuning.election_ms().1,
+        election_timeout_min: lease_ms * 3 / 4,
+        election_timeout_max: lease_ms,
+        quorum_loss_probe_interval: Some(2 * lease_ms),
+        enable_elect: false,
+        // A read must not trust a lease, because followers end theirs early.
+        enable_local_lease_read: Some(false),
         max_payload_entries: APPEND_ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(tuning.checkpoint_entries),
         max_in_snapshot_log_to_keep: tuning.entries_behind,
         install_snapshot_timeout: u64::try_from(SNAPSHOT_CHUNK_WAIT_MAX.as_millis())
             .unwrap_or(u64::MAX),
+        // A restarted leader would campaign without a pre-vote.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // If a follower's disk lost acknowledged entries, the leader sends them again. Stopping the
@@ -101,11 +108,7 @@ impl RaftNode {
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
         let Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning } =
             options;
-        if let Some(error) =
-            marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))?
-        {
-            return Err(StartError::Diverged(error));
-        }
+        check_divergence_marker(&*disk)?;
         let mut history =
             History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
         let indexer = index.map(|store| history.attach_index(store));
@@ -129,27 +132,23 @@ impl RaftNode {
         // openraft starts its tasks on the runtime of this call.
         let raft = raft_tasks.spawn("raft start", raft).await;
         let raft = raft.map_err(|_| StartError::Raft("Raft's thread has stopped".into()))?;
-        let raft = raft.map_err(|error| match shared.health() {
-            Health::Damaged(error) => StartError::Lost(error),
-            Health::Outdated(error) => StartError::Outdated(error),
-            _ => StartError::Raft(error.to_string()),
-        })?;
+        let raft = raft.map_err(|error| raft_error(&shared, &error))?;
         // Raft answers this call after it has published its metrics, so the membership is known
         // afterwards.
         raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
         let reader = ReadIndexClient::start(info.id, shared.clone(), raft.clone(), peers.clone());
+        let role = role::watch(&raft, &raft_tasks);
         rt::spawn(
             "leadership",
-            track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()),
+            track_leadership(shared.clone(), raft.clone(), role.clone(), peers.clone()),
         );
-        let tick_pause = timers::TickPause::new(tuning.election_ms());
-        raft_tasks.spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
+        let elections = Elections::new(raft.clone(), role.clone(), tuning.election_timeout);
+        raft_tasks.spawn("elections", elections.clone().run());
+        rt::spawn("service", service_check::run(shared.clone(), reader.clone(), peers.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
-        rt::spawn(
-            "compare states",
-            divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()),
-        );
+        let comparing = divergence::run(info.id, shared.clone(), raft.clone(), peers.clone());
+        rt::spawn("compare states", comparing);
         if let Some(indexer) = indexer {
             rt::spawn("history index", indexing::run(shared.clone(), indexer));
         }
@@ -165,11 +164,23 @@ impl RaftNode {
             reader: reader.clone(),
             streams: Arc::default(),
             incoming: Arc::default(),
-            tick_pause,
+            elections,
             log: inner,
             part_bytes: tuning.snapshot_part_bytes,
         };
-        Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server, _metrics })
+        Ok(Self {
+            info,
+            shared,
+            raft,
+            role,
+            log,
+            snapshots,
+            peers,
+            submitter,
+            reader,
+            server,
+            _metrics,
+        })
     }
 }
 
@@ -202,6 +213,19 @@ async fn start_storage_tasks(
     metrics
 }
 
+fn check_divergence_marker(disk: &dyn Disk) -> Result<(), StartError> {
+    let marker = marker::read(disk).map_err(|error| StartError::Log(error.to_string()))?;
+    marker.map_or(Ok(()), |error| Err(StartError::Diverged(error)))
+}
+
+fn raft_error(shared: &MemberState, error: &dyn std::fmt::Display) -> StartError {
+    match shared.health() {
+        Health::Damaged(error) => StartError::Lost(error),
+        Health::Outdated(error) => StartError::Outdated(error),
+        _ => StartError::Raft(error.to_string()),
+    }
+}
+
 /// Separates lost data from other errors, because an operator must treat them differently.
 fn start_error(error: std::io::Error) -> StartError {
     let log = error.get_ref().and_then(|error| error.downcast_ref::<LogError>());
@@ -210,15 +234,19 @@ fn start_error(error: std::io::Error) -> StartError {
 }
 
 /// Copies the current leader and the membership from Raft's metrics, until Raft stops.
-async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) {
-    let mut metrics = raft.server_metrics();
+async fn track_leadership(
+    shared: Arc<MemberState>,
+    raft: Raft,
+    mut metrics: RoleWatch,
+    peers: Peers,
+) {
     let mut applied_term = shared.applied_term.subscribe();
     loop {
         let now = {
             let metrics = metrics.borrow_and_update();
             peers.set_members(metrics.membership_config.membership());
             let term = metrics.vote.leader_id.term;
-            let leads = metrics.state.is_leader() && metrics.current_leader == Some(me);
+            let leads = metrics.state.is_leader() && metrics.current_leader == Some(shared.me);
             let caught_up = *applied_term.borrow_and_update() == term;
             Leadership {
                 term,

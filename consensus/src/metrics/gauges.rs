@@ -6,6 +6,7 @@ use crate::state::MemberState;
 use openraft_rt::WatchReceiver as _;
 use rt::monitor::{Metric, Registration, Report};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use store::log::Log;
 
 const HAS_LEADER: Metric = Metric::gauge(
@@ -37,7 +38,13 @@ pub(crate) fn register(me: u64, shared: &Arc<MemberState>, raft: &Raft, log: &Lo
     monitor.register(move |report| {
         let has_leader = report_peers(me, &shared, &raft, report);
         report.count(&HAS_LEADER, &[], has_leader.into());
-        report.count(&HEALTHY, &[], shared.unhealthy_reason().is_none().into());
+        let cannot_read = shared.service.cannot_read.load(Relaxed);
+        let has_failed = shared.unhealthy_reason().is_some();
+        report.count(&HEALTHY, &[], (!has_failed && !cannot_read).into());
+        if cannot_read && !has_failed {
+            let remedy = "check its disk, and the network to the other members in both directions";
+            report.problem("reads-fail", "consistent reads fail", remedy);
+        }
         report.count(&LOG_BYTES, &[], log.bytes());
         report.count(&OLDEST, &[], crate::history::oldest(&shared).0);
 

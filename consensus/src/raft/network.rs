@@ -1,25 +1,27 @@
 //! The client side of requests to other members. Implements openraft's network over `Transport`.
 use crate::limits::{
-    APPEND_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, FORWARDER_DURATION, SNAPSHOT_CHUNK_WAIT_MAX,
+    APPENDS_IN_FLIGHT_MAX, FORWARDER_DURATION, HEARTBEAT_MS, HEARTBEAT_REPEATS_MAX,
+    SNAPSHOT_CHUNK_WAIT_MAX,
 };
 use crate::raft::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
 use crate::rpc::codec::{
-    AppendRequest, Malformed, Request, Response, VoteRequest, decode_response, encode_request,
+    AppendRequest, Malformed, READS_SAMPLES, Request, Response, VoteRequest, decode_response,
+    encode_request,
 };
 use crate::rpc::commit_notices;
-use crate::rpc::transport::{Transport, TransportError};
+use crate::rpc::transport::{RequestClass, Transport, TransportError};
 use crate::snapshot::StateSnapshot;
 use crate::state::{Health, MemberState};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse,
     TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -196,6 +198,20 @@ impl Peer {
         }
     }
 
+    /// openraft sends the next heartbeat only after an answer. The repeats keep the interval at a
+    /// distant follower as short as at a near one. They are sent after the original, so any answer
+    /// proves as much as the original's.
+    async fn heartbeat(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
+        let mut calls = FuturesUnordered::from_iter([self.call(request, limit)]);
+        for _ in 0..HEARTBEAT_REPEATS_MAX {
+            match rt::timeout(Duration::from_millis(HEARTBEAT_MS), calls.next()).await.flatten() {
+                Some(response) => return response,
+                None => calls.push(self.call(request, limit)),
+            }
+        }
+        calls.next().await.expect("no call has ended")
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -233,7 +249,7 @@ impl Peer {
         let request = VoteRequest {
             vote: rpc.vote,
             last: rpc.last_log_id,
-            transfer: rpc.leadership_transfer,
+            transfer: rpc.leadership_transfer_from.is_some(),
         };
         let request = if pre { Request::PreVote(request) } else { Request::Vote(request) };
         match self.call(&request, limit).await? {
@@ -245,8 +261,7 @@ impl Peer {
     }
 }
 
-type AppendResults<'s> =
-    Result<BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>, RpcError>;
+type AppendResults<'s> = Result<BoxStream<'s, Result<AppendResult<Types>, RpcError>>, RpcError>;
 
 /// Sends one append. The future borrows nothing, so that several can be in flight.
 fn append(
@@ -255,22 +270,31 @@ fn append(
     rpc: AppendEntriesRequest<Types>,
     (stream, sequence): (u64, u64),
     limit: Duration,
-) -> impl Future<Output = Result<AppendEntriesResponse<Types>, RpcError>> + Send {
-    let append = AppendRequest {
+) -> impl Future<Output = Result<AppendResult<Types>, RpcError>> + Send {
+    let previous = rpc.prev_log_id;
+    let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
+    let request = Request::Append(AppendRequest {
         stream,
         sequence,
         vote: rpc.vote,
-        previous: rpc.prev_log_id,
+        previous,
         committed: rpc.leader_commit,
         entries: rpc.entries,
-    };
+    });
     async move {
         let peer = Peer { peers, info, client: 0, streams: 0 };
-        match peer.call(&Request::Append(append), limit).await? {
-            Response::Appended => Ok(AppendEntriesResponse::Success),
-            Response::AppendedPart(last) => Ok(AppendEntriesResponse::PartialSuccess(last)),
-            Response::Conflict => Ok(AppendEntriesResponse::Conflict),
-            Response::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
+        let response = match request.class() {
+            RequestClass::Heartbeat => peer.heartbeat(&request, limit).await?,
+            _ => peer.call(&request, limit).await?,
+        };
+        match response {
+            Response::Appended => Ok(Ok(last)),
+            Response::Conflict(samples) => {
+                let log_id = previous.ok_or_else(unexpected_response)?;
+                let hint = (!samples.is_empty()).then(|| ConflictHint::new(samples));
+                Ok(Err(AppendError::Conflict { log_id, hint }))
+            }
+            Response::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
             _ => Err(unexpected_response()),
         }
     }
@@ -286,15 +310,10 @@ impl RaftNetworkV2<Types> for Peer {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RpcError> {
+        _: RPCOption,
+    ) -> Result<AppendResult<Types>, RpcError> {
         let load = InFlightAppends::default().load(&rpc.entries);
-        let limit = if rpc.entries.is_empty() {
-            option.hard_ttl().max(APPEND_WAIT_MAX / 4)
-        } else {
-            load.limit
-        };
-        append(self.peers.clone(), self.info.clone(), rpc, (0, 0), limit).await
+        append(self.peers.clone(), self.info.clone(), rpc, (0, 0), load.limit).await
     }
 
     /// Pipelines appends: the follower accepts the next one while it writes the previous one to
@@ -310,7 +329,7 @@ impl RaftNetworkV2<Types> for Peer {
         let (peers, info) = (self.peers.clone(), self.info.clone());
         // A new number keeps late requests of an abandoned stream out of this one.
         self.streams += 1;
-        let stream = append_order::stream_number(self.client, self.streams);
+        let stream = append_order::stream_number(self.client, self.streams) | READS_SAMPLES;
         let (mut sequence, in_flight) = (0, InFlightAppends::default());
         let input = commit_notices::merge(input, {
             let (peers, id) = (peers.clone(), info.id);
@@ -318,7 +337,6 @@ impl RaftNetworkV2<Types> for Peer {
         });
         let answers = input.map(move |rpc| {
             let previous = rpc.prev_log_id;
-            let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
             // Raft purges no entries that a stream waits for, so the stream must end.
             let is_stuck = rpc.entries.is_empty() && peers.is_damaged_after(previous);
             let load = in_flight.load(&rpc.entries);
@@ -332,12 +350,7 @@ impl RaftNetworkV2<Types> for Peer {
                         "the entries are damaged",
                     )));
                 }
-                match response? {
-                    AppendEntriesResponse::Conflict if previous.is_none() => {
-                        Err(unexpected_response())
-                    }
-                    response => Ok((response.into_stream_result(previous, last), last)),
-                }
+                response
             }
         });
         // Any result but full success ends the stream, because the later appends will not match
@@ -345,8 +358,8 @@ impl RaftNetworkV2<Types> for Peer {
         let ended = false;
         let results = answers.buffered(APPENDS_IN_FLIGHT_MAX).scan(ended, |ended, result| {
             let item = if *ended { None } else { Some(result) };
-            *ended = !matches!(&item, Some(Ok((Ok(matching), last))) if matching == last);
-            futures::future::ready(item.map(|result| result.map(|(result, _)| result)))
+            *ended = !matches!(&item, Some(Ok(Ok(_))));
+            futures::future::ready(item)
         });
         let results: BoxStream<'s, _> = results.boxed();
         futures::future::ready(Ok(results)).boxed()

@@ -68,6 +68,14 @@ impl openraft_rt::Instant for Instant {
     fn now() -> Self {
         Self(rt::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        Some(Self(rt::Instant(self.0.0.checked_add(duration.as_nanos().try_into().ok()?)?)))
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        Some(Self(rt::Instant(self.0.0.checked_sub(duration.as_nanos().try_into().ok()?)?)))
+    }
 }
 
 /// A task ended without a result.

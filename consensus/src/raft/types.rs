@@ -65,7 +65,7 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
-pub(crate) type Payload = openraft::EntryPayload<Record, u64, MemberInfo>;
+pub(crate) type Payload = openraft::EntryPayload<Record, Membership>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
@@ -81,4 +81,4 @@ pub(crate) fn term_of(id: &LogId) -> u64 {
     id.leader_id.term
 }
 
-pub(crate) type Snapshot<D> = openraft::storage::Snapshot<Term, u64, MemberInfo, D>;
+pub(crate) type Snapshot<D> = openraft::storage::Snapshot<Term, Membership, D>;

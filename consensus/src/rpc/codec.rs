@@ -15,6 +15,9 @@ use std::ops::Range;
 /// The codec's version, the first byte of every frame.
 pub(crate) const VERSION: u8 = 1;
 
+/// A bit of a stream's number: the leader reads the samples in `Response::Conflict`.
+pub(crate) const READS_SAMPLES: u64 = 1 << 63;
+
 /// Raft's AppendEntries request. A request without entries is a heartbeat.
 #[derive(Debug, PartialEq)]
 pub(crate) struct AppendRequest {
@@ -86,6 +89,8 @@ pub(crate) enum Request {
     },
     /// The sender's disk is full, and the cluster's writes must be limited to this level.
     DiskFull(DiskLevel),
+    /// Tells the leader whether clients should be sent to the sender.
+    Serving(bool),
     Change(MembershipChange),
     /// Asks for the member's state hash at this log index.
     Hash {
@@ -115,8 +120,8 @@ impl Request {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Response {
     Appended,
-    AppendedPart(Option<LogId>),
-    Conflict,
+    /// The follower lacks the previous entry. Samples of its log shorten the leader's search.
+    Conflict(Vec<LogId>),
     /// An encoded `Excerpt`, or nothing.
     Entries(Bytes),
     /// A part of a base snapshot's file. It is empty after the file's end.
@@ -406,6 +411,7 @@ pub(crate) fn encode_request(request: &Request) -> Bytes {
             Encoder::new(21, 24).number(indexes.start).number(indexes.end).number(*offset).done()
         }
         Request::DiskFull(level) => Encoder::new(22, 8).number(*level as u64).done(),
+        Request::Serving(serves) => Encoder::new(23, 1).flag(*serves).done(),
         Request::ReadIndex => Encoder::new(7, 0).done(),
         // Numbers and strings always have a JSON form.
         Request::Change(change) => {
@@ -465,6 +471,7 @@ pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
         20 => Request::Entries(input.number()?..input.number()?),
         21 => Request::Base { indexes: input.number()?..input.number()?, offset: input.number()? },
         22 => Request::DiskFull(input.disk_level()?),
+        23 => Request::Serving(input.flag()?),
         8 => Request::Change(
             serde_json::from_slice(&input.bytes()?)
                 .map_err(|_| Malformed("invalid membership change"))?,
@@ -479,13 +486,18 @@ pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
 pub(crate) fn encode_response(response: &Response) -> Bytes {
     match response {
         Response::Appended => Encoder::new(1, 0).done(),
-        Response::AppendedPart(last) => Encoder::new(2, 24).log_id(last.as_ref()).done(),
         Response::Entries(bytes) => Encoder::new(20, 8 + bytes.len()).bytes(bytes).done(),
         Response::Base { index, part } => {
             Encoder::new(21, 16 + part.len()).number(*index).bytes(part).done()
         }
         Response::DiskLevel(level) => Encoder::new(22, 8).number(*level as u64).done(),
-        Response::Conflict => Encoder::new(3, 0).done(),
+        Response::Conflict(samples) if samples.is_empty() => Encoder::new(3, 0).done(),
+        Response::Conflict(samples) => samples
+            .iter()
+            .map(Some)
+            .chain([None])
+            .fold(Encoder::new(17, 64), Encoder::log_id)
+            .done(),
         Response::HigherVote(vote) => Encoder::new(4, 24).vote(vote).done(),
         Response::Voted { vote, granted, last } => {
             Encoder::new(5, 48).vote(vote).flag(*granted).log_id(last.as_ref()).done()
@@ -516,8 +528,11 @@ pub(crate) fn decode_response(frame: Bytes) -> Result<Response, Malformed> {
     let (kind, mut input) = Decoder::open(frame)?;
     let response = match kind {
         1 => Response::Appended,
-        2 => Response::AppendedPart(input.log_id()?),
-        3 => Response::Conflict,
+        3 => Response::Conflict(Vec::new()),
+        17 => {
+            let samples = std::iter::from_fn(|| input.log_id().transpose());
+            Response::Conflict(samples.collect::<Result<_, _>>()?)
+        }
         4 => Response::HigherVote(input.vote()?),
         5 => Response::Voted { vote: input.vote()?, granted: input.flag()?, last: input.log_id()? },
         6 => Response::Transferred { vote: input.maybe(Decoder::vote)? },

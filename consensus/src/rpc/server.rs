@@ -1,15 +1,15 @@
 //! The server side of requests from other members. It validates each request and always responds.
 use crate::history::fetch::{serve_base, serve_entries};
-use crate::limits::{READ_ROUND_MAX, SNAPSHOT_BYTES_MAX};
+use crate::limits::{APPEND_WAIT_MAX, READ_ROUND_MAX, SNAPSHOT_BYTES_MAX};
 use crate::membership::{ChangeError, change};
+use crate::raft::elections::Elections;
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
-use crate::raft::timers::TickPause;
-use crate::raft::types::{Snapshot, Types, Vote};
+use crate::raft::types::{Snapshot, Vote};
 use crate::read_index::ReadIndexClient;
 use crate::rpc::append_order::AppendOrder;
 use crate::rpc::codec::{
-    AppendRequest, MembershipChange, Request, Response, VoteRequest, decode_request,
+    AppendRequest, MembershipChange, READS_SAMPLES, Request, Response, VoteRequest, decode_request,
     encode_response,
 };
 use crate::rpc::lost_entries::contradicted;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use model::record;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest,
 };
 use std::fmt::Display;
 use std::sync::{Arc, PoisonError};
@@ -36,10 +36,15 @@ pub(crate) struct RpcServer {
     pub(crate) reader: ReadIndexClient,
     pub(crate) streams: Arc<AppendOrder>,
     pub(crate) incoming: Arc<SnapshotReceiver>,
-    pub(crate) tick_pause: TickPause,
+    pub(crate) elections: Elections,
     pub(crate) log: store::log::Log,
     /// Bytes of history in one response.
     pub(crate) part_bytes: usize,
+}
+
+enum Round {
+    PreVote,
+    Vote,
 }
 
 fn refused(error: impl Display) -> Response {
@@ -75,22 +80,8 @@ impl RpcServer {
     async fn handle(&self, from: u64, request: Request) -> Response {
         match request {
             Request::Append(append) => self.append(from, append).await,
-            Request::Vote(request) => match self.raft.vote(vote_request(request)).await {
-                Ok(voted) => Response::Voted {
-                    vote: voted.vote,
-                    granted: voted.vote_granted,
-                    last: voted.last_log_id,
-                },
-                Err(error) => refused(error),
-            },
-            Request::PreVote(request) => match self.raft.pre_vote(vote_request(request)).await {
-                Ok(voted) => Response::Voted {
-                    vote: voted.vote,
-                    granted: voted.vote_granted,
-                    last: voted.last_log_id,
-                },
-                Err(error) => refused(error),
-            },
+            Request::Vote(request) => self.vote(Round::Vote, request).await,
+            Request::PreVote(request) => self.vote(Round::PreVote, request).await,
             Request::Transfer { from, to, last } => {
                 match self
                     .raft
@@ -131,6 +122,10 @@ impl RpcServer {
                 self.shared.measure_disk(&self.log).await;
                 Response::DiskLevel(self.shared.disk_alarms.own())
             }
+            Request::Serving(serves) => {
+                self.shared.service.receive(from, serves);
+                Response::Acknowledged
+            }
             Request::Change(wanted) => self.change(wanted).await,
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
@@ -141,6 +136,25 @@ impl RpcServer {
             }
             Request::MajorityHash { index, hash } => self.compare(index, hash),
         }
+    }
+
+    async fn vote(&self, round: Round, request: VoteRequest) -> Response {
+        let Some(request) = self.elections.admit(request).await else {
+            return Response::Voted { vote: self.elections.vote(), granted: false, last: None };
+        };
+        let voted = match round {
+            Round::PreVote => self.raft.pre_vote(request).await,
+            Round::Vote => self.raft.vote(request).await.inspect(|voted| {
+                if voted.vote_granted {
+                    self.elections.voted();
+                }
+            }),
+        };
+        voted.map_or_else(refused, |voted| Response::Voted {
+            vote: voted.vote,
+            granted: voted.vote_granted,
+            last: voted.last_log_id,
+        })
     }
 
     /// Stops this member if its hash at `index` is not the `hash` of a majority.
@@ -172,6 +186,8 @@ impl RpcServer {
             self.shared.mark_unhealthy(Health::Ahead { index });
             return refused("the leader lacks committed entries");
         }
+        self.elections.heard(&append.vote);
+        let catches_up = !append.entries.is_empty() && append.committed > append.previous;
         let rpc = AppendEntriesRequest {
             vote: append.vote,
             prev_log_id: append.previous,
@@ -195,15 +211,24 @@ impl RpcServer {
             Some(appended) => appended,
             None => appending.await,
         };
-        if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
-            self.tick_pause.heard_leader(arrived);
+        if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
             self.shared.metrics.contacts.heard_leader(arrived);
         }
         match appended {
-            Ok(AppendEntriesResponse::Success) => Response::Appended,
-            Ok(AppendEntriesResponse::PartialSuccess(last)) => Response::AppendedPart(last),
-            Ok(AppendEntriesResponse::Conflict) => Response::Conflict,
-            Ok(AppendEntriesResponse::HigherVote(vote)) => Response::HigherVote(vote),
+            Ok(Ok(_)) => {
+                if catches_up {
+                    // openraft keeps all entries in memory that wait to be applied, so the leader
+                    // should send them no faster than that.
+                    let applied = self.shared.applied.wait(start.saturating_sub(1));
+                    rt::timeout(APPEND_WAIT_MAX / 2, applied).await;
+                }
+                Response::Appended
+            }
+            Ok(Err(AppendError::Conflict { hint, .. })) => Response::Conflict(match hint {
+                Some(hint) if append.stream & READS_SAMPLES != 0 => hint.log_ids,
+                _ => Vec::new(),
+            }),
+            Ok(Err(AppendError::HigherVote(vote))) => Response::HigherVote(vote),
             Err(error) => refused(error),
         }
     }
@@ -259,13 +284,5 @@ impl RpcServer {
             Err(ChangeError::Unavailable(error)) => Response::NotAccepted(error),
             Err(ChangeError::Unknown(error)) => Response::Unknown(error),
         }
-    }
-}
-
-fn vote_request(request: VoteRequest) -> openraft::raft::VoteRequest<Types> {
-    openraft::raft::VoteRequest {
-        vote: request.vote,
-        last_log_id: request.last,
-        leadership_transfer: request.transfer,
     }
 }

@@ -9,8 +9,8 @@ use crate::nodes::leases::LeaseMonitor;
 use crate::nodes::report::{mark_unknown, uses_link};
 use crate::nodes::sessions::SessionTable;
 use crate::nodes::updates::NODES;
-use crate::submit::{Actor, submit};
-use consensus::Member;
+use crate::submit::Actor;
+use consensus::{Leader, Member};
 use model::command::Outcome;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
         // Disconnect nodes as soon as leadership is lost: their reports would contradict the new
         // leader.
         let _ = rt::timeout(NODE_POLL, leaderships.changed()).await;
-        let term = member.leading();
+        let leader = member.as_leader();
+        let term = leader.map(Leader::term);
         if leading.map(|(term, _)| term) != term {
             if leading.is_some() {
                 table.close_all("leadership has changed");
@@ -62,12 +63,12 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             quorum_seen = rt::now();
             table.resume();
         }
-        let Some((term, since)) = leading else { continue };
-        if let Some(Ok(_)) = rt::timeout(NODE_POLL, member.linearizable()).await {
+        let Some((leader, (_, since))) = leader.zip(leading) else { continue };
+        if rt::timeout(NODE_POLL, leader.confirm()).await == Some(true) {
             quorum_seen = rt::now();
             table.resume();
-            check_nodes(member, table, (term, since), &mut monitored).await;
-            check_leases(member, &mut leases).await;
+            check_nodes(leader, table, since, &mut monitored).await;
+            check_leases(leader, &mut leases).await;
         } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE
             && !table.is_suspended()
             // Reads are also late while thousands of nodes reconnect, and they must not start over.
@@ -84,12 +85,12 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
     }
 }
 
-async fn check_leases(member: &Member, leases: &mut LeaseMonitor) {
+async fn check_leases(leader: Leader<'_>, leases: &mut LeaseMonitor) {
     loop {
-        let view = member.view();
+        let view = leader.view();
         let Some(name) = leases.next_expired(&view, rt::now()) else { return };
         let marked =
-            view.get(NODES, "", &name).map(|node| mark_unknown(node, &member.now().rfc3339()));
+            view.get(NODES, "", &name).map(|node| mark_unknown(node, &leader.now().rfc3339()));
         if let Some(Ok(Some(write))) = marked {
             tracing::warn!(
                 node = &*name,
@@ -97,7 +98,7 @@ async fn check_leases(member: &Member, leases: &mut LeaseMonitor) {
                  to Unknown"
             );
             // After a conflict or an error, the next round checks the Node again.
-            let outcome = submit(member, LIVENESS, view.revision(), vec![write]).await;
+            let outcome = leader.submit(LIVENESS.command(view.revision(), vec![write])).await;
             if !matches!(outcome, Ok(Outcome::Done { .. })) {
                 return;
             }
@@ -107,16 +108,16 @@ async fn check_leases(member: &Member, leases: &mut LeaseMonitor) {
 }
 
 async fn check_nodes(
-    member: &Member,
+    leader: Leader<'_>,
     table: &SessionTable,
-    leading: (u64, rt::Instant),
+    elected: rt::Instant,
     monitored: &mut MonitoredNodes,
 ) {
-    let view = member.view();
+    let view = leader.view();
     let now = rt::now();
     monitored.follow(&view);
     let nodes = u32::try_from(monitored.names.len()).unwrap_or(u32::MAX);
-    let reconnected = leading.1.after(RECONNECT_MIN + RECONNECT_PER_NODE * nodes);
+    let reconnected = elected.after(RECONNECT_MIN + RECONNECT_PER_NODE * nodes);
     let is_silent = |name: &&Arc<str>| {
         table.absent_since(name, reconnected).is_some_and(|since| now.since(since) >= NODE_GRACE)
     };
@@ -131,7 +132,7 @@ async fn check_nodes(
         let mut submits = Vec::new();
         // A node may have reconnected during the earlier writes.
         for node in together.iter().filter(|node| is_silent(&&node.key.name)) {
-            let Ok(Some(write)) = mark_unknown(node, &member.now().rfc3339()) else {
+            let Ok(Some(write)) = mark_unknown(node, &leader.now().rfc3339()) else {
                 monitored.names.remove(&node.key.name);
                 continue;
             };
@@ -139,11 +140,11 @@ async fn check_nodes(
                 node = &*node.key.name, grace = ?NODE_GRACE,
                 "node has had no session for the grace period; setting its conditions to Unknown"
             );
-            submits.push(submit(member, LIVENESS, view.revision(), vec![write]));
+            submits.push(leader.submit(LIVENESS.command(view.revision(), vec![write])));
         }
         // After a conflict or an error, the next round checks the Node again.
         futures::future::join_all(submits).await;
-        if member.leading() != Some(leading.0) {
+        if !leader.is_current() {
             return;
         }
     }

@@ -2,7 +2,7 @@
 //! of NetworkPolicies. A newer agent reports the condition itself.
 use super::report::put_if_changed;
 use crate::controller_manager::MEMBER_ACTOR;
-use crate::submit::{Actor, submit};
+use crate::submit::Actor;
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::node::POLICY_UNAVAILABLE;
 use api::typed::core_v1::Node;
@@ -44,7 +44,8 @@ impl<'a> OutdatedAgent<'a> {
         if self.written == Some(has_policies) {
             return;
         }
-        let view = member.view();
+        let Some(leader) = member.as_leader() else { return };
+        let view = leader.view();
         let Some(old) = view.get(Node::RESOURCE, "", self.node) else { return };
         let mut new = old.value();
         let condition = if has_policies { NOT_ENFORCED } else { NOT_NEEDED };
@@ -52,7 +53,7 @@ impl<'a> OutdatedAgent<'a> {
 
         let Ok(write) = put_if_changed(old, &new) else { return };
         if let Some(write) = write {
-            let outcome = submit(member, ACTOR, view.revision(), vec![write]).await;
+            let outcome = leader.submit(ACTOR.command(view.revision(), vec![write])).await;
             if !matches!(outcome, Ok(Outcome::Done { .. })) {
                 return;
             }

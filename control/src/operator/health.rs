@@ -36,13 +36,17 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
             "if this lasts, look for slow disks and lost packets in the members' logs",
         ));
     }
+    let is_unavailable = !problems.is_empty();
     problems.extend(answers.iter().filter_map(member_problem));
 
     let is_any_down = answers.iter().any(|answer| healthy(answer).is_none());
+    let is_explained = |problem: &ProblemLine| match problem.name.as_str() {
+        "peer-down" => is_any_down,
+        "reads-fail" => is_unavailable,
+        _ => false,
+    };
     for status in answers.iter().filter_map(|(_, status)| status.as_ref().ok()) {
-        // The leader's complaint repeats the line about that member.
-        let reported = status.problems.iter();
-        for problem in reported.filter(|problem| !is_any_down || problem.name != "peer-down") {
+        for problem in status.problems.iter().filter(|problem| !is_explained(problem)) {
             let known = problems.iter().position(|known| known.text == problem.text);
             let index = known.unwrap_or_else(|| {
                 problems.push(problem.clone());

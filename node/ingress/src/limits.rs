@@ -28,3 +28,5 @@ pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
 /// of a namespace's other Services share `ENDPOINTS_SHARED` endpoints.
 pub(super) const BACKENDS_COMPLETE: usize = 8;
 pub(super) const ENDPOINTS_SHARED: usize = 32_768;
+/// How often an invalid Secret is reported again, because its Event expires.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(300);

@@ -7,7 +7,7 @@ mod secrets;
 use super::IngressProxy;
 use super::api_client::ClusterApi;
 use super::config::{BackendEndpoints, ProxyConfig};
-use super::limits::{RETRY_FIRST, RETRY_MAX};
+use super::limits::{REPORT_INTERVAL, RETRY_FIRST, RETRY_MAX};
 use super::store::ConfigStore;
 use super::watch::{CollectionChange, follow};
 use api::kinds::networking::ingress::route_table::{
@@ -74,7 +74,12 @@ async fn configure(
         saved.as_ref().map(|saved| saved.certificates.clone()).unwrap_or_default(),
     );
     let (mut desired, mut applied, mut pause) = (saved.clone(), None, RETRY_FIRST);
+    let mut next_report = rt::now().after(REPORT_INTERVAL);
     loop {
+        if rt::now() >= next_report {
+            certificates.forget_reports();
+            next_report = rt::now().after(REPORT_INTERVAL);
+        }
         let mut result = Ok(());
         let table = objects.borrow_and_update().table.clone();
         if let Some(table) = table {
@@ -113,7 +118,7 @@ async fn configure(
             pause = doubling(pause, 1, RETRY_MAX);
         } else {
             pause = RETRY_FIRST;
-            objects.changed().await.expect("the sender outlives this loop");
+            rt::timeout(next_report.since(rt::now()), objects.changed()).await;
         }
     }
 }

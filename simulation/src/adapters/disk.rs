@@ -43,6 +43,8 @@ struct DiskState {
     latency: Nanos,
     mean: Nanos,
     stalled_until: Nanos,
+    /// The end of the stall that the calls in `latency` have met.
+    blocked_until: Nanos,
     free_bytes: Option<usize>,
     read_only: bool,
     /// The number of writes and syncs until an injected power loss.
@@ -95,6 +97,7 @@ impl Device {
             latency: 0,
             mean,
             stalled_until: 0,
+            blocked_until: 0,
             free_bytes: None,
             read_only: false,
             writes_until_power_loss: None,
@@ -313,12 +316,12 @@ impl DiskState {
             return Err(DiskError::ReadOnly);
         }
         let now = self.world.time();
-        let stalled = self.stalled_until.saturating_sub(now).saturating_sub(self.latency);
-        self.latency += self.random.around(self.mean) + size as u64 / 2 + stalled;
+        self.blocked_until = self.blocked_until.max(self.stalled_until);
+        self.latency += self.random.around(self.mean) + size as u64 / 2;
         self.world.note(what, hash(name.as_bytes()), size as u64);
         // Use half the latency, because the caller's clock may run slightly faster than virtual
         // time.
-        Ok(now + self.latency / 2)
+        Ok(now + (self.blocked_until.saturating_sub(now) + self.latency) / 2)
     }
 
     /// Counts down to the scheduled power loss. It happens after a write is done but before it is
@@ -549,7 +552,8 @@ impl Disk for SimulatedDisk {
 
     fn simulated_latency(&self) -> Duration {
         let Ok(mut state) = self.state() else { return Duration::ZERO };
-        Duration::from_nanos(std::mem::take(&mut state.latency))
+        let blocked = std::mem::take(&mut state.blocked_until).saturating_sub(state.world.time());
+        Duration::from_nanos(blocked + std::mem::take(&mut state.latency))
     }
 }
 

@@ -26,6 +26,10 @@ struct NetworkState {
     world: World,
     /// The number of active faults that block each direction between two nodes.
     cuts: BTreeMap<(Node, Node), u32>,
+    /// The time until which the messages of a direction are held.
+    holds: BTreeMap<(Node, Node), Nanos>,
+    /// A message takes longer by the greater value of its two ends.
+    latencies: BTreeMap<Node, Duration>,
     streams: BTreeMap<(Node, Node), RandomStream>,
     /// Messages lost, in thousandths.
     loss: u64,
@@ -48,6 +52,8 @@ impl Network {
         Self(Arc::new(Mutex::new(NetworkState {
             world: world.clone(),
             cuts: BTreeMap::new(),
+            holds: BTreeMap::new(),
+            latencies: BTreeMap::new(),
             streams: BTreeMap::new(),
             loss: 0,
             mean,
@@ -66,6 +72,18 @@ impl Network {
         if let Some(count) = self.lock().cuts.get_mut(&(from, to)) {
             *count = count.saturating_sub(1);
         }
+    }
+
+    /// Keeps the messages from `from` to `to` until the world's time is `until`.
+    pub fn hold(&self, from: Node, to: Node, until: Nanos) {
+        let mut state = self.lock();
+        let end = state.holds.entry((from, to)).or_default();
+        *end = until.max(*end);
+    }
+
+    /// Sets the least time that a message from or to `node` takes.
+    pub fn set_latency(&self, node: Node, latency: Duration) {
+        self.lock().latencies.insert(node, latency);
     }
 
     /// Removes all cuts and stops message loss.
@@ -101,7 +119,7 @@ impl Network {
         match self.depart(from, to, fingerprint) {
             Delivery::Arrives(delay) => {
                 rt::sleep(delay).await;
-                self.arrive(from, to)
+                self.arrive(from, to).await
             }
             Delivery::Lost | Delivery::Refused(_) => false,
         }
@@ -119,11 +137,12 @@ impl Network {
         let mut state = self.lock();
         let (loss, mean, world) = (state.loss, state.mean, state.world.clone());
         let cut = state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
+        let latency = state.latencies.get(&from).max(state.latencies.get(&to)).copied();
         let stream = state
             .streams
             .entry((from, to))
             .or_insert_with(|| world.stream(&format!("link {} {}", from.0, to.0)));
-        let delay = Duration::from_nanos(stream.around(mean));
+        let delay = latency.unwrap_or_default() + Duration::from_nanos(stream.around(mean));
         let delivery = match (cut, stream.chance(if cut { 500 } else { loss })) {
             (true, true) => Delivery::Refused(delay),
             (true, false) | (false, true) => Delivery::Lost,
@@ -137,16 +156,22 @@ impl Network {
         delivery
     }
 
-    /// Whether a message in flight arrives. A cut made since it was sent drops it.
-    pub(crate) fn arrive(&self, from: Node, to: Node) -> bool {
-        let mut state = self.lock();
-        let cut = state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
-        if cut {
-            state.lost += 1;
-        } else {
+    /// Whether a message in flight arrives. A cut made since it was sent drops it. Otherwise this
+    /// waits while the message is held.
+    pub(crate) async fn arrive(&self, from: Node, to: Node) -> bool {
+        let held = {
+            let mut state = self.lock();
+            if state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0) {
+                state.lost += 1;
+                return false;
+            }
             state.delivered += 1;
+            state.holds.get(&(from, to)).and_then(|end| end.checked_sub(state.world.time()))
+        };
+        if let Some(nanos) = held {
+            rt::sleep(Duration::from_nanos(nanos)).await;
         }
-        !cut
+        true
     }
 
     /// Delivers a request to the inbox that `to` has on arrival, and returns the response. Delivery
@@ -193,7 +218,7 @@ impl Network {
             }
             Delivery::Arrives(delay) => rt::sleep(delay).await,
         }
-        if !self.arrive(from, to) {
+        if !self.arrive(from, to).await {
             return None;
         }
         let (answer, answered) = oneshot::channel();

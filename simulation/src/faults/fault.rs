@@ -152,11 +152,45 @@ pub struct Fault {
 #[derive(Clone)]
 pub struct PlannedFault {
     pub at: u64,
+    /// 0 for a permanent fault.
     pub lasts: u64,
+    /// The fault lasts until the cluster's service has been checked.
+    pub is_permanent: bool,
     pub fault: &'static Fault,
     pub targets: Vec<Process>,
     /// The strength, in the unit of the kind, or 0 if the kind has no amount.
     pub amount: u64,
+}
+
+/// Faults, ordered by start time.
+pub type Plan = Vec<PlannedFault>;
+
+pub(super) fn draw_fault(
+    random: &mut RandomStream,
+    size: Size,
+    fault: &'static Fault,
+) -> Option<PlannedFault> {
+    let drawn = (fault.draw)(random, size);
+    let lasts = draw_duration(random, size, fault);
+    let at = random.below(size.fault_phase_millis);
+    let (targets, amount) = drawn?;
+    Some(PlannedFault { at, lasts, is_permanent: false, fault, targets, amount })
+}
+
+fn draw_duration(random: &mut RandomStream, size: Size, fault: &Fault) -> u64 {
+    if size.members_only() {
+        // Most faults are shorter than an election. Some last through several.
+        return if random.chance(700) {
+            random.between(5, 800)
+        } else {
+            random.between(800, 8_000)
+        };
+    }
+    // Most faults are short. Some outlast sessions, elections, and the grace period of a silent
+    // node.
+    let millis =
+        if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
+    millis.clamp(fault.lasts.0, fault.lasts.1)
 }
 
 pub(super) fn draw_number(random: &mut RandomStream, count: u16) -> u16 {
@@ -232,7 +266,8 @@ impl fmt::Display for Process {
 
 impl fmt::Display for PlannedFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at {} for {} {}", span(self.at), span(self.lasts), self.fault.name)?;
+        let lasts = if self.is_permanent { "ever".into() } else { span(self.lasts) };
+        write!(f, "at {} for {lasts} {}", span(self.at), self.fault.name)?;
         self.targets.iter().try_for_each(|process| write!(f, " {process}"))?;
         if self.amount > 0 { write!(f, " {}", self.amount) } else { Ok(()) }
     }
@@ -246,7 +281,8 @@ impl fmt::Debug for PlannedFault {
 
 impl PartialEq for PlannedFault {
     fn eq(&self, other: &Self) -> bool {
-        let data = |step: &Self| (step.at, step.lasts, step.fault.name, step.amount);
+        let data =
+            |step: &Self| (step.at, step.lasts, step.is_permanent, step.fault.name, step.amount);
         data(self) == data(other) && self.targets == other.targets
     }
 }

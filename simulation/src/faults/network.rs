@@ -10,6 +10,7 @@ use crate::world::trace::Node;
 use std::time::Duration;
 
 const PHASE_MILLIS: (u64, u64) = (50, 2_000);
+const LATENCY_MILLIS_MAX: u64 = 150;
 const LOST_MAX: u64 = 300;
 const SLOWDOWN_MAX: u64 = 100;
 const SLOWDOWN_WITH_NODES_MAX: u64 = 50;
@@ -76,6 +77,54 @@ pub(super) const ISOLATE: Fault = Fault {
     draw: |random, size| Some((vec![draw_process(random, size)], 0)),
     begin: |cluster, step| isolate_links(cluster, step, Network::cut),
     undo: |cluster, step| isolate_links(cluster, step, Network::restore),
+};
+
+pub(super) const NO_SEND: Fault = Fault {
+    name: "no-send",
+    description: "all packets from one process are dropped; it still receives",
+    rate: 200,
+    begin: |cluster, step| cluster.change_links(&|from, _| step.nodes().eq([from]), Network::cut),
+    undo: |cluster, step| {
+        cluster.change_links(&|from, _| step.nodes().eq([from]), Network::restore)
+    },
+    ..ISOLATE
+};
+
+pub(super) const NO_RECEIVE: Fault = Fault {
+    name: "no-receive",
+    description: "all packets to one process are dropped; it still sends",
+    rate: 200,
+    begin: |cluster, step| cluster.change_links(&|_, to| step.nodes().eq([to]), Network::cut),
+    undo: |cluster, step| cluster.change_links(&|_, to| step.nodes().eq([to]), Network::restore),
+    ..ISOLATE
+};
+
+pub(super) const HOLD: Fault = Fault {
+    name: "hold",
+    description: "packets from the first process to the second arrive only at the end, even if the \
+        link has been cut since",
+    begin: |cluster, step| {
+        let until = cluster.world().time() + step.lasts * 1_000_000;
+        cluster.network().hold(step.targets[0].node(), step.targets[1].node(), until);
+    },
+    undo: |_, _| (),
+    ..CUT
+};
+
+pub(super) const LATENCY: Fault = Fault {
+    name: "latency",
+    description: "a process is in another region: each packet to or from it takes AMOUNT ms longer",
+    rate: 300,
+    lasts: (50, 25_000),
+    amount_max: LATENCY_MILLIS_MAX,
+    sets_state: true,
+    draw: |random, size| {
+        Some((vec![draw_process(random, size)], random.between(10, LATENCY_MILLIS_MAX)))
+    },
+    begin: |cluster, step| {
+        cluster.network().set_latency(step.targets[0].node(), Duration::from_millis(step.amount));
+    },
+    undo: |cluster, step| cluster.network().set_latency(step.targets[0].node(), Duration::ZERO),
 };
 
 /// A minority of the members and half of the nodes are partitioned from the rest.

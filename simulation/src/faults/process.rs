@@ -1,7 +1,11 @@
 //! Faults of processes and their machines: crashes, pauses, clock jumps, and the loss of a member.
 use super::fault::{Fault, MEMBERS_MIN, Process, draw_member, draw_number, draw_process};
+use crate::world::trace::Node;
+use std::time::Duration;
 
 const POLLS_MAX: u64 = 5_000;
+const STARVED_TURN: Duration = Duration::from_millis(10);
+const STARVED_MILLIS_MAX: u64 = 2_000;
 const WRITES_MAX: u64 = 40;
 /// Milliseconds either way.
 const JUMP_MAX: u64 = 120_000;
@@ -115,6 +119,38 @@ pub(super) const PAUSE: Fault = Fault {
     draw: |random, size| Some((vec![draw_process(random, size)], 0)),
     begin: |cluster, step| step.nodes().for_each(|node| cluster.world().pause(node)),
     undo: |cluster, step| step.nodes().for_each(|node| cluster.world().resume(node)),
+};
+
+pub(super) const STARVE: Fault = Fault {
+    name: "starve",
+    description: "a process gets the CPU for 10 ms at a time, and waits about AMOUNT ms in between",
+    rate: 250,
+    lasts: (500, 25_000),
+    amount_max: STARVED_MILLIS_MAX,
+    sets_state: false,
+    draw: |random, size| {
+        let most = *random.pick(&[200, STARVED_MILLIS_MAX]);
+        Some((vec![draw_process(random, size)], random.between(20, most)))
+    },
+    begin: |cluster, step| {
+        let (world, step) = (cluster.world().clone(), step.clone());
+        cluster.world().spawn_on(Node::default(), "starve", async move {
+            let node = step.targets[0].node();
+            let end = rt::now().after(Duration::from_millis(step.lasts));
+            let mut random = world.stream(&step.to_string());
+            while rt::now() < end {
+                let wait = Duration::from_millis(step.amount / 2 + random.below(step.amount + 1));
+                // Another fault may keep the process paused.
+                if !world.paused(node) {
+                    world.pause(node);
+                    rt::sleep(wait.min(end.since(rt::now()))).await;
+                    world.resume(node);
+                }
+                rt::sleep(STARVED_TURN).await;
+            }
+        });
+    },
+    undo: |_, _| (),
 };
 
 /// As in a suspended virtual machine, a lease that is measured with the monotonic clock seems valid

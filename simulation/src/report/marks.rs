@@ -38,7 +38,7 @@ pub(crate) fn of_run(scenario: &Scenario, run: &Run) -> Vec<Mark> {
     let phase = events.find(|event| event.process == FAULT_PHASE && event.what == Transition::Up);
 
     let mut marks = Vec::new();
-    for step in &scenario.plan {
+    for step in &crate::faults::permanent::with_durations(&scenario.plan) {
         // A run may end before its faults begin.
         let begin = phase.map(|phase| phase.time + step.at * MILLISECOND);
         let Some(begin) = begin.filter(|begin| *begin <= run.time) else { continue };

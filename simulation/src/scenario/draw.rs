@@ -14,6 +14,19 @@ const QUIC: u64 = 100;
 /// Seeds per thousand with other ranges and another domain, and with longer election timeouts.
 const CUSTOM_RANGES: u64 = 250;
 const SLOW_ELECTIONS: u64 = 100;
+/// Seeds per thousand with permanent faults.
+const PERMANENT_FAULTS: u64 = 200;
+/// The workloads that are drawn beside permanent faults. They leave nodes and admission alone.
+const SERVICE_WORKLOADS: [&str; 8] = [
+    "rollouts",
+    "counters",
+    "leases",
+    "jobs",
+    "stateful-sets",
+    "load-balancers",
+    "secrets",
+    "lists",
+];
 
 impl Scenario {
     /// Draws all settings except the size.
@@ -32,7 +45,7 @@ impl Scenario {
             let kinds = settings.faults.iter().copied();
             kinds.filter(|fault| fault.workload() == workload).collect::<Vec<_>>()
         };
-        let drawn = Self {
+        let mut drawn = Self {
             seed,
             size,
             clocks: draw_clocks(&mut random, size),
@@ -62,6 +75,11 @@ impl Scenario {
             expected: Vec::new(),
             plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
         };
+        let random = &mut RandomStream::new(seed, "permanent faults");
+        if settings.draws_permanent_faults().unwrap_or(random.chance(PERMANENT_FAULTS)) {
+            drawn.plan = faults::permanent::draw(random, size);
+            drawn.client_groups.retain(|group| SERVICE_WORKLOADS.contains(&&*group.workload));
+        }
         let mut scenario =
             settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn });
         let has_webhooks = scenario.has_workload(WEBHOOKS_WORKLOAD);

@@ -47,6 +47,8 @@ pub struct ScenarioFile {
     plan: Option<Plan>,
     /// Whether the file or a flag has set `faults`.
     faults_restricted: bool,
+    /// Each seed draws a plan with permanent faults.
+    faults_permanent: bool,
     expected: Vec<Expectation>,
     from: Option<Backup>,
 }
@@ -74,6 +76,7 @@ impl Default for ScenarioFile {
             client_groups: Vec::new(),
             plan: None,
             faults_restricted: false,
+            faults_permanent: false,
             expected: Vec::new(),
             from: None,
         }
@@ -116,7 +119,7 @@ impl ScenarioFile {
         self.expected.clear();
     }
 
-    /// Limits the fault kinds to `names`: a comma-separated list, `all` or `none`.
+    /// Limits the fault kinds to `names`: a comma-separated list, `all`, `none` or `permanent`.
     ///
     /// # Errors
     /// If a name is unknown or the list is empty.
@@ -128,8 +131,9 @@ impl ScenarioFile {
             })
         };
         self.faults_restricted = true;
+        self.faults_permanent = names == "permanent";
         self.faults = match names {
-            "all" => faults::ALL.to_vec(),
+            "all" | "permanent" => faults::ALL.to_vec(),
             "none" => Vec::new(),
             names => names
                 .split([',', ' '])
@@ -295,6 +299,15 @@ impl ScenarioFile {
     /// Whether the file lists its faults, so that none are drawn.
     pub(crate) fn has_fixed_plan(&self) -> bool {
         self.plan.is_some()
+    }
+
+    /// Whether the drawn plan has permanent faults. `None` leaves that to the seed.
+    pub(crate) fn draws_permanent_faults(&self) -> Option<bool> {
+        let is_open = !self.faults_restricted
+            && self.plan.is_none()
+            && self.client_groups.is_empty()
+            && self.from.is_none();
+        (!is_open).then_some(self.faults_permanent)
     }
 
     /// Overrides the drawn settings with the fixed ones.

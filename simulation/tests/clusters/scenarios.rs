@@ -17,6 +17,7 @@ file_cases! { two_seeds_pass:
     damaged_history,
     damaged_history_alone,
     damaged_only_member,
+    dead_member,
     disks,
     disruption_budgets,
     drain,
@@ -27,6 +28,7 @@ file_cases! { two_seeds_pass:
     ingress,
     jobs,
     key_rotation,
+    late_answers,
     load_balancers,
     log_migrations,
     log_power_loss,
@@ -38,13 +40,17 @@ file_cases! { two_seeds_pass:
     migrate_all,
     namespaces,
     network_policies,
+    no_majority,
+    permanent_faults,
     pod_addresses,
     preemption,
     long_power_off,
     authority_rotation,
     quic,
     quotas,
+    regions,
     restore,
+    returning_leader,
     rolling_updates,
     rolling_upgrade,
     shared_disk,
@@ -63,8 +69,7 @@ fn two_seeds_pass(test: &str) {
     sweep(&Options { seeds: 2, from_seed: 1, settings, ..Options::default() });
 }
 
-/// With openraft's tick always on and polling controllers, this cluster takes 2,600 steps a second
-/// instead of 1,500.
+/// A timer or a controller that polls would add hundreds of steps a second.
 #[test]
 fn an_idle_cluster_takes_few_steps() {
     let (_, settings) = read_file("scenarios", "idle");

@@ -34,6 +34,7 @@ fn requests() -> Vec<Request> {
         Request::Snapshot { vote, offset: 1, total: 5, part: Bytes::from_static(b"part") },
         Request::Forward { epoch: Some(3), record: Bytes::from_static(b"record") },
         Request::ReadIndex,
+        Request::Serving(true),
         Request::Change(MembershipChange::Add(info(4))),
         Request::Change(MembershipChange::Replace { old: 1, new: info(4) }),
         Request::Change(MembershipChange::Remove(1)),
@@ -47,8 +48,8 @@ fn answers() -> Vec<Response> {
     let vote = Vote::new(3, 2);
     vec![
         Response::Appended,
-        Response::AppendedPart(Some(log_id(1, 2))),
-        Response::Conflict,
+        Response::Conflict(vec![log_id(1, 2), log_id(3, 4)]),
+        Response::Conflict(Vec::new()),
         Response::HigherVote(vote),
         Response::Voted { vote, granted: true, last: None },
         Response::Transferred { vote: Some(vote) },

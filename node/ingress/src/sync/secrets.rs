@@ -87,6 +87,11 @@ impl CertificateCache {
         config
     }
 
+    /// Makes the next `refresh` report the invalid Secrets again.
+    pub(super) fn forget_reports(&mut self) {
+        self.read.retain(|secret, _| !self.reported.contains_key(secret));
+    }
+
     /// Forgets the Secrets that are unused or must be read again. An Ingress that was created anew
     /// under the same name needs an Event of its own.
     fn forget_outdated(&mut self, table: &RouteTable) {
@@ -187,6 +192,16 @@ mod tests {
 
         table.ingresses.insert("a/web".into(), "second".into());
         cache.forget_outdated(&table);
+        assert_eq!(cache.read.keys().collect::<Vec<_>>(), ["a/valid"]);
+    }
+
+    #[test]
+    fn only_an_invalid_secret_is_read_again_for_a_new_event() {
+        let entry = TlsSecret { revision: Some(1), ingress: "a/web".into() };
+        let mut cache = CertificateCache::new(BTreeMap::new());
+        cache.read = ["a/invalid", "a/valid"].map(|name| (name.into(), entry.clone())).into();
+        cache.reported.insert("a/invalid".into(), None);
+        cache.forget_reports();
         assert_eq!(cache.read.keys().collect::<Vec<_>>(), ["a/valid"]);
     }
 }

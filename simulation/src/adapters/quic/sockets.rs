@@ -112,7 +112,7 @@ impl Sockets {
             let (sockets, bytes) = (self.clone(), self.maybe_corrupt(bytes));
             self.world.spawn_on(Node::default(), "datagram", async move {
                 rt::sleep(delay).await;
-                if sockets.network.arrive(from.0, there) {
+                if sockets.network.arrive(from.0, there).await {
                     sockets.arrive(from.1, to, bytes);
                 }
             });

@@ -53,8 +53,9 @@ pub(super) fn check_api_endpoints<'a>(
     let slice =
         view.get(SLICES, "default", "kubernetes").map(|slice| slice.value()).unwrap_or_default();
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
+    let ready = endpoints.filter(|endpoint| endpoint["conditions"]["ready"] == true);
     let there: BTreeSet<&str> =
-        endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()).collect();
+        ready.filter_map(|endpoint| endpoint["addresses"][0].as_str()).collect();
     match there == wanted {
         true => Ok(()),
         false => Err(format!(

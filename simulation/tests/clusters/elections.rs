@@ -1,0 +1,52 @@
+//! How often members elect a leader, and how long that takes in virtual time.
+use simulation::evidence::{FAULT_PHASE, Transition};
+use simulation::{Capture, Scenario, ScenarioFile, in_fresh_thread};
+
+const REGIONS: &str = "at 0s for 20s latency m1 150\nat 0s for 20s latency m2 150\n\
+    at 0s for 20s latency m3 150";
+
+/// The milliseconds of the fault phase at which new leaders had committed their first entries.
+fn elections(seed: u64, faults: &str) -> Vec<u64> {
+    let text = format!(
+        "nodes 0\nfor 4s\nnetwork 200us\ndisk 500us\nelection-timeouts 100ms\n\
+         client-pause 100ms\n{faults}"
+    );
+    let settings = ScenarioFile::read(&text).expect("the scenario is valid");
+    let run = in_fresh_thread(&Scenario::drawn(seed, &settings), Capture::default());
+    assert!(run.violations.is_empty(), "seed {seed}: {:?}", run.violations);
+
+    let mut events = run.evidence.process_events.iter();
+    let start = events.find(|event| event.process == FAULT_PHASE).expect("faults begin").time;
+    let leaders = events.filter(|event| matches!(event.what, Transition::Leads(_)));
+    leaders.map(|event| (event.time - start) / 1_000_000).collect()
+}
+
+/// The pauses of five seeds after a fault that begins at 1 s, in ascending order.
+fn pauses_ms(faults: &str) -> [u64; 5] {
+    let mut pauses = [1, 2, 3, 4, 5].map(|seed| elections(seed, faults)[0] - 1_000);
+    pauses.sort_unstable();
+    println!("{faults}: {pauses:?}");
+    pauses
+}
+
+#[test]
+fn a_killed_leader_is_replaced_within_half_a_second() {
+    assert!(pauses_ms("at 1s for 3s stop m1")[2] < 500);
+}
+
+#[test]
+fn a_leader_that_cannot_receive_is_replaced_within_two_seconds() {
+    assert!(pauses_ms("at 1s for 9s no-receive m1")[4] < 2_000);
+}
+
+#[test]
+fn distant_members_elect_a_leader() {
+    assert!(pauses_ms(&format!("{REGIONS}\nat 1s for 19s stop m1"))[4] < 10_000);
+}
+
+#[test]
+fn distance_causes_no_election() {
+    for sessions in ["simulated", "quic"] {
+        assert_eq!(elections(1, &format!("{REGIONS}\nsessions {sessions}")), [0; 0], "{sessions}");
+    }
+}
