@@ -16,6 +16,12 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     check_log(evidence)?;
     let path = format!("/api/v1/namespaces/{NAMESPACE}/secrets");
     for call in evidence.api_calls.iter().filter(|call| call.path.starts_with(&path)) {
+        // A member that lacks a new key still deletes, and says that it cannot show the values.
+        let withheld =
+            &call.answer["metadata"]["annotations"]["history.rutter.dev/values-withheld"];
+        if call.method == "DELETE" && withheld == "true" {
+            continue;
+        }
         let items = call.answer["items"].as_array().into_iter().flatten();
         if let Some(wrong) = items.chain([&call.answer]).find(|one| has_wrong_password(one)) {
             return Err(format!(
