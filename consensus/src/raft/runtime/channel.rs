@@ -3,7 +3,8 @@ use openraft_rt::{
     MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError,
 };
 use std::future::Future;
-use tokio::sync::{mpsc, oneshot};
+use std::ops::RangeInclusive;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 pub(crate) struct Mpsc;
 pub(crate) struct BoundedSender<T>(mpsc::Sender<T>);
@@ -30,6 +31,10 @@ impl openraft_rt::Mpsc for Mpsc {
     fn channel<T: OptionalSend>(buffer: usize) -> (BoundedSender<T>, BoundedReceiver<T>) {
         let (sender, receiver) = mpsc::channel(buffer);
         (BoundedSender(sender), BoundedReceiver(receiver))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=Semaphore::MAX_PERMITS
     }
 }
 
