@@ -246,7 +246,8 @@ impl PlannedFault {
     pub(crate) fn is_reset_by(&self, ended: &Self) -> bool {
         let shared = self.targets.iter().any(|process| ended.targets.contains(process));
         let all = self.targets.is_empty() && self.fault.name == ended.fault.name;
-        self.fault.sets_state && (shared || all)
+        // All permanent faults end together, after the others.
+        self.fault.sets_state && !ended.is_permanent && (shared || all)
     }
 
     /// The targets. Empty for kinds that affect the whole cluster.
