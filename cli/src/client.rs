@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::kubeconfig::Kubeconfig;
 use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use http_body_util::{BodyExt, Full};
 use https::{Identity, Tls, Trust};
 use hyper::body::Incoming;
@@ -28,6 +29,8 @@ pub struct ApiClient {
     base: String,
     token: Option<String>,
     shared: Option<Arc<ConnectionPool>>,
+    /// The members that are tried if this one accepts no connection.
+    others: Vec<Self>,
 }
 
 /// The parts of a kubeconfig's `server`.
@@ -78,6 +81,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
+const NEXT_MEMBER_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
 const NEXT: &str =
     "start the cluster with `rutter up`, or select another with --dir, --kubeconfig or $KUBECONFIG";
 
@@ -98,7 +102,27 @@ impl ApiClient {
             base,
             token: config.token.clone(),
             shared: None,
+            others: Vec::new(),
         })
+    }
+
+    /// Like `new`. If the server is a member, the others take its place while it is down.
+    pub fn of_cluster(config: &Kubeconfig) -> Result<Self, Failure> {
+        let first = Self::new(config)?;
+        let (own, others): (Vec<_>, Vec<_>) =
+            config.members.iter().partition(|one| **one == first.authority());
+        if own.is_empty() || first.tls.is_none() {
+            return Ok(first);
+        }
+        let client = |ServerUrl { host, port, .. }| Self {
+            server_name: host.clone(),
+            host,
+            port,
+            ..first.clone()
+        };
+        let others =
+            others.into_iter().filter_map(|one| ServerUrl::parse(one)).map(client).collect();
+        Ok(Self { others, ..first })
     }
 
     /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as
@@ -118,7 +142,29 @@ impl ApiClient {
         })
     }
 
+    /// Connects to the first member that answers. Attempts start one after another (RFC 8305).
     pub async fn connect(&self) -> Result<Connection, Failure> {
+        let (mut attempts, mut failure) = (FuturesUnordered::new(), None);
+        let mut untried = std::iter::once(self).chain(&self.others);
+        loop {
+            attempts.extend(untried.next().map(Self::connect_here));
+            match rt::timeout(NEXT_MEMBER_AFTER, attempts.next()).await {
+                Some(Some(Ok(connection))) => return Ok(connection),
+                Some(Some(Err(error))) => failure = failure.or(Some(error)),
+                Some(None) => break,
+                None => {}
+            }
+        }
+
+        let failure = failure.expect("an attempt has failed");
+        if self.others.is_empty() {
+            return Err(failure);
+        }
+        let what = format!("{}, and no other member answers", failure.what);
+        Err(Failure::new(what, "start the members, or check the network to them"))
+    }
+
+    async fn connect_here(&self) -> Result<Connection, Failure> {
         let send = if let Some(shared) = &self.shared {
             let index = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
             Sender::Http2(shared.connections[index].clone())

@@ -17,6 +17,8 @@ pub struct Kubeconfig {
     pub server: String,
     /// The name in the server's certificate, if it is not the host of `server`.
     pub server_name: Option<String>,
+    /// `host:port` of all members, if a member has written the file.
+    pub members: Vec<String>,
     pub namespace: String,
     /// PEM.
     pub authority: Option<Vec<u8>>,
@@ -171,7 +173,9 @@ fn parse(path: &Path, current: &CurrentContext) -> Result<Kubeconfig, Failure> {
     };
     let server =
         text(cluster, "server").ok_or_else(|| bad(path, "its current context has no server"))?;
+    let members = extension(cluster, control::kubeconfig::MEMBERS)["addresses"].clone();
     Ok(Kubeconfig {
+        members: serde_json::from_value(members).unwrap_or_default(),
         server: server.trim_end_matches('/').to_owned(),
         server_name: text(cluster, "tls-server-name").map(str::to_owned),
         namespace: text(context, "namespace").unwrap_or("default").to_owned(),
@@ -186,15 +190,23 @@ fn parse(path: &Path, current: &CurrentContext) -> Result<Kubeconfig, Failure> {
 /// The description of the cluster that a credential plug-in may ask for.
 fn cluster_info(cluster: &Value, config: &Kubeconfig) -> Value {
     const EXTENSION: &str = "client.authentication.k8s.io/exec";
-    let mut extensions = cluster["extensions"].as_array().into_iter().flatten();
-    let settings = extensions.find(|extension| extension["name"] == EXTENSION);
     let base64 = |pem| base64::engine::general_purpose::STANDARD.encode(pem);
     json!({
         "server": config.server, "tls-server-name": config.server_name,
         "insecure-skip-tls-verify": config.insecure,
         "certificate-authority-data": config.authority.as_ref().map(base64),
-        "config": settings.map(|settings| &settings["extension"]),
+        "config": extension(cluster, EXTENSION),
     })
+}
+
+fn extension<'a>(cluster: &'a Value, name: &str) -> &'a Value {
+    let mut all = cluster["extensions"].as_array().into_iter().flatten();
+    all.find(|one| one["name"] == name).map_or(&Value::Null, |one| &one["extension"])
+}
+
+/// Whether `rutter up` or a member writes this file.
+pub(crate) fn is_generated(path: &Path) -> bool {
+    ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists())
 }
 
 /// Reads the file that `field` of the kubeconfig at `path` names.

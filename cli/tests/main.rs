@@ -13,6 +13,7 @@ mod console;
 mod conversion;
 mod crash;
 mod disk;
+mod fault_scripts;
 mod fork;
 mod helm;
 mod hosts;

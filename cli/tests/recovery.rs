@@ -81,13 +81,13 @@ fn follow(dir: &Path) -> Killed {
     Killed(command.stdout(printed).stderr(Stdio::inherit()).spawn().expect("rutter runs"))
 }
 
-/// Waits until the backup says that it has the cluster's state, and returns the revision.
-fn await_backup(members: &Members) -> u64 {
+/// Waits until the backup says that it has the cluster's state, and returns its revision and hash.
+fn await_backup(members: &Members) -> (u64, String) {
     eventually("the backup has the cluster's state", || {
         let (revision, hash) = members.agree("m1", 3);
         let printed = std::fs::read_to_string(members.dir.path().join("backup.out")).ok()?;
         let last: Value = serde_json::from_str(printed.lines().last()?).ok()?;
-        (last["revision"] == revision && last["hash"] == hash).then_some(revision)
+        (last["revision"] == revision && last["hash"] == hash).then_some((revision, hash))
     })
 }
 
@@ -137,15 +137,13 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     await_backup(&members);
     let kept = write_under_kills(&mut members, &mut backup, rounds);
     assert!(!kept.is_empty());
-    let moment = await_backup(&members);
+    let (moment, _) = await_backup(&members);
     let lost = members.create("m1", "lost", 3, 10);
-    let end = await_backup(&members);
+    let (end, hash) = await_backup(&members);
     refuses(dir, "recover --from backup --to m4", "in use by another `rutter backup`", &["m4"]);
     drop(backup);
-    assert_eq!(
-        replay(&dir.join("backup"), &[]).expect("replays")["hash"],
-        members.agree("m1", 3).1
-    );
+    let copied = replay(&dir.join("backup"), &["--to", &end.to_string()]).expect("replays");
+    assert_eq!(copied["hash"], hash);
     let key = std::fs::read_to_string(dir.join("m1/authority.key")).expect("reads");
     let secret = key.lines().nth(1).expect("a line of the key");
     let password = api::format::base64::encode(b"correct-horse");
@@ -181,6 +179,8 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
          The changes up to revision _ of _ are lost: _ objects vanish, _ go back, and _ deleted \
          ones return.\n\
          What the cluster wrote after the end of the backup is lost.\n\
+         If that includes a rotation of the authority, run `rutter authority rotate` again, and \
+         only then give the nodes new tokens.\n\
          m1, m2 and m3 can never come back: if they run again, they are stopped.\n\
          Start m4 with --dir m4, then add members with `rutter member add`.\n\
          Nodes, pods and tokens stay valid. Clients will list anew.\n"
@@ -200,9 +200,19 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     let events = text(&members.try_kubectl("m4", &["get", "--raw", &watch], "").stdout);
     assert!(events.contains(r#""code":410"#), "{events}");
     for name in ["m2", "m3"] {
-        assert!(members.await_failure(name, 3).contains("was removed"));
+        assert!(members.await_failure(name, 3).contains("keep the directory"));
     }
     refuses(dir, "backup --dir m4 --to backup", "was recovered or restored without", &["backup"]);
+    return_to_superseded_member(members, &lost);
+}
+
+fn return_to_superseded_member(mut members: Members, lost: &[String]) {
+    members.stop("m4", true);
+    members.start("m2");
+    assert!(members.await_failure("m2", 3).contains("only copy of the newest writes"));
+    json(members.dir.path(), "recover --dir m2 --yes");
+    members.begin("m2", &[]);
+    assert!(members.names("m2").contains(&lost[0]));
 }
 
 #[test]
@@ -293,8 +303,8 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
     members.stop("m1", true);
 
     let early = format!("recover --from backup --to m2 --dry-run --at {before}");
-    assert!(run(dir, &early, "").expect("reads").contains("forgotten since then: 1."));
-    let report = json(dir, "recover --from backup --to m2 --name m2 --yes");
+    assert!(run(dir, &early, "").expect("reads").contains("was forgotten: default/s."));
+    let report = json(dir, &format!("recover --from backup --to m2 --name m2 --yes --at {before}"));
     assert!(report["truncatedFrom"].is_null(), "{report}");
     assert_eq!(std::fs::read(dir.join("m2/authority.key")).ok(), key);
     let file =
@@ -387,4 +397,85 @@ fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
         std::fs::write(path, bytes).expect("writes");
     }
     assert_eq!(json(dir, "recover --from backup --to m2 --dry-run")["truncatedFrom"], reached);
+}
+
+#[test]
+fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
+    let mut members = Members::new(21_360, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    std::fs::copy(members.config("m1"), dir.join("copy")).expect("copies");
+    let mut backup = command(dir, "backup --kubeconfig copy --to backup --follow --max-age 5s");
+    let backup = Killed(backup.stderr(Stdio::inherit()).spawn().expect("rutter runs"));
+    let status = || run(dir, "status --kubeconfig copy", "");
+    eventually("a backup is recorded", || {
+        status().ok().filter(|text| text.contains("last backup"))
+    });
+
+    let keys = || std::fs::read(dir.join("backup/keys.json")).expect("reads");
+    members.rutter("m1", &["authority", "rotate"]);
+    let old = keys();
+    members.rutter("m1", &["authority", "finish"]);
+    eventually("the backup has the new key", || (keys() != old).then_some(()));
+    drop(backup);
+
+    members.stop("m1", true);
+    members.begin("m1", &[]);
+    eventually("it is missed", || status().err().filter(|text| text.contains("no backup was")));
+    json(dir, "backup --kubeconfig copy --to backup --max-age 0s");
+    eventually("no backup is expected", || status().ok());
+}
+
+#[test]
+fn a_lost_end_of_the_log_and_a_lost_identity_stop_a_member_until_it_is_recovered() {
+    let mut members = Members::new(21_370, &[]);
+    members.begin("m1", &["--found"]);
+    members.create("m1", "kept", 1, 10);
+    let dir = &members.dir.path().to_owned();
+    for loss in ["segment", "tail", "identity"] {
+        members.stop("m1", false);
+        members.begin("m1", &[]);
+        members.create("m1", loss, 3, 10);
+        members.stop("m1", true);
+        let (newest, bytes) = files(&dir.join("m1/log")).pop_last().expect("a segment");
+        let damaged = match loss {
+            "segment" => std::fs::remove_file(newest),
+            "identity" => std::fs::write(dir.join("m1/identity.json"), ""),
+            _ => {
+                let write = bytes.windows(6).position(|bytes| bytes == b"tail-2");
+                std::fs::write(newest, &bytes[..write.expect("the segment has the last write")])
+            }
+        };
+        damaged.expect("the file changes");
+
+        members.start("m1");
+        assert!(members.await_failure("m1", 4).contains("run `rutter recover`"), "{loss}");
+        let report = json(dir, "recover --dir m1 --yes");
+        assert_eq!(report["damage"].is_null(), loss == "identity", "{report}");
+        members.begin("m1", &[]);
+        assert!(members.names("m1").contains(&"kept-0".into()), "{loss}");
+    }
+}
+
+#[test]
+fn a_recovery_at_a_moment_keeps_a_deleted_node_out() {
+    let mut members = Members::new(21_300, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    for name in ["kept", "stolen"] {
+        let node = format!("apiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}");
+        assert!(members.try_kubectl("m1", &["create", "-f", "-"], &node).status.success());
+    }
+    let (moment, _) = members.agree("m1", 1);
+    assert!(members.try_kubectl("m1", &["delete", "node", "stolen"], "").status.success());
+    json(dir, "backup --dir m1 --to backup");
+    members.stop("m1", true);
+
+    let recover = format!("recover --from backup --to m2 --name m2 --yes --at {moment}");
+    assert!(run(dir, &recover, "").expect("recovers").contains("stay shut out: stolen."));
+    members.begin("m2", &[]);
+    assert_eq!(
+        members.try_kubectl("m2", &["get", "nodes", "-o", "name"], "").stdout,
+        b"node/kept\n"
+    );
 }

@@ -1,5 +1,6 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
 mod disk_alarm;
+mod leader;
 pub(crate) mod raft_node;
 mod service_check;
 pub(crate) mod standalone;
@@ -26,7 +27,6 @@ use model::cluster::Format;
 use model::command::{Command, Outcome};
 use model::revision::{Millis, Revision};
 use openraft_rt::WatchReceiver as _;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use store::history::query::{Point, Scope};
@@ -43,71 +43,18 @@ pub struct Member {
     kind: Backend,
 }
 
+/// A member as the leader of one term. Code that acts on what only a leader knows takes this in
+/// place of a `Member`, and so cannot write through a later leader.
+#[derive(Clone)]
+pub struct Leader {
+    member: Member,
+    term: u64,
+}
+
 #[derive(Clone)]
 enum Backend {
     Standalone(Arc<StandaloneMember>),
     Raft(Arc<RaftNode>),
-}
-
-/// A member as the leader of one term. Code that acts on what only a leader knows takes this in
-/// place of a `Member`, and so cannot write through a later leader.
-#[derive(Clone, Copy)]
-pub struct Leader<'a> {
-    member: &'a Member,
-    term: u64,
-}
-
-impl Leader<'_> {
-    /// The term in which the member led when the handle was made.
-    #[must_use]
-    pub fn term(self) -> u64 {
-        self.term
-    }
-
-    /// Whether the member still leads in that term, as far as it knows.
-    #[must_use]
-    pub fn is_current(self) -> bool {
-        self.member.leading() == Some(self.term)
-    }
-
-    /// Whether a majority confirms that the member still leads in that term.
-    pub async fn confirm(self) -> bool {
-        self.member.linearizable().await.is_ok() && self.is_current()
-    }
-
-    /// See `Member::view`.
-    #[must_use]
-    pub fn view(self) -> Arc<View> {
-        self.member.view()
-    }
-
-    /// See `Member::now`.
-    #[must_use]
-    pub fn now(self) -> Millis {
-        self.member.now()
-    }
-
-    /// The ids of the members to which clients should be sent, at least one. A new leader needs a
-    /// few round trips to learn of the others, so those in `assumed` count unless they object.
-    #[must_use]
-    pub fn serving_members(self, assumed: BTreeSet<u64>) -> BTreeSet<u64> {
-        let mut ids = self.member.node().map(|node| node.serving_followers()).unwrap_or_default();
-        let service = &self.member.shared.service;
-        let others = assumed.into_iter().filter(|id| *id != self.member.id());
-        ids.extend(others.filter(|id| service.last_report(*id) != Some(false)));
-        if ids.is_empty() || !service.is_withdrawn.load(Relaxed) {
-            ids.insert(self.member.id());
-        }
-        ids
-    }
-
-    /// Appends the command in that term, or not at all.
-    ///
-    /// # Errors
-    /// As `Member::submit_as_leader`.
-    pub async fn submit(self, command: Command) -> Result<Outcome, SubmitError> {
-        self.member.submit_as_leader(self.term, command).await
-    }
 }
 
 impl Member {
@@ -267,39 +214,6 @@ impl Member {
         }
     }
 
-    /// Like `submit`, but only while this member is the leader of `term`. This refuses the
-    /// decisions of a deposed leader. A busy leader may delay the command by a few milliseconds, to
-    /// put it into one entry with others.
-    ///
-    /// # Errors
-    /// `Unavailable` if this member no longer leads in that term.
-    pub async fn submit_as_leader(
-        &self,
-        term: u64,
-        command: Command,
-    ) -> Result<Outcome, SubmitError> {
-        match &self.kind {
-            Backend::Raft(node) => node.submit(command, Some(term)).await,
-            Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
-        }
-    }
-
-    /// Like `submit_as_leader` for independent commands, which share as few log entries as
-    /// possible. Returns one result for each command, in order.
-    pub async fn submit_all_as_leader(
-        &self,
-        term: u64,
-        commands: Vec<Command>,
-    ) -> Vec<Result<Outcome, SubmitError>> {
-        match &self.kind {
-            Backend::Raft(node) => node.submit_all(commands, Some(term)).await,
-            Backend::Standalone(standalone) => commands
-                .into_iter()
-                .map(|command| standalone.submit(&self.shared, command))
-                .collect(),
-        }
-    }
-
     /// The metrics and problems of this member, to which each of its parts adds its own.
     #[must_use]
     pub fn monitor(&self) -> &rt::monitor::Monitor {
@@ -447,8 +361,8 @@ impl Member {
 
     /// Returns a handle for the current term, under the conditions of `leading`.
     #[must_use]
-    pub fn as_leader(&self) -> Option<Leader<'_>> {
-        Some(Leader { member: self, term: self.leading()? })
+    pub fn as_leader(&self) -> Option<Leader> {
+        Some(Leader { member: self.clone(), term: self.leading()? })
     }
 
     /// Asks the leader to send no more clients to this member, which is about to stop.
@@ -576,8 +490,8 @@ impl Member {
     }
 
     /// Stops serving for ever, because the cluster was recovered without this member.
-    pub fn mark_removed(&self) {
-        self.shared.mark_unhealthy(Health::Removed);
+    pub fn mark_superseded(&self, generation: u64) {
+        self.shared.mark_unhealthy(Health::Superseded { generation });
     }
 
     /// Seals the log's segment, writes a checkpoint of the applied state and waits until it is

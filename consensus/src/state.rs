@@ -66,6 +66,11 @@ pub enum Health {
     },
     /// The member was removed from the cluster, and cannot join again with the same id.
     Removed,
+    /// The cluster was recovered without this member, which may have the only copy of some writes.
+    Superseded {
+        /// That of the recovered cluster.
+        generation: u64,
+    },
     /// The member was asked to stop, or Raft had a fatal error.
     Stopped(String),
 }
@@ -287,6 +292,9 @@ impl MemberState {
             Health::Outdated(error) => Some(error.clone()),
             Health::Ahead { index } => {
                 Some(format!("the leader lacks log entry {index}, which was committed"))
+            }
+            Health::Superseded { .. } => {
+                Some("the cluster was recovered without this member".into())
             }
             Health::Removed => Some("this member was removed from the cluster".into()),
             Health::Stopped(error) => Some(format!("this member has stopped: {error}")),

@@ -295,7 +295,7 @@ async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let old = leader(&members).await;
-    let term = members[old].leading().expect("it leads");
+    let deposed = members[old].as_leader().expect("it leads");
     let mut seen = members[old].leadership();
     members[old].transfer_leadership(None).await?;
     while members[old].leading().is_some() {
@@ -303,11 +303,11 @@ async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
     }
     let new = leader(&members).await;
     assert_ne!(old, new);
-    let refused = members[old].submit_as_leader(term, put(1, "a", "x", Condition::Absent)).await;
+    let refused = deposed.submit(put(1, "a", "x", Condition::Absent)).await;
     assert!(matches!(refused, Err(SubmitError::Unavailable(_))), "{refused:?}");
-    let new_term = members[new].leading().expect("it leads");
-    assert!(new_term > term);
-    done(&members[new].submit_as_leader(new_term, put(2, "a", "x", Condition::Absent)).await?);
+    let elected = members[new].as_leader().expect("it leads");
+    assert!(elected.term() > deposed.term());
+    done(&elected.submit(put(2, "a", "x", Condition::Absent)).await?);
     Ok(())
 }
 
@@ -316,12 +316,12 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let member = &members[leader(&members).await];
-    let (term, index) = (member.leading().expect("it leads"), member.view().index());
+    let (elected, index) = (member.as_leader().expect("it leads"), member.view().index());
     let create = |id, name| put(id, name, "x", Condition::Absent);
     let mut huge = create(4, "c");
     huge.note = "x".repeat(model::limits::ENTRY_BYTES_MAX).into();
     let commands = vec![create(1, "a"), create(2, "a"), create(3, "b"), huge, create(5, "d")];
-    let results = member.submit_all_as_leader(term, commands).await;
+    let results = elected.submit_all(commands).await;
     let applied: Vec<bool> =
         results.iter().map(|result| matches!(result, Ok(Outcome::Done { .. }))).collect();
     assert_eq!(applied, [true, false, true, false, true], "{results:?}");
@@ -333,7 +333,12 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
         "{results:?}"
     );
     assert!(member.view().index() <= index + 2);
-    let deposed = member.submit_all_as_leader(term + 1, vec![create(6, "e"), create(7, "f")]).await;
+    let mut seen = member.leadership();
+    member.transfer_leadership(None).await?;
+    while elected.is_current() {
+        seen.changed().await;
+    }
+    let deposed = elected.submit_all(vec![create(6, "e"), create(7, "f")]).await;
     assert!(
         matches!(deposed[..], [Err(SubmitError::Unavailable(_)), Err(SubmitError::Unavailable(_))]),
         "{deposed:?}"

@@ -67,7 +67,7 @@ async fn start_recovered(recovery: &Recovery) -> Member {
     let entry = Entry { floor: FLOOR, ..Entry::new(recovery.view().time(), 0, vec![command]) };
     let disk = MemoryDisk::default();
     let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
-    recovery.write(&log, &Network::info(100), entry).expect("writes");
+    recovery.write(&log, &Network::info(100), vec![entry]).expect("writes");
     Network::default().start(100, disk).await
 }
 

@@ -9,6 +9,7 @@
 //! ones, new entries are not marked as committed. `keys.json` is replaced only when the log has
 //! caught up, and names the entry up to which a recovery then reads.
 pub(crate) mod keys;
+pub(crate) mod record;
 pub(crate) mod source;
 
 use crate::directory::Directory;
@@ -26,6 +27,7 @@ use store::disk::real::RealDisk;
 use store::disk::{Disk, DiskError};
 use store::log::{Log, Options, salvage};
 
+pub use record::BackupCompletion;
 pub use source::Header;
 
 const DESCRIPTION: &str = "backup.json";

@@ -96,7 +96,7 @@ impl ClusterBootstrap {
                 }
                 self.create_initial_objects().await;
                 self.restore_authorities(&mut checked).await;
-                self.update_endpoints(leader, elected.1, &mut resolver).await;
+                self.update_endpoints(&leader, elected.1, &mut resolver).await;
             }
             stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
         }
@@ -156,7 +156,7 @@ impl ClusterBootstrap {
     /// Only the members that serve are ready.
     async fn update_endpoints(
         &self,
-        leader: Leader<'_>,
+        leader: &Leader,
         elected: rt::Instant,
         resolver: &mut Resolver,
     ) {

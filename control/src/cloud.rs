@@ -29,7 +29,7 @@ use api::user::{MASTERS, UserInfo};
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
 use calls::{Answer, Call, CallError, Calls};
-use consensus::Member;
+use consensus::{Leader, Member};
 use controllers::framework::events::write_once;
 use futures::FutureExt as _;
 use link::token::Role;
@@ -80,35 +80,35 @@ impl CloudManager {
     /// Runs until `stop`, and is active only on the leader, while the part `cloud` is on.
     pub(crate) async fn run(self, stop: Stop) {
         while stop.unless(rt::sleep(CLOUD_POLL)).await.is_some() {
-            if let Some(term) = self.member.leading() {
+            if let Some(leader) = self.member.as_leader() {
                 if description::announce(&self.member.view()).is_some() {
                     stop.unless(self.announce()).await;
                 }
-                stop.unless(rt::race(self.observe(term), self.scale(term))).await;
+                stop.unless(rt::race(self.observe(&leader), self.scale(&leader))).await;
                 self.member.monitor().series(&MACHINES_MISSING, &[]).set(0);
             }
         }
     }
 
-    fn is_active(&self, term: u64) -> bool {
-        self.member.leading() == Some(term) && api::cloud::settings(&*self.member.view()).is_some()
+    fn is_active(leader: &Leader) -> bool {
+        leader.is_current() && api::cloud::settings(&*leader.view()).is_some()
     }
 
     /// Makes the calls that the log asks for, and records their results.
-    async fn observe(&self, term: u64) {
+    async fn observe(&self, leader: &Leader) {
         let (mut observer, mut calls) = (Observer::default(), Calls::default());
         let (mut wanted, mut is_outdated) = (Vec::new(), true);
         let errors = self.member.monitor().series(&CLOUD_ERRORS, &[]);
         let missing = self.member.monitor().series(&MACHINES_MISSING, &[]);
-        while self.is_active(term) {
+        while Self::is_active(leader) {
             is_outdated |= observer.follow(&self.member.view());
             // The view must be newer than the lists. Otherwise something that a newer leader has
             // asked for would look like a leftover, and be deleted.
-            if is_outdated && let Ok(view) = self.member.linearizable().await {
+            if is_outdated && let Some(view) = leader.confirm().await {
                 observer.follow(&view);
                 let decision;
                 (wanted, decision) = observer.plan(context(&view, self.member.now()));
-                is_outdated = !self.submit(term, OBSERVER_AGENT, &view, decision).await;
+                is_outdated = !Self::submit(leader, OBSERVER_AGENT, &view, decision).await;
             }
 
             let due = observer.due_calls(&self.member.view(), rt::now());
@@ -126,14 +126,14 @@ impl CloudManager {
                 missing.set(observer.machines_missing());
                 is_outdated = true;
             }
-            self.submit(term, OBSERVER_AGENT, &view, events).await;
+            Self::submit(leader, OBSERVER_AGENT, &view, events).await;
         }
     }
 
     /// Adds nodes for pods that fit nowhere, and starts to drain idle ones.
-    async fn scale(&self, term: u64) {
+    async fn scale(&self, leader: &Leader) {
         let mut scaler = Scaler::default();
-        while self.is_active(term) {
+        while Self::is_active(leader) {
             let (view, now) = (self.member.view(), rt::now());
             if scaler.follow(&view, now) {
                 let (read, mut taken) = (view.clone(), std::mem::take(&mut scaler));
@@ -142,7 +142,7 @@ impl CloudManager {
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
                     scaler = taken;
                     let decision = self.admit(&view, decision).await;
-                    self.submit(term, SCALER_AGENT, &view, decision).await;
+                    Self::submit(leader, SCALER_AGENT, &view, decision).await;
                 }
             }
             rt::sleep(CLOUD_POLL).await;
@@ -177,7 +177,7 @@ impl CloudManager {
     }
 
     /// Returns whether all commands took effect.
-    async fn submit(&self, term: u64, agent: &str, view: &View, decision: Decision) -> bool {
+    async fn submit(leader: &Leader, agent: &str, view: &View, decision: Decision) -> bool {
         let is_whole = decision.commands.len() <= CLOUD_COMMANDS_MAX;
         let one = |ProposedCommand { writes, note }| {
             let command = Command {
@@ -190,7 +190,7 @@ impl CloudManager {
                 note: note.into(),
                 writes,
             };
-            self.member.submit_as_leader(term, command)
+            leader.submit(command)
         };
         let commands = decision.commands.into_iter().take(CLOUD_COMMANDS_MAX);
         let outcomes = futures::future::join_all(commands.map(one)).await;

@@ -16,7 +16,7 @@ use crate::limits::{
 };
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
-use consensus::{Member, SubmitError, Watch};
+use consensus::{Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
 pub use debugger::reconciler::MEMBER_ACTOR;
 use debugger::reconciler::Reconciler;
@@ -82,19 +82,19 @@ async fn run_group(
     let mut leadership = member.leadership();
     let metrics = QueueMetrics::new(member.monitor(), name);
     while !stop.stopping() {
-        if let Some(term) = member.leading() {
+        if let Some(leader) = member.as_leader() {
+            let term = leader.term();
             tracing::info!(term, "this member is the leader; starting the {name}");
             // After any exit, the next iteration starts again with all keys and a new scheduler
             // cache.
             match stop
                 .unless(
                     AssertUnwindSafe(run_term(
-                        &member,
+                        &leader,
                         &api,
                         reconcilers.clone(),
                         &timings,
                         &metrics,
-                        term,
                     ))
                     .catch_unwind(),
                 )
@@ -165,9 +165,8 @@ enum LoopEvent {
 
 /// The state of the loop during one term.
 struct Manager<'a> {
-    member: &'a Member,
+    leader: &'a Leader,
     api: &'a ApiServer,
-    term: u64,
     reconcilers: Vec<Reconciler>,
     timings: &'a SchedulerTimings,
     queue: WorkQueue,
@@ -176,21 +175,19 @@ struct Manager<'a> {
     completions: mpsc::UnboundedSender<Completion>,
 }
 
-/// Runs the controllers until this member is no longer the leader in `term`. Returns the reason for
-/// stopping.
+/// Runs the controllers until the term ends. Returns the reason for stopping.
 async fn run_term(
-    member: &Member,
+    leader: &Leader,
     api: &ApiServer,
     reconcilers: Vec<Reconciler>,
     timings: &SchedulerTimings,
     metrics: &QueueMetrics,
-    term: u64,
 ) -> &'static str {
     // The timestamp of the newest entry is the controllers' clock, so a new leader first advances
     // it.
-    tick(member, term).await;
-    let Ok(view) = member.linearizable().await else { return "no quorum" };
-    let Ok(mut watch) = member.watch(WatchFilter::default(), view.revision()) else {
+    tick(leader).await;
+    let Some(view) = leader.confirm().await else { return "no quorum" };
+    let Ok(mut watch) = leader.watch(WatchFilter::default(), view.revision()) else {
         return "the watch fell behind the log";
     };
     let began = view.time();
@@ -201,9 +198,8 @@ async fn run_term(
     let Ok((reconcilers, mut queue, reviews)) = prepared else { return "the member is stopping" };
     queue.metrics = metrics.clone();
     let mut manager = Manager {
-        member,
+        leader,
         api,
-        term,
         reconcilers,
         timings,
         queue,
@@ -211,20 +207,20 @@ async fn run_term(
         reviews,
         completions,
     };
-    let mut leadership = member.leadership();
-    let mut before = (member.now(), began);
+    let mut leadership = leader.leadership();
+    let mut before = (leader.now(), began);
     loop {
-        if member.leading() != Some(term) {
+        if !leader.is_current() {
             return "leadership was lost";
         }
         // Timers that were set at a later time would not fire.
-        let (now, log_time) = (member.now(), member.view().time());
+        let (now, log_time) = (leader.now(), leader.view().time());
         if now + CLOCK_TOLERANCE < before.0 || log_time < before.1 {
             return "the time was set back";
         }
         before = (now, log_time);
         if manager.queue.next_wake().is_some_and(|at| at <= now && at > log_time) {
-            tick(member, term).await;
+            tick(leader).await;
         }
         manager.queue.wake(now);
         manager.decide_batch();
@@ -269,9 +265,9 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
 
 /// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
 /// the same time.
-pub(crate) async fn tick(member: &Member, term: u64) {
+pub(crate) async fn tick(leader: &Leader) {
     // If this fails, the next iteration of the loop retries.
-    let _ = member.submit_as_leader(term, empty_command(MEMBER_ACTOR.into(), "tick".into())).await;
+    let _ = leader.submit(empty_command(MEMBER_ACTOR.into(), "tick".into())).await;
 }
 
 fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
@@ -281,7 +277,7 @@ fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
 impl Manager<'_> {
     /// Returns the newest view, and queues the refused keys if its webhooks or policies are new.
     fn view(&mut self) -> Arc<View> {
-        let view = self.member.view();
+        let view = self.leader.view();
         for item in self.reviews.update(&view) {
             self.queue.enqueue(item, Revision(0));
         }
@@ -295,7 +291,7 @@ impl Manager<'_> {
         first: Result<Batch, RevisionTooOld>,
         watch: &mut Watch,
     ) -> Result<(), RevisionTooOld> {
-        let newest = self.member.view().revision();
+        let newest = self.leader.view().revision();
         self.enqueue_affected(first?);
         while watch.cursor() < newest
             && let Some(batch) = watch.next().now_or_never()
@@ -307,7 +303,7 @@ impl Manager<'_> {
 
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
-        let (view, now) = (self.view(), self.member.now());
+        let (view, now) = (self.view(), self.leader.now());
         for event in batch.events {
             let key = &event.object.key;
             if self.queue.slow.takes_event(key, now) {
@@ -327,7 +323,7 @@ impl Manager<'_> {
 
     /// Decides up to `DECISIONS_BURST` queued keys and submits their commands in the background.
     fn decide_batch(&mut self) {
-        let now = self.member.now();
+        let now = self.leader.now();
         for _ in 0..DECISIONS_BURST {
             if self.queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
                 return;
@@ -339,7 +335,7 @@ impl Manager<'_> {
             let decided = decide(reconciler, item, cause, inputs);
             let took = decided.took;
             if !reconciler.is_scheduler() {
-                self.queue.slow.record(&decided.item.1, took, self.member.now());
+                self.queue.slow.record(&decided.item.1, took, self.leader.now());
             } else if let Some((decision, _)) = &decided.decision {
                 self.timings.record(view.revision(), decision.commands.len(), took);
                 // All pods share the scheduler's key, so a high rate is not a loop while it makes
@@ -358,7 +354,7 @@ impl Manager<'_> {
             let (reconcilers, view) = (self.reconcilers.clone(), self.view());
             let start = |work: Work| match &work {
                 Work::Decide(item) => {
-                    let inputs = self.reviews.inputs(item, &view, self.member.now());
+                    let inputs = self.reviews.inputs(item, &view, self.leader.now());
                     (Some((self.queue.start(item), inputs)), work)
                 }
                 Work::FindKeys(_) => (None, work),
@@ -373,7 +369,7 @@ impl Manager<'_> {
     }
 
     fn complete(&mut self, completion: Completion) {
-        let now = self.member.now();
+        let now = self.leader.now();
         let turn = match completion {
             Completion::Submitted { item, wake_at, result } => {
                 return self.finish(&item, wake_at, result, now);
@@ -414,7 +410,7 @@ impl Manager<'_> {
     /// Gets the answers to the questions of a decision in the background.
     fn ask(&mut self, item: ControllerKey, inputs: Inputs, questions: Vec<OpenQuestion>) {
         let Some(asking) = self.reviews.ask(self.api, &item, inputs, questions) else {
-            return self.queue.finished(&item, None, SubmitResult::Failed, self.member.now());
+            return self.queue.finished(&item, None, SubmitResult::Failed, self.leader.now());
         };
         self.queue.suspend(&item);
         let completions = self.completions.clone();
@@ -455,14 +451,14 @@ impl Manager<'_> {
             return self.finish(&item, wake_at, SubmitResult::Applied, now);
         }
         let (read, read_index) = (inputs.view.revision(), inputs.view.index());
+        assert!(read_index <= self.leader.view().index(), "a decision reads only applied entries");
         let reconciler = &self.reconcilers[item.0];
         let agent = format!("{} {}", reconciler.name(), item.1).into();
         let origin =
             Command { cause, read, read_index, ..empty_command(reconciler.actor(), agent) };
-        let (member, term, completions) =
-            (self.member.clone(), self.term, self.completions.clone());
+        let (leader, completions) = (self.leader.clone(), self.completions.clone());
         let submitting = async move {
-            let result = submit_all(&member, term, &origin, &item.1, commands).await;
+            let result = submit_all(&leader, &origin, &item.1, commands).await;
             // The receiving loop may have ended with its term.
             let _ = completions.send(Completion::Submitted { item, wake_at, result });
         };
@@ -567,8 +563,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 /// Submits the independent commands of a decision together. They take their author and cause from
 /// `origin`. If a limit refuses one, the object `about` gets an Event.
 async fn submit_all(
-    member: &Member,
-    term: u64,
+    leader: &Leader,
     origin: &Command,
     about: &Key,
     drafts: Vec<ProposedCommand>,
@@ -580,7 +575,7 @@ async fn submit_all(
     });
     let (agent, mut result) = (&origin.agent, SubmitResult::Applied);
     let mut no_space = None;
-    for outcome in member.submit_all_as_leader(term, commands.collect()).await {
+    for outcome in leader.submit_all(commands.collect()).await {
         if let Err(SubmitError::NoSpace(message)) = &outcome {
             no_space.get_or_insert_with(|| message.clone());
         }
@@ -607,7 +602,7 @@ async fn submit_all(
     if let Some(message) = no_space {
         let notice = Notice { id: unused_id, agent, about, message: &message };
         // Boxed, because few decisions need it.
-        Box::pin(limit_events::record(member, term, notice)).await;
+        Box::pin(limit_events::record(leader, notice)).await;
     }
     result
 }

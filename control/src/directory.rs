@@ -10,10 +10,9 @@ use crate::error::ControlError;
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use link::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use model::cluster::Format;
+use rt::durable::{self, Readers};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -122,7 +121,7 @@ impl Directory {
     /// If it cannot be created.
     pub fn open(path: &Path) -> Result<Self, ControlError> {
         let directory = Self { path: path.to_owned() };
-        std::fs::create_dir_all(path).map_err(|error| directory.io_error("", &error))?;
+        durable::create_directory(path).map_err(|error| directory.io_error("", &error))?;
         Ok(directory)
     }
 
@@ -157,7 +156,7 @@ impl Directory {
         name: &str,
     ) -> Result<Option<(MemberIdentity, Credentials)>, ControlError> {
         let foreign = |why: String| ControlError::Foreign { path: self.path.clone(), why };
-        let Some(text) = self.read(IDENTITY)? else {
+        let Some(identity) = self.unchecked_identity()? else {
             if self.log().exists() {
                 return Err(foreign(format!("it holds a log but no {IDENTITY}")));
             }
@@ -169,8 +168,6 @@ impl Directory {
                 "the cluster has format {format}, but this program reads only format {known}"
             )));
         }
-        let identity: MemberIdentity = serde_json::from_str(&text)
-            .map_err(|why| foreign(format!("{IDENTITY} cannot be read ({why})")))?;
         if identity.name != name {
             return Err(foreign(format!(
                 "it belongs to member {} of cluster {}, not to {name}",
@@ -258,12 +255,7 @@ impl Directory {
     }
 
     fn remove(&self, name: &str) -> Result<(), ControlError> {
-        match std::fs::remove_file(self.path.join(name)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(self.io_error(name, &error))
-            }
-            _ => Ok(()),
-        }
+        durable::remove(&self.path.join(name)).map_err(|error| self.io_error(name, &error))
     }
 
     /// Resets the directory after a failed join. The join key is kept, because the token is valid
@@ -308,7 +300,12 @@ impl Directory {
     }
 
     fn identity_json(&self) -> Result<Option<Value>, ControlError> {
-        let identity = self.read(IDENTITY)?.and_then(|text| serde_json::from_str(&text).ok());
+        let text = match self.read(IDENTITY) {
+            // A recovery replaces a damaged file.
+            Err(ControlError::Foreign { .. }) => None,
+            text => text?,
+        };
+        let identity = text.and_then(|text| serde_json::from_str(&text).ok());
         Ok(identity.filter(Value::is_object))
     }
 
@@ -368,20 +365,8 @@ impl Directory {
 
     /// Replaces a file atomically and durably.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
-        let temporary = self.path.join(format!("{name}.new"));
-        let write = || {
-            let mut file = std::fs::OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(&temporary)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, self.path.join(name))?;
-            std::fs::File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|error| self.io_error(name, &error))
+        durable::write(&self.path.join(name), text.as_bytes(), Readers::Owner)
+            .map_err(|error| self.io_error(name, &error))
     }
 }
 
@@ -448,7 +433,9 @@ mod tests {
             std::fs::metadata(path.join(AUTHORITY_KEY)).expect("is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let refused = |name: &str| match directory.identity(name) {
-            Err(error @ ControlError::Foreign { .. }) => error.to_string(),
+            Err(error @ (ControlError::Foreign { .. } | ControlError::Lost(_))) => {
+                error.to_string()
+            }
             Err(error) => panic!("{error}"),
             Ok(_) => panic!("taken"),
         };
@@ -460,7 +447,7 @@ mod tests {
         assert!(refused("m1").contains("cannot be read"));
         std::fs::remove_file(path.join(IDENTITY)).expect("removes");
         std::fs::create_dir(directory.log()).expect("creates");
-        assert!(refused("m1").contains("it holds a log but no identity.json"));
+        assert!(refused("m1").contains("identity.json is missing"));
     }
 
     #[test]

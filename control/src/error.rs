@@ -58,6 +58,12 @@ pub enum ControlError {
     /// The cluster has removed this member.
     #[error("member {name} was removed from cluster {cluster}")]
     Removed { name: String, cluster: String },
+    /// The cluster was recovered at `time` (RFC 3339) without this member.
+    #[error(
+        "the cluster was recovered at {time} without this member, whose directory may have the \
+         only copy of the newest writes"
+    )]
+    Superseded { time: String },
     /// The join did not complete.
     #[error("cannot join the cluster: {0}; check `rutter status`, then start this member again")]
     JoinFailed(String),
@@ -97,9 +103,13 @@ impl ControlError {
                 "start it with the version of Rutter that the other members run".to_owned()
             }
             Self::Removed { .. } => {
-                "its directory may be deleted; use `rutter member add` to add a new member"
+                "to use this machine again, move the directory away and run `rutter member add`"
                     .to_owned()
             }
+            Self::Superseded { .. } => "keep the directory; to return to its state, stop the \
+                recovered members and run `rutter recover --dir` here; otherwise move it away, and \
+                use `rutter member add`"
+                .to_owned(),
             Self::Directory { .. } => {
                 "check the directory's permissions and free disk space, then start it again"
                     .to_owned()

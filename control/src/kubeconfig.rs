@@ -3,6 +3,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use link::authority::Identity;
 
+/// The extension of a cluster that lists its members. Only `rutter` reads it.
+pub const MEMBERS: &str = "rutter.dev/members";
+
 /// A kubeconfig for the API at `server` (`https://host:port`), as user `user` of cluster `cluster`.
 #[must_use]
 pub fn kubeconfig(cluster: &str, server: &str, user: &str, identity: &Identity) -> String {
@@ -17,6 +20,12 @@ pub fn kubeconfig(cluster: &str, server: &str, user: &str, identity: &Identity) 
          {cluster}\n  context:\n    \
          cluster: {cluster}\n    user: {user}\ncurrent-context: {cluster}\npreferences: {{}}\n"
     )
+}
+
+/// Adds the API addresses (`host:port`) of all members to a text that `kubeconfig` wrote.
+pub(crate) fn with_members(text: &str, members: &[String]) -> String {
+    let extension = serde_json::json!([{"name": MEMBERS, "extension": {"addresses": members}}]);
+    text.replacen("\nusers:", &format!("\n    extensions: {extension}\nusers:"), 1)
 }
 
 /// The client certificate and its key (PEM) in a kubeconfig that `kubeconfig` wrote.

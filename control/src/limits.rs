@@ -66,7 +66,8 @@ pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
 /// A new leader waits this much longer, because a node may notice the loss of its session late, and
 /// longer for each node, because all of them reconnect at once.
-pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(1);
+/// A node may stay with a deposed leader for `MAJORITY_GRACE`, and then lose it without notice.
+pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(6);
 pub(crate) const RECONNECT_PER_NODE: Duration = Duration::from_millis(8);
 /// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
 /// being Ready `NODE_GRACE` later.
@@ -232,10 +233,13 @@ pub const PASSPHRASE_ITERATIONS_MAX: u32 = 20_000_000;
 pub const PEER_ANSWER_WAIT: Duration = Duration::from_millis(1_500);
 /// The member ids that a cluster may have given out without the recovered log knowing it.
 pub const UNKNOWN_MEMBER_IDS_MAX: u64 = 1_000;
-/// A recovery raises the revision by at least this much, and to at least this many revisions for
-/// each second since 1970.
-pub const FLOOR_STEP_MIN: u64 = 1_000_000_000;
-pub const FLOOR_REVISIONS_A_SECOND: u64 = 100_000;
+/// A recovery raises the revision to this many for each millisecond since 1970. No cluster writes
+/// so fast.
+pub const FLOOR_REVISIONS_A_MILLISECOND: u64 = 100;
+/// The objects that one entry of a recovery corrects. Each may have the largest size.
+pub(crate) const CORRECTIONS_AN_ENTRY: usize = 4;
+/// How often a backup that follows the cluster records that in the log.
+pub const BACKUP_RECORD_INTERVAL: Duration = Duration::from_secs(60);
 /// The first and the longest pause between two attempts to tell the former members of a recovery,
 /// and the time after which the attempts end.
 pub const FORMER_MEMBER_PAUSES: (Duration, Duration) =

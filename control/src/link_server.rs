@@ -69,6 +69,7 @@ fn describe(health: Health) -> MemberHealth {
         }
         Health::Outdated(reason) => reason,
         Health::Ahead { index } => format!("the leader lacks its committed log entry {index}"),
+        Health::Superseded { .. } => "the cluster was recovered without it".to_owned(),
         Health::Removed => "it was removed".to_owned(),
         Health::Stopped(reason) => format!("stopped: {reason}"),
     })

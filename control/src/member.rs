@@ -58,6 +58,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         link::peer::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
         directory.check_not_recovering()?;
+        directory.check_not_superseded()?;
         let keys = KeyStore::open(directory.clone(), config.encryption_provider_config.clone())?;
         let (mut identity, credentials) = match directory.identity(&config.name)? {
             Some((identity, credentials)) => {
@@ -194,6 +195,13 @@ impl RunningMember {
                     ));
                 }
                 Health::Ahead { index } => return ControlError::Ahead { index },
+                Health::Superseded { generation } => {
+                    let time = Millis(generation).rfc3339();
+                    if let Err(error) = self.directory.mark_superseded(&time) {
+                        tracing::warn!(%error, "cannot record the recovery; stopping anyway");
+                    }
+                    return ControlError::Superseded { time };
+                }
                 Health::Removed => {
                     if let Err(why) = self.directory.mark_removed(&self.identity) {
                         tracing::warn!(
@@ -403,6 +411,7 @@ fn open_log(
     let small = small.min(disk_bytes / DISK_SEGMENTS_MIN);
     options.reserve_bytes = RESERVE_BYTES_MAX.min(disk_bytes / RESERVE_PARTS);
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
+    options.guards_end = true;
     Log::open(disk, options).map_err(|error| {
         let text = format!("{}: {error}", directory.log().display());
         if error.lost() { ControlError::Lost(text) } else { ControlError::Log(text) }

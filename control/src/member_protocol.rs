@@ -222,6 +222,9 @@ pub struct ClusterStatus {
     /// The implementation of each part: `builtin`, `off` or another name.
     #[serde(default)]
     pub parts: std::collections::BTreeMap<String, String>,
+    /// When a backup was last known to be complete (RFC 3339).
+    #[serde(default)]
+    pub backup: Option<String>,
     /// The cluster is degraded if there is one.
     #[serde(default)]
     pub problems: Vec<ProblemLine>,

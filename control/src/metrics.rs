@@ -53,6 +53,7 @@ pub(crate) fn register(member: &Member) -> Registration {
         for metric in [NODES, CONDITIONS, START_WAIT, CLOUD_ERRORS, MACHINES_MISSING] {
             report.declare(&metric);
         }
+        crate::backup::record::report(&leader.view(), leader.now(), report);
         if leader.leading().is_some() {
             let view = leader.view();
             report_nodes(&view, report);
@@ -94,11 +95,13 @@ fn report_nodes(view: &View, report: &mut Report) {
     if let Some(first) = failed.first() {
         let more = if failed.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
         let names = failed[..failed.len().min(NAMES_SHOWN_MAX)].join(", ");
-        report.problem(
-            "node-not-ready",
-            format!("nodes are not Ready: {names}{more}"),
-            format!("see `kubectl describe node {first}`; cordon a node that is off on purpose"),
-        );
+        let mut remedy =
+            format!("see `kubectl describe node {first}`; cordon a node that is off on purpose");
+        if crate::recovery::is_from_backup(view) {
+            remedy += "; if the authority was rotated after the backup from which the cluster was \
+                recovered, run `rutter authority rotate`, and only then give the nodes new tokens";
+        }
+        report.problem("node-not-ready", format!("nodes are not Ready: {names}{more}"), remedy);
     }
 }
 

@@ -42,7 +42,7 @@ use apiserver::authentication::signer::Signer;
 use apiserver::encryption::Keys;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
-use consensus::Member;
+use consensus::{Leader, Member};
 use delivery::Delivery;
 use guard::NodeGuard;
 use link::error::LinkError;
@@ -171,10 +171,17 @@ impl Nodes {
             Ok::<_, LinkError>((sender, receiver, hello))
         };
         let late = || closed("timed out waiting for the node's hello message");
-        let (mut sender, receiver, hello) =
+        let (sender, receiver, hello) =
             rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
-        let Some(FromNode::Hello { node: own, seen, version, features, seen_features, position }) =
-            hello
+        let Some(FromNode::Hello {
+            node: own,
+            seen,
+            version,
+            features,
+            seen_features,
+            position,
+            generation,
+        }) = hello
         else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
@@ -189,19 +196,13 @@ impl Nodes {
         }
         // Here and below, a future is boxed if each session would otherwise keep its memory.
         let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
-        if self.member.leading().is_none()
-            || self.table.is_suspended()
-            || self.table.count() >= SESSIONS_MAX
-        {
-            let generation = self.member.view().cluster().generation;
-            sender.json(&ToNode::Elsewhere { leader: self.leader_address(), generation }).await?;
-            sender.finish().await?;
-            // The node disconnects when it has read the redirect.
-            let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
-            return Ok(end.unwrap_or_else(|| {
-                closed("this member does not accept node sessions; connect to the leader")
-            }));
-        }
+        // A session that the node will refuse must not count as its heartbeat.
+        let is_accepted = !self.table.is_suspended()
+            && self.table.count() < SESSIONS_MAX
+            && generation <= self.member.view().cluster().generation;
+        let (true, Some(leader)) = (is_accepted, self.member.as_leader()) else {
+            return self.redirect(session, sender).await;
+        };
         let features = Features::supported().shared_with(&features);
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
         if let Some(refusal) = Box::pin(self.refusal(&guard)).await? {
@@ -210,6 +211,9 @@ impl Nodes {
             return Ok(Box::pin(refusing).await);
         }
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
+        if !leader.is_current() {
+            return Ok(closed("leadership has changed"));
+        }
         let generation = self.table.insert(node, session.clone(), &version, &features);
         tracing::info!(
             node,
@@ -219,7 +223,7 @@ impl Nodes {
             "node session started"
         );
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
-        let author = self.begin_work(session, node, &guard, version);
+        let author = self.begin_work(leader, session, node, &guard, version);
         let delivery = Delivery {
             member: &self.member,
             member_name: &self.name,
@@ -239,6 +243,20 @@ impl Nodes {
         let error = race(Box::pin(error), when_woken(session.closed())).await;
         self.table.remove(node, generation, rt::now());
         Ok(error)
+    }
+
+    async fn redirect(
+        &self,
+        session: &Session,
+        mut sender: Sender,
+    ) -> Result<LinkError, LinkError> {
+        let generation = self.member.view().cluster().generation;
+        sender.json(&ToNode::Elsewhere { leader: self.leader_address(), generation }).await?;
+        sender.finish().await?;
+        // The node disconnects when it has read the redirect.
+        let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
+        let reason = "this member does not accept node sessions; connect to the leader";
+        Ok(end.unwrap_or_else(|| LinkError::Closed(reason.into())))
     }
 
     /// Runs the parts of a session until one of them ends.
@@ -273,12 +291,13 @@ impl Nodes {
     /// present CA, because a change of it closes the sessions in the table.
     fn begin_work(
         &self,
+        leader: Leader,
         session: &Session,
         node: &str,
         guard: &Arc<NodeGuard>,
         version: String,
     ) -> ReportWriter {
-        let (member, access) = (self.member.clone(), self.access.clone());
+        let access = self.access.clone();
         let mut signer = self.signer.clone();
         if let Some((authority, of_authority)) = self.authority.as_ref().map(|it| it.with_signer())
         {
@@ -287,7 +306,7 @@ impl Nodes {
                 session: session.clone(),
                 node: node.to_owned(),
                 guard: guard.clone(),
-                member: member.clone(),
+                leader: leader.clone(),
                 authority,
                 signer: signer.clone(),
                 access: access.clone(),
@@ -295,7 +314,7 @@ impl Nodes {
             // The task ends with the session.
             rt::spawn("node requests", requests.serve());
         }
-        ReportWriter::new(member, signer, access, session, node, guard.clone(), version)
+        ReportWriter::new(leader, signer, access, session, node, guard.clone(), version)
     }
 
     /// The leader's link address, as far as this member knows.

@@ -7,6 +7,7 @@ pub(crate) mod member_changes;
 
 use crate::authority::CurrentAuthority;
 use crate::authority::rotation::{Rotation, Stragglers};
+use crate::backup;
 use crate::controller_manager::timings::SchedulerTimings;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
@@ -38,7 +39,7 @@ pub struct Operator {
     pub link_server: LinkServer,
     pub peers: Peers,
     pub timings: SchedulerTimings,
-    pub backups: crate::backup::source::BackupSource,
+    pub backups: backup::source::BackupSource,
     /// Whether the operation `load` exists.
     pub serves_load_generator: bool,
 }
@@ -83,6 +84,13 @@ impl Operator {
             ("member/replace", true) => {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
                 self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
+            }
+            ("backup/completed", true) => {
+                let completion = serde_json::from_value(operation.body.clone());
+                let completion =
+                    completion.map_err(|error| Status::bad_request(error.to_string()))?;
+                backup::record::write(&self.link_server.member, by, &completion).await?;
+                Ok(OperationOutput::Value(json!({})))
             }
             ("member/upgrade", true) => self.upgrade(by).await.map(OperationOutput::Value),
             ("member/lead", true) => {
@@ -137,6 +145,8 @@ impl Operator {
         ClusterStatus {
             cluster: self.link_server.cluster.to_string(),
             asked: own.name,
+            backup: backup::record::BackupRecord::read(&view)
+                .map(|last| Millis(last.time).rfc3339()),
             leader,
             problems,
             notices,

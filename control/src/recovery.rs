@@ -4,18 +4,19 @@
 //! That entry starts a new generation. It raises the revision to a floor, above every revision that
 //! a client can have seen, and watches from below the floor expire. Generation and floor follow the
 //! clock, so that they also grow if one backup is recovered twice.
+pub mod corrections;
 pub mod directory;
 pub mod fork;
 pub(crate) mod former_members;
 
 use crate::limits::{
-    FLOOR_REVISIONS_A_SECOND, FLOOR_STEP_MIN, FORMER_MEMBERS_TOLD_FOR, UNKNOWN_MEMBER_IDS_MAX,
+    CORRECTIONS_AN_ENTRY, FLOOR_REVISIONS_A_MILLISECOND, FORMER_MEMBERS_TOLD_FOR,
+    UNKNOWN_MEMBER_IDS_MAX,
 };
-use api::typed::core_v1::{Node, Secret};
-use apiserver::encryption::sealed_with;
-use apiserver::encryption::state::EncryptionState;
+use api::typed::core_v1::Node;
 pub use consensus::{Extent, Moment};
 use consensus::{MemberInfo, Recovery};
+use corrections::Corrections;
 use model::cluster::{self, Cluster, Format};
 use model::command::{Change, Command, CommandId, Condition, Entry, Write};
 use model::revision::{Millis, Revision};
@@ -57,11 +58,17 @@ impl FormerMembers {
     }
 }
 
+/// Whether the cluster's last recovery was from a backup.
+pub(crate) fn is_from_backup(view: &View) -> bool {
+    FormerMembers::of(view).is_some_and(|former| former.survivors.is_empty())
+}
+
 /// What a recovery writes.
 pub struct Plan {
     /// The only member. Its id is the generation, so all former members have lower ids.
     pub founder: MemberInfo,
-    pub entry: Entry,
+    pub floor: Revision,
+    pub entries: Vec<Entry>,
 }
 
 impl Plan {
@@ -71,10 +78,12 @@ impl Plan {
     pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
         let (view, newest, members) = (recovery.view(), recovery.newest(), recovery.members());
         let time = now.max(newest.time());
-        let unused_id = recovery.highest_member() + UNKNOWN_MEMBER_IDS_MAX;
-        let generation = (time.0 / 1_000).max(unused_id);
-        let floor = generation.saturating_mul(FLOOR_REVISIONS_A_SECOND);
-        let floor = Revision(floor.max(newest.revision().0 + FLOOR_STEP_MIN));
+        // What runs ahead of the clock could be above the values of the next recovery.
+        let used =
+            recovery.highest_member().max(newest.revision().0 / FLOOR_REVISIONS_A_MILLISECOND);
+        let generation = time.0.max(used + UNKNOWN_MEMBER_IDS_MAX);
+        let floor = Revision(generation.saturating_mul(FLOOR_REVISIONS_A_MILLISECOND));
+        assert!(floor > newest.revision(), "a recovery raises the revision");
         let predecessor = members.iter().find(|member| member.name == name).or(members.first());
         let predecessor = predecessor.cloned().unwrap_or_default();
         let founder = MemberInfo { id: generation, name: name.to_owned(), ..predecessor };
@@ -91,7 +100,7 @@ impl Plan {
         let former = cluster::write(FORMER_MEMBERS, former, view.cluster_object(FORMER_MEMBERS));
         let mut writes = vec![own, former.expect("a few addresses are a valid object")];
         writes.extend(newest_cluster_state(&view, &newest));
-        let command = Command {
+        let command = |writes| Command {
             id: CommandId(rt::unique()),
             actor: "system:rutter:recover".into(),
             agent: "rutter recover".into(),
@@ -99,7 +108,12 @@ impl Plan {
             writes,
             ..Command::default()
         };
-        Self { founder, entry: Entry { floor, ..Entry::new(time, 0, vec![command]) } }
+
+        let entry = |writes| Entry::new(time, 0, vec![command(writes)]);
+        let mut entries = vec![Entry { floor, ..entry(writes) }];
+        let corrections = Corrections::new(&view, &newest).writes;
+        entries.extend(corrections.chunks(CORRECTIONS_AN_ENTRY).map(|part| entry(part.to_vec())));
+        Self { founder, floor, entries }
     }
 }
 
@@ -135,6 +149,8 @@ pub struct Report {
     pub damage: Option<DamageReport>,
     /// The revision that a backup once had, if its log now ends earlier.
     pub truncated_from: Option<u64>,
+    /// This machine's clock is behind the log, so the generation may have been used before.
+    pub clock_behind: bool,
 }
 
 /// The changes after the moment that was asked for.
@@ -149,8 +165,8 @@ pub struct LeftOut {
     pub deleted: u64,
     /// The nodes that joined since then. They need a new token.
     pub nodes: Vec<String>,
-    /// The number of Secrets whose key was forgotten since then. They cannot be read.
-    pub secrets: u64,
+    #[serde(flatten)]
+    pub corrections: Corrections,
 }
 
 /// Damage in the log.
@@ -182,18 +198,19 @@ impl Report {
                 until: damage.until.rfc3339(),
             }),
             truncated_from: None,
+            clock_behind: rt::wall() < newest.time(),
         }
     }
 }
 
 impl LeftOut {
     fn new(view: &View, newest: &View) -> Self {
-        let nodes =
-            newest.list(Node::RESOURCE, None).filter(|node| view.get_key(&node.key).is_none());
-        let keys = EncryptionState::of(newest).keys;
-        let secrets = view.list(Secret::RESOURCE, None).filter_map(|one| sealed_with(&one.bytes));
+        let is_new = |node: &&std::sync::Arc<model::object::Object>| {
+            view.get_key(&node.key).is_none_or(|old| old.uid != node.uid)
+        };
+        let nodes = newest.list(Node::RESOURCE, None).filter(is_new);
         let mut left_out = Self {
-            secrets: secrets.filter(|id| keys.iter().all(|key| key.id != *id)).count() as u64,
+            corrections: Corrections::new(view, newest),
             revision: newest.revision().0,
             time: newest.time().rfc3339(),
             nodes: nodes.map(|node| node.key.name.to_string()).collect(),

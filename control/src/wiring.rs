@@ -231,12 +231,9 @@ impl WiredMember {
             let telling = crate::recovery::former_members::tell(member.clone(), peers);
             async move { stop.unless(telling).await.unwrap_or_default() }
         }));
-        let measuring = AutoscalerMetrics {
-            member: member.clone(),
-            api: self.api.clone(),
-            source: self.metrics.clone(),
-        };
-        self.tasks.push(rt::spawn("autoscaler metrics", measuring.run(stop.clone())));
+        let measuring = AutoscalerMetrics { api: self.api.clone(), source: self.metrics.clone() };
+        self.tasks
+            .push(rt::spawn("autoscaler metrics", measuring.run(member.clone(), stop.clone())));
         let certificates = CsrSigner {
             member: member.clone(),
             api: self.api.clone(),

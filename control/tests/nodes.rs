@@ -67,6 +67,7 @@ pub fn running(nodes: Nodes) -> Nodes {
 
 pub fn hello(node: &str, seen: u64) -> FromNode {
     FromNode::Hello {
+        generation: 0,
         position: None,
         node: node.into(),
         seen,

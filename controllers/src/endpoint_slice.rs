@@ -167,6 +167,10 @@ impl<'a> SliceSync<'a> {
             contents.extend(new.by_ref().take(capacity));
         }
 
+        assert!(
+            new.len() == 0 || kept.iter().all(|(_, all)| all.len() >= SLICE_ENDPOINTS),
+            "a slice is added only when the others are full"
+        );
         let all_empty = kept.iter().all(|(_, contents)| contents.is_empty());
         for (at, (old, contents)) in kept.iter().enumerate() {
             if self.writes.is_full() {

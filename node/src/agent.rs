@@ -420,7 +420,8 @@ fn log_session_end(address: &str, ended: &SessionEnd) {
         SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
             tracing::warn!(
                 member = address, %error,
-                "peer does not belong to this cluster; trying the next member"
+                "peer does not belong to this cluster; trying the next member (after a recovery, \
+                 see `rutter status`)"
             )
         }
         SessionEnd::Failed(error @ (LinkError::Clock { .. } | LinkError::Refused(_))) => {

@@ -55,6 +55,10 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     assert!(!storage.driver().supports(&json!({"spec": {"csi": {"driver": "unknown.example"}}})));
     storage.driver().reclaim(volume).await.expect("a volume that no pod has used can be reclaimed");
 
+    let mut bound = volume.clone();
+    bound["spec"]["claimRef"] = json!({"uid": "recovered"});
+    check_recovered_claim(storage, &bound).await;
+
     let (path, other_path) = (publish(volume, "first").await, publish(other, "neighbor").await);
     storage.write(&path, "data");
     storage.write(&other_path, "other");
@@ -100,4 +104,23 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     let recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
     assert_eq!(storage.has(&path, "data"), recycled.then_some(false));
     assert_eq!(storage.has(&other_path, "other"), Some(true));
+}
+
+/// A claim that a recovery brings back gets its data or an error, but no empty directory.
+async fn check_recovered_claim(storage: &dyn Storage, volume: &Value) {
+    let publish = async || storage.driver().publish(volume, &pod("p"), false).await;
+    let delete = async || {
+        storage.driver().unpublish("p").await.expect("it is unpublished");
+        storage.driver().reclaim(volume).await.expect("it is reclaimed");
+    };
+    storage.write(&publish().await.expect("it is published"), "old");
+    delete().await;
+
+    if volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle" {
+        let error = publish().await.expect_err("its data is gone");
+        assert!(error.to_string().contains("was recycled"), "{error}");
+    } else {
+        assert_eq!(storage.has(&publish().await.expect("it comes back"), "old"), Some(true));
+        delete().await;
+    }
 }

@@ -1,47 +1,41 @@
-//! Injects each bug in turn and prints the seed that finds it, as rows for `docs/simulation.md`.
-//! Optional arguments: the number of seeds to try, and names of bugs.
-use model::injected_bugs::Bug;
-use simulation::ScenarioFile;
-use simulation::find_bug::{find, scenario_for};
+//! Searches for a seed that finds each injected bug, and records it in `injected-bugs.txt` and
+//! `docs/simulation.md`. Optional arguments: the number of seeds to try, and names of bugs.
+use simulation::find_bug::{Detection, with_table};
+use std::fs::{read_to_string, write};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Seeds within which a bug must be found.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 100;
+const SCENARIOS: &str = "simulation/injected-bugs.txt";
+const PAGE: &str = "docs/simulation.md";
 
-fn main() {
+fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (numbers, names): (Vec<String>, Vec<String>) =
         std::env::args().skip(1).partition(|word| word.parse::<u64>().is_ok());
     let seeds = numbers.first().and_then(|word| word.parse().ok()).unwrap_or(SEEDS);
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let mut detections = Detection::read_all(&read_to_string(SCENARIOS)?)?;
+
     let mut missed = 0;
-    if let Some(found) = find(None, &ScenarioFile::default(), 1, seeds, cores) {
-        eprintln!("seed {} fails without any bug: {}", found.seed, found.violation);
-        std::process::exit(2);
-    }
-    for bug in Bug::ALL
-        .iter()
-        .filter(|bug| names.is_empty() || names.iter().any(|name| name == bug.name()))
-    {
-        match find(Some(*bug), &scenario_for(*bug), 1, seeds, cores) {
-            Some(found) => {
-                let line = found.violation.found.replace('|', "/");
-                eprintln!("{}: {line}", bug.name());
-                let alone =
-                    if scenario_for(*bug).size.members_only() { " (members only)" } else { "" };
-                let (seed, invariant) = (found.seed, found.violation.invariant);
-                println!(
-                    "| {} | {} | {seed}{alone} | {invariant} |",
-                    bug.name(),
-                    bug.description()
-                );
+    for detection in &mut detections {
+        let (name, began) = (detection.bug.name(), rt::now());
+        if !names.is_empty() && names.iter().all(|wanted| wanted != name) {
+            continue;
+        }
+        match detection.repeat(seeds) {
+            Ok((seed, violation)) => {
+                println!("{name}: seed {seed} after {:.1?}: {violation}", rt::now().since(began));
+                let old = detection.heading();
+                detection.seed = seed;
+                write(SCENARIOS, read_to_string(SCENARIOS)?.replace(&old, &detection.heading()))?;
             }
-            None => {
+            Err(error) => {
+                println!("{error}");
                 missed += 1;
-                println!("| {} | {} | not within {seeds} | |", bug.name(), bug.description());
             }
         }
     }
+
+    write(PAGE, with_table(&read_to_string(PAGE)?, &detections))?;
     std::process::exit(missed.min(1));
 }

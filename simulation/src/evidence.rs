@@ -107,6 +107,10 @@ pub enum Transition {
 #[derive(Clone, Debug, Default)]
 pub struct RecoveryEvidence {
     pub time: Nanos,
+    /// The number of recoveries. The other fields describe the last one.
+    pub count: u64,
+    /// The highest generation of the earlier ones.
+    pub generation_before: u64,
     pub generation: u64,
     pub floor: u64,
     /// The highest revision that a member had published before the recovery.

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 65] = [
+pub const ALL: [&Fault; 67] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -98,6 +98,8 @@ pub const ALL: [&Fault; 65] = [
     &network::NO_SEND,
     &network::NO_RECEIVE,
     &process::STARVE,
+    &disk::DELETED_FILE,
+    &recovery::OLD_BACKUP,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

@@ -1,81 +1,92 @@
-//! Injects a bug and searches for the first seed that detects it.
+//! Injects a bug, and searches for a seed of its scenario in `injected-bugs.txt` that detects it.
 use crate::evidence::log::Violation;
 use crate::run::{Capture, Run, run_scenario};
 use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
-use crate::sweep::for_each_seed;
 use crate::world::watchdog::run_watched;
 use model::injected_bugs::{Bug, inject};
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
-/// The first seed that failed, and its first violation.
-#[derive(Clone, Debug)]
+/// The scenario and the seed in which a bug has violated an invariant.
 pub struct Detection {
+    pub bug: Bug,
     pub seed: u64,
-    pub violation: Violation,
+    pub invariant: String,
+    settings: ScenarioFile,
 }
 
-/// The scenario in which to search for `bug`. Bugs of the log are searched for without nodes.
-#[must_use]
-pub fn scenario_for(bug: Bug) -> ScenarioFile {
-    let text = match bug {
-        Bug::SegmentNotSynced
-        | Bug::VoteNotSaved
-        | Bug::CommandAppliedTwice
-        | Bug::LogPurgedEarly
-        | Bug::ReadIndexSkipped => "nodes 0\nfor 10s",
-        Bug::AcknowledgedBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
-        Bug::DeadSandboxNotStopped => include_str!("../scenarios/pod-addresses.txt"),
-        Bug::VolumeDetachedInUse => include_str!("../scenarios/attachments.txt"),
-        Bug::PodStartsBeforePolicies | Bug::PolicyPeerKept => {
-            include_str!("../scenarios/network-policies.txt")
-        }
-        Bug::NewNodeNotTainted => {
-            "for 20s\nclient-pause 100ms\nclients 1 cloud\nclients 1 drain\nclients 1 rollouts\n\
-             faults cloud-throttled"
-        }
-        Bug::LeftLoadBalancersKept => include_str!("../scenarios/cloud-late-calls.txt"),
-        Bug::OneListTrusted
-        | Bug::LoadBalancerClassIgnored
-        | Bug::GroupLimitIgnored
-        | Bug::DrainSkipped
-        | Bug::LocalVolumesIgnored => include_str!("../scenarios/cloud.txt"),
-        Bug::WebhooksLostInElection => {
-            "for 12s\nclient-pause 200ms\nclients 1 webhooks\nat 4s for 3s stop m1"
-        }
-        Bug::ChargedBeforeWebhooks => "for 6s\nclient-pause 200ms\nclients 1 webhooks\nfaults none",
-        _ => "",
-    };
-    let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");
-    // An unmet expectation does not count as a detection.
-    settings.expect_nothing();
-    settings
-}
+impl Detection {
+    /// Parses the text of `injected-bugs.txt`.
+    ///
+    /// # Errors
+    /// Names the first invalid section.
+    pub fn read_all(text: &str) -> Result<Vec<Self>, String> {
+        let mut sections = text.split("\nbug ");
+        let defaults = sections.next().unwrap_or_default();
+        let read = |section: &str| {
+            let (heading, lines) = section.split_once('\n').unwrap_or((section, ""));
+            let invalid = |error: &str| format!("bug {heading}: {error}");
+            let words: Vec<&str> = heading.split(' ').collect();
+            let [name, "violates", invariant, "with", "seed", seed] = words[..] else {
+                return Err(invalid("say `bug NAME violates INVARIANT with seed N`"));
+            };
+            let bug = Bug::ALL.iter().find(|bug| bug.name() == name);
+            let settings = ScenarioFile::read(&format!("{defaults}\n{lines}"));
+            Ok(Self {
+                bug: *bug.ok_or_else(|| invalid("there is no such bug"))?,
+                seed: seed.parse().map_err(|_| invalid("the seed is not a number"))?,
+                invariant: invariant.to_owned(),
+                settings: settings.map_err(|error| invalid(&error))?,
+            })
+        };
+        sections.map(read).collect()
+    }
 
-/// Runs at most `count` seeds, starting at `from`, and returns the first that fails.
-#[must_use]
-pub fn find(
-    bug: Option<Bug>,
-    settings: &ScenarioFile,
-    from: u64,
-    count: u64,
-    threads: usize,
-) -> Option<Detection> {
-    let failures = Mutex::new(BTreeMap::new());
-    for_each_seed(from, count, threads, &|seed| {
-        let scenario = Scenario::drawn(seed, settings);
+    /// The first line of its section.
+    #[must_use]
+    pub fn heading(&self) -> String {
+        format!("bug {} violates {} with seed {}\n", self.bug.name(), self.invariant, self.seed)
+    }
+
+    /// Tries `count` seeds from the recorded one on, because a change of the code changes each run.
+    /// Returns the first that violates the invariant with the bug.
+    ///
+    /// # Errors
+    /// If there is none, or if it also fails without the bug.
+    pub fn repeat(&self, count: u64) -> Result<(u64, Violation), String> {
+        let name = self.bug.name();
+        let mut others = std::collections::BTreeSet::new();
+        for seed in self.seed..self.seed + count {
+            for violation in self.run(Some(self.bug), seed) {
+                if violation.invariant == self.invariant {
+                    return match self.run(None, seed).first() {
+                        None => Ok((seed, violation)),
+                        Some(other) => Err(format!("seed {seed} fails without {name}: {other}")),
+                    };
+                }
+                others.insert(violation.invariant);
+            }
+        }
+        Err(format!("{name} violates only {others:?} in {count} seeds"))
+    }
+
+    fn run(&self, bug: Option<Bug>, seed: u64) -> Vec<Violation> {
+        let scenario = Scenario::drawn(seed, &self.settings);
         let run = run_watched(seed, move || {
             inject(bug);
             run_scenario(&scenario, Capture::default())
         });
-        let violation =
-            run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations.into_iter().next();
-        let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.extend(violation.map(|violation| (seed, violation)));
-        failures.is_empty()
-    });
-    let (seed, violation) =
-        failures.into_inner().unwrap_or_else(PoisonError::into_inner).pop_first()?;
-    Some(Detection { seed, violation })
+        run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations
+    }
+}
+
+/// Returns the text of `docs/simulation.md` with a new table of `detections`.
+#[must_use]
+pub fn with_table(page: &str, detections: &[Detection]) -> String {
+    const HEADER: &str = "| bug | effect | seed | violated invariant |\n|---|---|---|---|\n";
+    let (before, rest) = page.split_once(HEADER).unwrap_or((page, ""));
+    let after = rest.split_once("\n\n").map_or("", |(_, after)| after);
+    let row = |Detection { bug, seed, invariant, .. }: &Detection| {
+        format!("| {} | {} | {seed} | {invariant} |\n", bug.name(), bug.description())
+    };
+    format!("{before}{HEADER}{}\n{after}", detections.iter().map(row).collect::<String>())
 }

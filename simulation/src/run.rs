@@ -38,6 +38,8 @@ const CONVERGE_MAX: Duration = Duration::from_secs(900);
 /// Without nodes: the time limit for an election after the last fault, and then for all members to
 /// catch up.
 const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
+/// The largest error that a seed draws for a clock without a fault.
+const CLOCK_ERROR_MAX: Duration = Duration::from_secs(2);
 
 /// The client that writes before and after the workloads.
 const SETUP_CLIENT: Node = Node(299);
@@ -293,12 +295,7 @@ async fn recover_members(
     };
     let wrote =
         until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
-    // After wrong clocks, the leader sets the log's time back with an entry. Format 1 cannot.
-    let is_on_time = || match harness.view() {
-        Some(view) if view.time() > rt::wall() => Err(String::new()),
-        _ => Ok(()),
-    };
-    let _ = until(MEMBERS_RECOVERY_MAX, is_on_time).await;
+    await_log_time(harness).await;
     let converged = || {
         harness.restart_failed();
         convergence::check_members(harness)
@@ -306,15 +303,27 @@ async fn recover_members(
     (wrote, until(MEMBERS_RECOVERY_MAX, converged).await)
 }
 
+/// After wrong clocks, the leader sets the log's time back with an entry.
+async fn await_log_time(harness: &Harness) {
+    let is_on_time = || match harness.leader() {
+        Some(leader) if leader.view().time() > rt::wall() + CLOCK_ERROR_MAX => Err(String::new()),
+        _ => Ok(()),
+    };
+    // Format 1 has no such entry.
+    let _ = until(MEMBERS_RECOVERY_MAX, is_on_time).await;
+}
+
 /// Returns whether writes through the API succeeded, and whether the cluster then converged.
 async fn recover_cluster(
     harness: &Harness,
     mut worker: WorkloadClient,
 ) -> (bool, Result<(), String>) {
+    await_log_time(harness).await;
     let began = rt::now();
     let mut wrote = false;
     while !wrote && rt::now().since(began) < CONVERGE_MAX {
-        wrote = worker.prepare_convergence().await;
+        wrote = worker.prepare_convergence().await
+            && (!harness.was_recovered() || workloads::volumes::clean_up(&mut worker).await);
         rt::sleep(POLL_INTERVAL).await;
         harness.restart_failed();
     }

@@ -2,6 +2,7 @@
 //! objects. They record the responses, and the invariants check them.
 mod attachments;
 mod autoscaling;
+mod bindings;
 mod cloud;
 mod counters;
 mod custom_resources;
@@ -30,7 +31,7 @@ pub(crate) mod timers;
 pub(crate) mod transactions;
 mod undo;
 mod verbs;
-mod volumes;
+pub(crate) mod volumes;
 pub(crate) mod webhooks;
 mod worker;
 
@@ -42,7 +43,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 30] = [
+pub const ALL: [&Workload; 31] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -73,10 +74,15 @@ pub const ALL: [&Workload; 30] = [
     &forecasts::WORKLOAD,
     &transactions::WORKLOAD,
     &undo::WORKLOAD,
+    &bindings::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
+
+/// The workloads that only a scenario file adds to a cluster with nodes.
+pub(crate) const NEVER_DRAWN: [&str; 3] =
+    [log::WORKLOAD.name, forecasts::WORKLOAD.name, bindings::WORKLOAD.name];
 
 /// Looks up a workload by its current or its old name.
 ///

@@ -1,5 +1,6 @@
 //! `docs/simulation.md` has a row for every fault, workload, invariant and injected bug, with the
 //! description from the code.
+use simulation::find_bug::{Detection, with_table};
 use simulation::{faults, invariants, workloads};
 
 fn page() -> String {
@@ -21,7 +22,7 @@ fn fault_row(fault: &faults::Fault) -> String {
 }
 
 #[test]
-fn every_fault_workload_invariant_and_bug_has_a_row() {
+fn every_fault_workload_and_invariant_has_a_row() {
     let page = page();
     for fault in faults::ALL {
         let row = fault_row(fault);
@@ -30,11 +31,18 @@ fn every_fault_workload_invariant_and_bug_has_a_row() {
     let workloads = workloads::ALL.iter().map(|workload| (workload.name, workload.description));
     let properties =
         invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
-    let bugs = model::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
-    for (name, description) in workloads.chain(properties).chain(bugs) {
+    for (name, description) in workloads.chain(properties) {
         assert!(
             page.contains(&format!("\n| {name} | {description} |")),
             "docs/simulation.md lacks a row `| {name} | {description} |`"
         );
     }
+}
+
+#[test]
+fn every_injected_bug_has_a_scenario_and_the_table_is_generated_from_them() {
+    let all = Detection::read_all(include_str!("../injected-bugs.txt")).expect("it is valid");
+    let bugs: Vec<_> = all.iter().map(|detection| detection.bug).collect();
+    assert_eq!(bugs, model::injected_bugs::Bug::ALL);
+    assert!(with_table(&page(), &all) == page(), "run tools/scripts/find-bugs");
 }

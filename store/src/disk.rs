@@ -72,6 +72,19 @@ pub trait Disk: Send + Sync {
     /// `Missing` if it does not exist.
     fn remove(&self, name: &str) -> Result<(), DiskError>;
 
+    /// Creates a small file, or replaces its content with as many new bytes. This is quick, because
+    /// nothing is synced: a power loss may leave any earlier content, or none.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn overwrite(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        match self.create(name) {
+            Err(DiskError::Exists(_)) => self.truncate(name, 0)?,
+            created => created?,
+        }
+        self.append(name, bytes)
+    }
+
     /// The size and the free space of the file system, if it reports them.
     fn space(&self) -> Option<DiskSpace> {
         None

@@ -3,6 +3,7 @@
 //! no timer.
 use crate::disk::Disk;
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
+use crate::log::end_mark::EndMark;
 use crate::log::error::LogError;
 use crate::log::frame::{ChainHash, Frame, Position};
 use crate::log::index::{LogIndex, Offsets, Segment, WriteBatch};
@@ -13,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 mod damage;
+mod end_mark;
 pub mod error;
 pub mod fetched;
 pub mod frame;
@@ -38,6 +40,8 @@ pub struct Options {
     pub reserve_bytes: u64,
     /// Never write, not even to remove a torn write.
     pub read_only: bool,
+    /// Records where the log ends, and refuses a log that has become shorter.
+    pub guards_end: bool,
 }
 
 impl Default for Options {
@@ -48,6 +52,7 @@ impl Default for Options {
             cache_bytes: LOG_CACHE_BYTES,
             reserve_bytes: 0,
             read_only: false,
+            guards_end: false,
         }
     }
 }
@@ -82,10 +87,26 @@ impl Log {
     /// # Errors
     /// If the last segment is damaged, or the log belongs to another cluster.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Self, LogError> {
-        let mut log_index = recovery::recover(&*disk, options.cluster, !options.read_only)?;
+        let reached = if options.guards_end { EndMark::read(&*disk)? } else { EndMark::default() };
+        let mut log_index =
+            recovery::recover(&*disk, options.cluster, reached, !options.read_only)?;
         log_index.fetched = fetched::list(&*disk)?;
         let reader = Reader { disk, log_index: Arc::new(Mutex::new(log_index)) };
-        Ok(Self { reader, options, writing: Arc::default(), retiring: Arc::default() })
+        let log = Self { reader, options, writing: Arc::default(), retiring: Arc::default() };
+        log.mark_end();
+        Ok(log)
+    }
+
+    fn mark_end(&self) {
+        let end =
+            |active: &Segment| EndMark { sequence: active.header.sequence, bytes: active.bytes };
+        let end = self.reader.log_index().segments.last().map(end);
+        if let Some(end) = end
+            && self.options.guards_end
+            && !self.options.read_only
+        {
+            end.write(&*self.reader.disk);
+        }
     }
 
     /// A handle for reading only.
@@ -286,6 +307,7 @@ impl Log {
                 return Err(error);
             }
             self.reader.log_index().reuse(batch.bytes);
+            self.mark_end();
             self.complete_reserve();
             left -= 1;
         }

@@ -99,7 +99,7 @@ pub(crate) async fn resolve(path: &Path, when: &str) -> Result<Revision, Failure
     let url =
         format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);
     let (status, body) =
-        ApiClient::new(&config)?.connect().await?.call(Method::GET, &url, None).await?;
+        ApiClient::of_cluster(&config)?.connect().await?.call(Method::GET, &url, None).await?;
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     let revision = response["metadata"]["resourceVersion"].as_str();
     if let (200, Some(Ok(revision))) = (status, revision.map(str::parse)) {

@@ -83,7 +83,8 @@ fn lacking(status: &Value) -> Option<String> {
             names => Some(format!("{what}s {}", names.join(", "))),
         }
     });
-    parts.into_iter().flatten().reduce(|members, nodes| format!("{members} and {nodes}"))
+    let backup = (status["lackingBackup"] == true).then(|| "the backup".to_owned());
+    parts.into_iter().flatten().chain(backup).reduce(|some, more| format!("{some} and {more}"))
 }
 
 fn status_text(status: &Value) -> String {

@@ -1,10 +1,14 @@
 //! `rutter backup`: copies a cluster's log and keys into a directory, over HTTPS from any member.
+mod completion;
+mod credential;
+
 use crate::client::{ApiClient, Connection};
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::flags::passphrase::PassphraseFlag;
 use crate::{kubeconfig, output};
 use bytes::Bytes;
+use completion::Reporter;
 use control::backup::{Backup, BackupError, Header, Progress};
 use hyper::Method;
 use model::backoff::doubling;
@@ -35,11 +39,20 @@ pub(crate) struct BackupFlags {
     /// Keep copying until the command is stopped.
     #[arg(long)]
     follow: bool,
+    /// From now on, `rutter status` fails when the newest backup is older than this, such as 26h.
+    /// 0s ends that. Default: 3m with --follow, and otherwise no change.
+    #[arg(long, value_name = "DURATION", value_parser = parse_age, conflicts_with = "no_keys")]
+    max_age: Option<Duration>,
     /// Leave out the keys. Such a copy can be replayed and simulated, but not recovered.
     #[arg(long, conflicts_with = "passphrase_file")]
     no_keys: bool,
     #[command(flatten)]
     passphrase: PassphraseFlag,
+}
+
+fn parse_age(text: &str) -> Result<Duration, &'static str> {
+    let age = model::duration::parse(text).filter(|age| age.is_zero() || age.as_secs() >= 5);
+    age.ok_or("expected 0s, or a duration of at least 5s, such as 26h")
 }
 
 /// Why an attempt has failed.
@@ -70,8 +83,16 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
     let backup = Backup::open(&flags.to, passphrase.as_deref()).map_err(|error| failure(&error))?;
 
     let has_connected = !backup.is_empty();
-    let mut client =
-        Client { backup, kubeconfig, connection: None, has_connected, turn: 0, timeouts: 0 };
+    let reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
+    let mut client = Client {
+        backup,
+        reporter,
+        kubeconfig,
+        connection: None,
+        has_connected,
+        turn: 0,
+        timeouts: 0,
+    };
     let stopped = async {
         crate::program::stopped().await;
         if flags.follow {
@@ -86,6 +107,8 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
 
 struct Client {
     backup: Backup,
+    /// `None` for a copy without keys, which cannot be recovered.
+    reporter: Option<Reporter>,
     kubeconfig: PathBuf,
     connection: Option<Connection>,
     /// Whether the cluster has ever been reached. Until then, the kubeconfig may be wrong.
@@ -158,16 +181,30 @@ impl Client {
             let (header, base) = self.fetch("/rutter/v1/backup/base", BASE_TIMEOUT).await?;
             self.backup.store_base(&header, &base)?;
         }
+        let (header, complete) = self.copy_entries().await?;
+        if !complete {
+            return Ok(false);
+        }
+
+        self.timeouts = 0;
+        if let (Some(reporter), Some(connection)) = (&mut self.reporter, &self.connection)
+            && reporter.report(connection.target(), &self.kubeconfig, &header).await
+        {
+            // The report is an entry too, and the kubeconfig may have a new certificate.
+            self.connection = None;
+            return self.copy_entries().await.map(|(_, complete)| complete);
+        }
+        Ok(true)
+    }
+
+    async fn copy_entries(&mut self) -> Result<(Header, bool), Setback> {
         let (header, entries) = self.fetch(&self.backup.entries_request(), self.timeout()).await?;
         let is_empty = entries.is_empty();
         let complete = self.backup.store_entries(&header, entries)?;
         if !header.current && is_empty {
             return Err(Setback::NoQuorum);
         }
-        if complete {
-            self.timeouts = 0;
-        }
-        Ok(complete)
+        Ok((header, complete))
     }
 
     fn timeout(&self) -> Duration {
@@ -236,7 +273,10 @@ impl Client {
         if let Some(api) = self.turn.checked_sub(1).and_then(|at| self.backup.apis().get(at)) {
             config.server = format!("https://{api}");
         }
-        ApiClient::new(&config).map_err(Setback::Unavailable)
+        // A new backup knows only the members of the kubeconfig.
+        let client =
+            if self.backup.apis().is_empty() { ApiClient::of_cluster } else { ApiClient::new };
+        client(&config).map_err(Setback::Unavailable)
     }
 }
 

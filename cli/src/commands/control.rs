@@ -163,7 +163,9 @@ fn check_addresses(flags: &Control) -> Result<(), Failure> {
 fn failure(error: &ControlError, name: &str) -> Failure {
     let failure = Failure::new(error, error.next(name));
     match error {
-        ControlError::Removed { .. } => failure.with_code(EXIT_REMOVED),
+        ControlError::Removed { .. } | ControlError::Superseded { .. } => {
+            failure.with_code(EXIT_REMOVED)
+        }
         ControlError::Network(_) => failure.with_code(EXIT_USAGE),
         ControlError::Lost(_) => failure.with_code(EXIT_DATA_LOST),
         _ => failure,

@@ -10,6 +10,7 @@ use control::offline::SecretKeys;
 use control::recovery::directory::RecoverError;
 use control::recovery::fork::{ForkReport, MEMBER};
 use control::recovery::{Extent, Moment};
+use rt::durable::{self, Readers};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -53,7 +54,8 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
         Failure::new(error, "empty --to, and check that --from is complete and --to is writable")
     })?;
     let path = flags.to.join(up::layout::FORK_REPORT);
-    std::fs::write(&path, format!("{:#}\n", json!(report))).map_err(|error| {
+    let text = format!("{:#}\n", json!(report));
+    durable::write(&path, text.as_bytes(), Readers::All).map_err(|error| {
         Failure::new(format!("{}: {error}", path.display()), "empty --to, and run it again")
     })?;
     output::print(output, &json!(report), |_| describe(&report, &flags.to));

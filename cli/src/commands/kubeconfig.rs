@@ -2,10 +2,9 @@
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::{self, ClusterFlags};
 use crate::{kubeconfig, output};
+use rt::durable::{self, Readers};
 use serde_json::{Value, json};
-use std::fs::File;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
@@ -58,11 +57,8 @@ fn yaml(config: &Value) -> String {
 /// The user's own kubeconfig, with symbolic links resolved.
 fn destination() -> Result<PathBuf, Failure> {
     // Never merge into a kubeconfig that `rutter up` or a member will overwrite.
-    let generated = |path: &Path| {
-        ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists())
-    };
     let path = kubeconfig::path_from_environment()
-        .filter(|path| !generated(path))
+        .filter(|path| !kubeconfig::is_generated(path))
         .or_else(kubeconfig::path_in_home);
     let path = path.ok_or_else(|| {
         Failure::new("this user has no home directory", "set $KUBECONFIG to a file")
@@ -119,11 +115,5 @@ fn merge(own: &mut Value, mut config: Value) -> Option<()> {
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let temporary = path.with_extension(format!("{:016x}", rt::random()));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let owner = std::fs::metadata(path).ok().map(|old| old.uid());
-    let written = std::os::unix::fs::fchown(&file, owner, None)
-        .and_then(|()| file.write_all(text.as_bytes()))
-        .and_then(|()| file.sync_all())
-        .and_then(|()| std::fs::rename(&temporary, path));
-    written.inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+    durable::write_through(&temporary, path, text.as_bytes(), Readers::Owner)
 }

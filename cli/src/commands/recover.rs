@@ -9,7 +9,7 @@ use crate::flags::passphrase::PassphraseFlag;
 use crate::output;
 use api::as_of::AsOf;
 use control::recovery::directory::{Prepared, RecoverError, check_target};
-use control::recovery::{Extent, Moment, Report};
+use control::recovery::{Extent, LeftOut, Moment, Report};
 use local_cluster::LocalCluster;
 use model::revision::{Millis, Revision};
 use serde_json::json;
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 #[command(group = clap::ArgGroup::new("source").required(true).args(["dir", "from"]))]
 pub(crate) struct Recover {
     /// The directory of the surviving member, or of `rutter up`. It is changed in place.
-    #[arg(long, conflicts_with_all = ["to", "at", "name", "all_history", "passphrase_file"])]
+    #[arg(long, conflicts_with_all = ["to", "at", "all_history", "passphrase_file"])]
     dir: Option<PathBuf>,
     /// The directory of `rutter backup`.
     #[arg(long, value_name = "BACKUP", requires = "to")]
@@ -31,7 +31,8 @@ pub(crate) struct Recover {
     /// Default: the end of the backup.
     #[arg(long, value_name = "WHEN")]
     at: Option<String>,
-    /// The name of the member. Default: that of the backup's first member.
+    /// The name of the member. Default: that of the backup's first member. With --dir it is needed
+    /// only if identity.json is lost.
     #[arg(long)]
     name: Option<String>,
     /// Copy the whole history of the backup, and not only that since its last snapshot. This takes
@@ -64,12 +65,20 @@ impl From<RecoverError> for Failure {
 
 pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> {
     let (prepared, target) = match (&flags.dir, flags.from.as_ref().zip(flags.to.as_ref())) {
-        (Some(dir), _) => read_member(dir, output)?,
+        (Some(dir), _) => read_member(dir, flags.name.as_deref(), output)?,
         (None, Some((from, to))) => read_backup(flags, from, to, output)?,
         (None, None) => unreachable!("clap requires --dir, or --from and --to"),
     };
     let report = prepared.report(&target.name);
-    let losses = describe(&report, flags.from.is_some());
+    let mut losses = describe(&report, flags.from.is_some());
+    if let Some(Ok(AsOf::Revision(wanted))) = flags.at.as_deref().map(parse_moment)
+        && wanted > report.revision
+    {
+        losses += &format!(
+            "Revision {wanted} is left out, because its log entry also has later revisions, and \
+             entries are not split.\n"
+        );
+    }
     if flags.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
         return Ok(());
@@ -100,7 +109,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     let mut result = json!(report);
     result["dir"] = json!(target.dir);
     result["generation"] = plan.founder.id.into();
-    result["floor"] = plan.entry.floor.0.into();
+    result["floor"] = plan.floor.0.into();
     output::print(output, &result, |_| {
         format!("{start}.\nNodes, pods and tokens stay valid. Clients will list anew.\n")
     });
@@ -113,7 +122,11 @@ fn progress(output: Output, dir: &Path) {
     }
 }
 
-fn read_member(dir: &Path, output: Output) -> Result<(Prepared, Target), Failure> {
+fn read_member(
+    dir: &Path,
+    wanted: Option<&str>,
+    output: Output,
+) -> Result<(Prepared, Target), Failure> {
     let local = LocalCluster::around(dir)?;
     let candidates = match &local {
         Some(local) if local.dir == dir => local.members(),
@@ -123,7 +136,7 @@ fn read_member(dir: &Path, output: Output) -> Result<(Prepared, Target), Failure
     let mut refusal = RecoverError::NoMember(dir.to_owned());
     for dir in candidates {
         progress(output, &dir);
-        match Prepared::of_member(&dir) {
+        match Prepared::of_member(&dir, wanted) {
             Ok(read) if best.as_ref().is_some_and(|(best, _)| best.rank() >= read.rank()) => {}
             Ok(read) => best = Some((read, dir)),
             Err(error @ RecoverError::Running(_)) => return Err(error.into()),
@@ -132,6 +145,9 @@ fn read_member(dir: &Path, output: Output) -> Result<(Prepared, Target), Failure
     }
     let (prepared, dir) = best.ok_or(refusal)?;
     let name = prepared.name();
+    if wanted.is_some_and(|wanted| wanted != name) {
+        return Err(Failure::new(format!("{} holds member {name}", dir.display()), "omit --name"));
+    }
     Ok((prepared, Target { name, dir, local }))
 }
 
@@ -200,22 +216,13 @@ fn describe(report: &Report, is_backup: bool) -> String {
              again."
         ));
     }
-    if let Some(later) = &report.left_out {
-        lines.push(format!(
-            "The changes up to revision {} of {} are lost: {} objects vanish, {} go back, and {} \
-             deleted ones return.",
-            later.revision, later.time, later.created, later.changed, later.deleted
-        ));
-        if !later.nodes.is_empty() {
-            lines.push(format!("These nodes must join again: {}.", later.nodes.join(", ")));
-        }
-        if later.secrets > 0 {
-            lines.push(format!(
-                "Secrets that are lost, because their key was forgotten since then: {}. Lists of \
-                 Secrets fail until you delete these; `rutter status` names them.",
-                later.secrets
-            ));
-        }
+    lines.extend(report.left_out.iter().flat_map(describe_left_out));
+    if report.clock_behind {
+        lines.push(
+            "This machine's clock is behind the log. Correct it first: otherwise revisions of an \
+             earlier recovery may be used again."
+                .into(),
+        );
     }
     let former = match report.former_members.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
@@ -223,6 +230,8 @@ fn describe(report: &Report, is_backup: bool) -> String {
     };
     if is_backup {
         lines.push("What the cluster wrote after the end of the backup is lost.".into());
+        lines.push("If that includes a rotation of the authority, run `rutter authority rotate` again, and \
+             only then give the nodes new tokens.".into());
     } else if !former.is_empty() {
         lines.push(format!("What {former} wrote without {member} is lost."));
     }
@@ -230,6 +239,40 @@ fn describe(report: &Report, is_backup: bool) -> String {
         lines.push(format!("{former} can never come back: if they run again, they are stopped."));
     }
     lines.join("\n") + "\n"
+}
+
+fn describe_left_out(later: &LeftOut) -> Vec<String> {
+    let mut lines = vec![format!(
+        "The changes up to revision {} of {} are lost: {} objects vanish, {} go back, and {} \
+         deleted ones return.",
+        later.revision, later.time, later.created, later.changed, later.deleted
+    )];
+    let corrections = &later.corrections;
+    for (names, text) in [
+        (&later.nodes, "These nodes must join again"),
+        (&corrections.shut_out_nodes, "These nodes were deleted since then, and stay shut out"),
+        (
+            &corrections.newer_secrets,
+            "These Secrets keep their newest version, because the old key was forgotten",
+        ),
+        (
+            &corrections.claims,
+            "The volumes of these claims were deleted or recycled since then. A local-path volume \
+             gets its data back if its node still has it; otherwise the mount fails",
+        ),
+    ] {
+        if !names.is_empty() {
+            lines.push(format!("{text}: {}.", names.join(", ")));
+        }
+    }
+    if corrections.secrets > 0 {
+        lines.push(format!(
+            "Secrets that are lost, because their key was forgotten since then: {}. Lists of \
+             Secrets fail until you delete these; `rutter status` names them.",
+            corrections.secrets
+        ));
+    }
+    lines
 }
 
 fn confirm(output: Output) -> Result<(), Failure> {

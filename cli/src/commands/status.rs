@@ -56,6 +56,8 @@ fn status_text(status: &ClusterStatus) -> String {
     parts.extend(status.parts.iter().map(|(part, choice)| vec![part.clone(), choice.clone()]));
     let leader = status.leader.as_deref().unwrap_or("none");
     let head = format!("cluster {}, leader {leader}, revision {}", status.cluster, status.revision);
+    let backup = status.backup.as_ref().map(|time| format!(", last backup {time}"));
+    let head = head + &backup.unwrap_or_default();
     let tables = [rows, nodes, parts].map(|table| output::columns(&table)).join("\n");
     let notices = status.notices.iter().map(|notice| format!("\nNote: {notice}\n"));
     let problems = status.problems.iter().map(|problem| {

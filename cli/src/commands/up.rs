@@ -35,6 +35,7 @@ use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::HandlerFlag;
 use nodes::NodeState;
 use process::{ChildProcess, ProcessSpec};
+use rt::durable::{self, Readers};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -219,7 +220,7 @@ fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
         text += &format!("export PATH={}:\"$PATH\"\n", quoted(folder));
     }
     let path = kubeconfig.with_file_name("env");
-    std::fs::write(&path, text).map_err(|error| {
+    durable::write(&path, text.as_bytes(), Readers::All).map_err(|error| {
         Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable")
     })?;
     Ok(path)

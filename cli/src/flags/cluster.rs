@@ -66,7 +66,7 @@ impl ClusterFlags {
     }
 
     pub fn target(&self) -> Result<ApiClient, Failure> {
-        ApiClient::new(&kubeconfig::log_in(&self.path()?)?)
+        ApiClient::of_cluster(&kubeconfig::log_in(&self.path()?)?)
     }
 }
 

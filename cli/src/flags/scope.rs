@@ -45,7 +45,7 @@ impl ScopeFlags {
             Some(file) => kubeconfig::read(&file.0)?,
             None => kubeconfig::log_in_to(&self.kubeconfig()?, self.context.as_deref())?,
         };
-        let connection = ApiClient::new(&config)?.connect().await?;
+        let connection = ApiClient::of_cluster(&config)?.connect().await?;
         let namespace = self.namespace.clone().unwrap_or(config.namespace);
         Ok(ScopedConnection { connection, namespace })
     }

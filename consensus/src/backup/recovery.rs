@@ -2,7 +2,7 @@
 //! `--force-new-cluster` and `snapshot restore`).
 //!
 //! A `Recovery` first only reads, so that the caller can report what is lost. It then appends a
-//! membership of one member and the caller's entry, in a higher term and in one atomic write.
+//! membership of one member and the caller's entries, in a higher term and in one atomic write.
 use crate::divergence::marker;
 use crate::limits::READ_BYTES_MAX;
 use crate::raft::types::{MemberInfo, Membership, Payload, Vote, term_of};
@@ -145,7 +145,8 @@ impl Recovery {
             Some(kept) => StateSnapshot::of(kept.state, kept.chain, &kept.note).ok(),
             None => Checkpoints::new(disk.clone(), None).newest()?,
         };
-        let intact = Source::open(disk, None, checkpoint.clone()).and_then(|source| {
+        let guarded = Options { guards_end: true, ..Options::default() };
+        let intact = Source::open(disk, guarded, checkpoint.clone()).and_then(|source| {
             let (start, newest) = source.newest(source.log.reader().next())?;
             Self::new(Some((source.log, start)), newest)
         });
@@ -167,7 +168,8 @@ impl Recovery {
         extent: Extent,
     ) -> Result<Self, RecoveryError> {
         let checkpoint = Checkpoints::new(disk.clone(), None).newest()?;
-        let (source, intact) = match Source::open(disk, cluster, checkpoint.clone()) {
+        let options = Options { cluster, ..Options::default() };
+        let (source, intact) = match Source::open(disk, options, checkpoint.clone()) {
             Ok(source) => {
                 let committed = source.log.committed().max(source.log.purged());
                 let next = committed.map_or(0, |last| last.index + 1).max(extent.next_min);
@@ -293,7 +295,7 @@ impl Recovery {
     pub fn in_place(
         self,
         founder: MemberInfo,
-        entry: Entry,
+        entries: Vec<Entry>,
     ) -> impl FnOnce(&Log) -> Result<(), RecoveryError> {
         assert!(self.damage.is_none(), "a damaged log is not continued");
         let end = self.recovered.end();
@@ -301,7 +303,7 @@ impl Recovery {
             if LogEnd::of(log)? != end {
                 return Err(RecoveryError::Other("the log has changed since it was read".into()));
             }
-            found(log, &founder, entry)
+            found(log, &founder, entries)
         }
     }
 
@@ -309,7 +311,12 @@ impl Recovery {
     ///
     /// # Errors
     /// If a disk fails.
-    pub fn write(&self, to: &Log, founder: &MemberInfo, entry: Entry) -> Result<(), RecoveryError> {
+    pub fn write(
+        &self,
+        to: &Log,
+        founder: &MemberInfo,
+        entries: Vec<Entry>,
+    ) -> Result<(), RecoveryError> {
         let history = History::open(to.reader().clone())?;
         let end = self.recovered.end().next;
         if let Some((from, start)) = self.history.as_ref().filter(|(_, at)| at.end().next < end) {
@@ -322,7 +329,7 @@ impl Recovery {
         }
         // The member starts from this snapshot, without applying the entries once more.
         cover(to, &history, &self.recovered)?;
-        found(to, founder, entry)
+        found(to, founder, entries)
     }
 }
 
@@ -335,8 +342,8 @@ pub(crate) fn cover(log: &Log, history: &History, snapshot: &StateSnapshot) -> s
     log.purge(position, Some(snapshot.chain)).map_err(std::io::Error::other)
 }
 
-/// Appends the membership of `founder` alone and `entry`, and commits them.
-fn found(log: &Log, founder: &MemberInfo, entry: Entry) -> Result<(), RecoveryError> {
+/// Appends the membership of `founder` alone and `entries`, and commits them.
+fn found(log: &Log, founder: &MemberInfo, entries: Vec<Entry>) -> Result<(), RecoveryError> {
     let voters = vec![BTreeSet::from([founder.id])];
     let alone = Membership::new(voters, BTreeMap::from([(founder.id, founder.clone())]));
     let (_, _, membership) = encode_payload(&Payload::Membership(alone.map_err(io::Error::other)?));
@@ -353,13 +360,14 @@ fn found(log: &Log, founder: &MemberInfo, entry: Entry) -> Result<(), RecoveryEr
         payload,
     };
 
-    let (next, time) = (log.reader().next(), entry.time);
-    let record = model::record::encode(&Entry { epoch: term, ..entry }, Format::V2);
-    let record = record.map_err(io::Error::other)?;
-    log.append(&[
-        frame(next, Kind::Membership, Millis(0), membership),
-        frame(next + 1, Kind::Normal, time, record),
-    ])?;
+    let next = log.reader().next();
+    let mut frames = vec![frame(next, Kind::Membership, Millis(0), membership)];
+    for (index, entry) in (next + 1..).zip(entries) {
+        let time = entry.time;
+        let record = model::record::encode(&Entry { epoch: term, ..entry }, Format::V2);
+        frames.push(frame(index, Kind::Normal, time, record.map_err(io::Error::other)?));
+    }
+    log.append(&frames)?;
     log.save_vote(&encode_vote(&Vote::new(term, founder.id)))?;
     log.save_committed(log.reader().last())?;
     Ok(log.flush()?)
@@ -384,10 +392,10 @@ pub(crate) struct Source {
 impl Source {
     fn open(
         disk: &Arc<dyn Disk>,
-        cluster: Option<u128>,
+        options: Options,
         newest: Option<StateSnapshot>,
     ) -> Result<Self, RecoveryError> {
-        let options = Options { cluster, read_only: true, ..Options::default() };
+        let options = Options { read_only: true, ..options };
         Self::of(Log::open(disk.clone(), options)?, newest)
     }
 

@@ -248,6 +248,7 @@ impl RaftLogStorage<Types> for LogStorage {
         I::IntoIter: OptionalSend,
     {
         let frames: Vec<_> = entries.into_iter().map(frame_of).collect();
+        assert!(frames.is_sorted_by_key(|frame| frame.term), "terms never decrease along the log");
         if let Some(first) = frames.first()
             && first.index > 0
             && self.inner.reader().last().is_none()
@@ -276,7 +277,14 @@ impl RaftLogStorage<Types> for LogStorage {
     }
 
     async fn purge(&mut self, until: LogId) -> Result<(), io::Error> {
-        self.inner.purge(position_of(until), self.snapshots.chain_at(until.index)).map_err(io_error)
+        self.inner
+            .purge(position_of(until), self.snapshots.chain_at(until.index))
+            .map_err(io_error)?;
+        // The history before a snapshot is fetched only when the gap is on disk.
+        if self.inner.reader().start() > until.index {
+            wait(&self.queue.0, FlushWaiter::NoCaller);
+        }
+        Ok(())
     }
 }
 

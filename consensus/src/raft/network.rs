@@ -114,6 +114,10 @@ impl Peers {
                 Some(response) => response.map_err(PeerError::Transport)?,
             };
             let response = decode_response(bytes).map_err(PeerError::Malformed)?;
+            if let Response::Superseded(generation) = response {
+                shared.mark_unhealthy(Health::Superseded { generation });
+                return Ok(Response::Removed);
+            }
             if response == Response::Removed {
                 // A member that was down during its removal learns of it from its first request.
                 shared.mark_unhealthy(Health::Removed);

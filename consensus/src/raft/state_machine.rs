@@ -170,7 +170,7 @@ impl SnapshotStore {
             }
         });
         if self.tuning.injected(Bug::LogPurgedEarly) {
-            rt::spawn("unfinished checkpoint", saving);
+            save_in_background(saving);
         } else {
             saving.await;
         }
@@ -194,7 +194,7 @@ impl SnapshotStore {
     ) -> io::Result<()> {
         let saving = self.clone().save_base_when_it_fits(snapshot.clone(), shared);
         if self.tuning.injected(Bug::LogPurgedEarly) {
-            rt::spawn("unfinished checkpoint", saving.map(drop));
+            save_in_background(saving.map(drop));
         } else {
             saving.await?;
         }
@@ -232,6 +232,11 @@ impl SnapshotStore {
             failures = failures.saturating_add(1);
         }
     }
+}
+
+/// For an injected bug. The delay stands for a large state: a simulated one is written at once.
+fn save_in_background(saving: impl Future<Output = ()> + Send + 'static) {
+    rt::spawn("unfinished checkpoint", rt::sleep(SEAL_WAIT_MAX).then(|()| saving));
 }
 
 fn is_disk_full(error: &io::Error) -> bool {

@@ -12,6 +12,8 @@ use store::log::Log;
 
 /// Appends the vote to the log and waits until it is durable.
 pub(super) async fn save(log: &Log, queue: &FlushQueue, vote: &Vote) -> io::Result<()> {
+    let before = load(log)?.map_or(0, |before| before.leader_id.term);
+    assert!(before <= vote.leader_id.term, "a member's term never decreases");
     log.save_vote(&encode_vote(vote)).map_err(io::Error::other)?;
     until_durable(queue).await
 }

@@ -164,6 +164,8 @@ pub(crate) enum Response {
     Acknowledged,
     /// The sender was removed from the cluster.
     Removed,
+    /// The caller is from before the recovery that began this generation.
+    Superseded(u64),
 }
 
 /// The bytes are not a message that this binary can decode.
@@ -520,6 +522,7 @@ pub(crate) fn encode_response(response: &Response) -> Bytes {
             Encoder::new(14, 8 + error.len()).bytes(error.as_bytes()).done()
         }
         Response::Acknowledged => Encoder::new(15, 0).done(),
+        Response::Superseded(generation) => Encoder::new(23, 8).number(*generation).done(),
         Response::Removed => Encoder::new(16, 0).done(),
     }
 }
@@ -549,6 +552,7 @@ pub(crate) fn decode_response(frame: Bytes) -> Result<Response, Malformed> {
         14 => Response::Refused(input.text()?),
         15 => Response::Acknowledged,
         16 => Response::Removed,
+        23 => Response::Superseded(input.number()?),
         20 => Response::Entries(input.bytes()?),
         21 => Response::Base { index: input.number()?, part: input.bytes()? },
         22 => Response::DiskLevel(input.disk_level()?),

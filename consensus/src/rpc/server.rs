@@ -64,7 +64,12 @@ impl RpcServer {
         let response = match decode_request(frame) {
             Ok(request) => match self.shared.unhealthy_reason() {
                 Some(reason) => Response::Refused(reason),
-                None if self.shared.was_removed(from) => Response::Removed,
+                None if self.shared.was_removed(from) => {
+                    match self.shared.published.view().cluster().generation {
+                        generation if from < generation => Response::Superseded(generation),
+                        _ => Response::Removed,
+                    }
+                }
                 None => self.handle(from, request).await,
             },
             Err(error) => {

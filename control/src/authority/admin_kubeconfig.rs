@@ -1,12 +1,13 @@
 //! Writes and renews the administrator's kubeconfig in a member's directory. A valid file is kept,
 //! because each new certificate is one more credential that could leak.
+use crate::backup::source::api_address;
 use crate::directory::Directory;
 use crate::error::ControlError;
-use crate::kubeconfig::{certificate, kubeconfig};
+use crate::kubeconfig::{certificate, kubeconfig, with_members};
 use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, SETUP_RETRY_PAUSE};
 use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
-use consensus::{Member, MemberInfo};
+use consensus::{Member, MemberInfo, MembershipEntry};
 use link::authority::{Authority, CertificateSubject, Identity};
 use link::renewal::{Validity, is_signed_by, validity};
 use model::revision::Millis;
@@ -41,39 +42,49 @@ impl AdminKubeconfig {
         Self { directory: directory.clone(), cluster: cluster.clone(), server }
     }
 
-    fn text(&self, authority: &Authority, certificate_pem: String, key_pem: String) -> String {
-        let identity =
-            Identity { authority_pem: authority.published_pem(), certificate_pem, key_pem };
-        kubeconfig(&self.cluster, &self.server, USER, &identity)
-    }
-
-    /// The validity of the file's certificate; `None` unless the file matches this member and its
-    /// CA, is valid at `now` and does not expire soon.
-    fn usable(&self, authority: &Authority, now: Millis) -> Result<Option<Validity>, ControlError> {
+    /// The file's certificate and key; `None` unless they are of this CA, are valid at `now` and do
+    /// not expire soon.
+    fn usable(&self, authority: &Authority, now: Millis) -> Result<Option<Identity>, ControlError> {
         let Some(old) = self.directory.kubeconfig()? else { return Ok(None) };
         let Some((certificate_pem, key_pem)) = certificate(&old) else { return Ok(None) };
-        let valid =
-            validity(&certificate_pem).filter(|valid| valid.lasts(now, KUBECONFIG_LEFT_MIN));
-        let fits = is_signed_by(&certificate_pem, authority.certificate_pem())
-            && self.text(authority, certificate_pem, key_pem) == old;
-        Ok(if fits { valid } else { None })
+        let fits = validity(&certificate_pem)
+            .is_some_and(|valid| valid.lasts(now, KUBECONFIG_LEFT_MIN))
+            && is_signed_by(&certificate_pem, authority.certificate_pem());
+        Ok(fits.then(|| Identity {
+            authority_pem: authority.published_pem(),
+            certificate_pem,
+            key_pem,
+        }))
     }
 
-    /// Writes the file unless it is still usable.
+    /// Writes the file unless it is up to date.
     pub(crate) fn ensure(
         &self,
         authority: &Authority,
+        members: &[MembershipEntry],
         now: Millis,
     ) -> Result<Validity, ControlError> {
-        if let Some(valid) = self.usable(authority, now)? {
-            return Ok(valid);
-        }
         let holder =
             CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
-        let own = authority.issue(&holder, now)?;
-        let valid = validity(&own.certificate_pem).expect("an issued certificate can be read");
-        self.directory.save_kubeconfig(&self.text(authority, own.certificate_pem, own.key_pem))?;
-        Ok(valid)
+        let own = match self.usable(authority, now)? {
+            Some(own) => own,
+            None => Identity {
+                authority_pem: authority.published_pem(),
+                ..authority.issue(&holder, now)?
+            },
+        };
+
+        let mut addresses = vec![self.server.trim_start_matches("https://").to_owned()];
+        for address in members.iter().map(|entry| api_address(&entry.info)) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        let text = with_members(&kubeconfig(&self.cluster, &self.server, USER, &own), &addresses);
+        if self.directory.kubeconfig()?.as_ref() != Some(&text) {
+            self.directory.save_kubeconfig(&text)?;
+        }
+        Ok(validity(&own.certificate_pem).expect("a usable or issued certificate can be read"))
     }
 
     /// Writes the file at startup. First waits, with a timeout, for the administrators' role
@@ -90,7 +101,7 @@ impl AdminKubeconfig {
         {
             rt::sleep(SETUP_RETRY_PAUSE / 10).await;
         }
-        self.ensure(authority, member.now()).map(drop)
+        self.ensure(authority, &member.members(), member.now()).map(drop)
     }
 }
 
@@ -113,7 +124,7 @@ mod tests {
         let address = "10.0.0.1:6443".parse().expect("an address");
         let keep = |api: &str, days: u64| {
             let own = AdminKubeconfig::new(&directory, &"c1".into(), &info(api), address);
-            own.ensure(&authority, Millis(now.0 + days * 86_400_000)).expect("writes");
+            own.ensure(&authority, &[], Millis(now.0 + days * 86_400_000)).expect("writes");
             directory.kubeconfig().expect("reads").expect("a file")
         };
         let first = keep("10.0.0.1:6443", 0);

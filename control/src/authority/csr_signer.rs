@@ -12,7 +12,7 @@ use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consensus::Member;
+use consensus::{Leader, Member};
 use link::csr_signers::{CertificateRequest, Signer};
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::Object;
@@ -37,10 +37,10 @@ impl CsrSigner {
     pub(crate) async fn run(self, stop: Stop) {
         let mut settled = ResourceSubset::default();
         while !stop.stopping() {
-            if let Some(term) = self.member.leading() {
+            if let Some(leader) = self.member.as_leader() {
                 let view = self.member.view();
                 // Do not read pending requests again while nothing changes.
-                if !settled.is_current(&view) && self.reconcile(term, &view).await {
+                if !settled.is_current(&view) && self.reconcile(&leader, &view).await {
                     settled = view.part(&INPUT_RESOURCES);
                 }
             }
@@ -49,7 +49,7 @@ impl CsrSigner {
     }
 
     /// Advances each open request by one step. Returns true if there was nothing to do.
-    async fn reconcile(&self, term: u64, view: &View) -> bool {
+    async fn reconcile(&self, leader: &Leader, view: &View) -> bool {
         let mut settled = true;
         let now = self.member.now();
         for request in view.list(REQUESTS, None) {
@@ -67,7 +67,7 @@ impl CsrSigner {
                 note: note.into(),
                 writes: vec![Write { key, condition, change: Change::Put(body) }],
             };
-            if let Err(error) = self.member.submit_as_leader(term, command).await {
+            if let Err(error) = leader.submit(command).await {
                 tracing::debug!(%error, "cannot update a CertificateSigningRequest, will retry");
             }
         }
@@ -223,7 +223,7 @@ mod tests {
         member.submit(store::testing::command(rt::unique(), writes)).await.expect("it is written");
         let certificates = CsrSigner { member: member.clone(), api, authority };
         for _ in 0..3 {
-            certificates.reconcile(member.leading().expect("it leads"), &member.view()).await;
+            certificates.reconcile(&member.as_leader().expect("it leads"), &member.view()).await;
         }
         member.view().get_key(&key).expect("it is there").value()["status"].clone()
     }

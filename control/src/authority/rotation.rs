@@ -43,6 +43,8 @@ struct RotationState {
     authority: Arc<Authority>,
     fingerprint: String,
     membership: Vec<MembershipEntry>,
+    /// A backup that follows the cluster has not yet renewed its certificate.
+    is_backup_behind: bool,
 }
 
 impl Rotation<'_> {
@@ -55,7 +57,7 @@ impl Rotation<'_> {
         Ok(json!({
             "authority": progress.fingerprint,
             "previous": previous.transpose()?.as_ref().map(fingerprint),
-            "rotating": progress.is_rotating(),
+            "rotating": progress.is_rotating(), "lackingBackup": progress.is_backup_behind,
             "members": members, "lackingMembers": lacking, "lackingNodes": progress.lacking_nodes(),
         }))
     }
@@ -132,7 +134,12 @@ impl Rotation<'_> {
 
         let authority = self.authority.get();
         let fingerprint = fingerprint(&authority.pin().map_err(internal)?);
+        let is_backup_behind = authority.previous().is_some()
+            && crate::backup::record::BackupRecord::read(&view).is_some_and(|backup| {
+                backup.lacks_authority(authority.lineage().step, self.member.now())
+            });
         Ok(RotationState {
+            is_backup_behind,
             view,
             record,
             authority,
@@ -207,7 +214,8 @@ impl RotationState {
     fn check_stragglers(&self, stragglers: Stragglers) -> Result<Vec<String>, Status> {
         let members = self.lacking_members().map(|entry| format!("member {}", name(entry)));
         let nodes = self.lacking_nodes().into_iter().map(|node| format!("node {node}"));
-        let lacking: Vec<String> = members.chain(nodes).collect();
+        let backup = self.is_backup_behind.then(|| "the backup".to_owned());
+        let lacking: Vec<String> = members.chain(nodes).chain(backup).collect();
         if stragglers == Stragglers::WaitFor && !lacking.is_empty() {
             let shown = lacking[..lacking.len().min(NAMES_MAX)].join(", ");
             let more = if lacking.len() > NAMES_MAX { ", and more" } else { "" };

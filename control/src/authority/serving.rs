@@ -4,10 +4,11 @@
 use crate::authority::CurrentAuthority;
 use crate::authority::admin_kubeconfig::AdminKubeconfig;
 use crate::error::ControlError;
-use crate::limits::{CERTIFICATE_POLL, OLD_CONNECTIONS_GRACE, SERVING_LEFT_MIN};
+use crate::limits::{CERTIFICATE_POLL, OLD_CONNECTIONS_GRACE, SERVING_LEFT_MIN, SETUP_RETRY_PAUSE};
 use crate::stop::Stop;
 use apiserver::http::{Listener, ServerIdentity};
 use consensus::Member;
+use futures::FutureExt as _;
 use link::authority::{Authority, CertificateSubject, pins};
 use link::renewal::{Validity, validity};
 use model::revision::Millis;
@@ -60,6 +61,7 @@ impl CertificateRenewal {
     pub(crate) async fn run(mut self, stop: Stop) {
         while !stop.stopping() {
             let (before, authority) = (self.certificate.authority.clone(), self.authority.get());
+            let members = self.member.members();
             let serving = self.renew_serving(&authority);
             match serving.and(self.renew_administrator(&authority)) {
                 Ok(()) => self.member.monitor().clear_problem(PROBLEM),
@@ -80,7 +82,12 @@ impl CertificateRenewal {
                 self.listener.close_connections();
             }
             let changed = self.authority.until(|now| !Arc::ptr_eq(now, &authority));
-            stop.unless(rt::timeout(CERTIFICATE_POLL, changed)).await;
+            let moved = async {
+                while self.member.members() == members {
+                    rt::sleep(SETUP_RETRY_PAUSE).await;
+                }
+            };
+            stop.unless(rt::timeout(CERTIFICATE_POLL, rt::race(changed.map(drop), moved))).await;
         }
     }
 
@@ -99,7 +106,10 @@ impl CertificateRenewal {
     }
 
     fn renew_administrator(&self, authority: &Authority) -> Result<(), ControlError> {
-        self.report("admin", self.administrator.ensure(authority, self.member.now())?);
+        self.report(
+            "admin",
+            self.administrator.ensure(authority, &self.member.members(), self.member.now())?,
+        );
         Ok(())
     }
 

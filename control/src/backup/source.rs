@@ -13,16 +13,10 @@ use apiserver::encryption::state::EncryptionState;
 use apiserver::state::operator::{Operation, OperationOutput};
 use bytes::Bytes;
 use consensus::{ExportError, LogEnd, Member, MemberInfo};
-use rt::monitor::{Metric, Series};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use store::log::frame::ChainHash;
-
-const SERVED: Metric = Metric::gauge(
-    "rutter_backup_timestamp_seconds",
-    "When this member, with a quorum, last continued a backup; 0 if not since its start.",
-);
 
 /// The first line of a response with a base snapshot or with entries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,6 +30,9 @@ pub struct Header {
     pub current: bool,
     /// The digest of the member's key files.
     pub keys: String,
+    /// The trusted CAs (PEM), the newest first, and the step of their rotation.
+    #[serde(default)]
+    pub authority: Option<(String, u64)>,
 }
 
 /// Serves backups. Clones share their state.
@@ -44,13 +41,11 @@ pub struct BackupSource {
     member: Member,
     cluster: Arc<str>,
     directory: Arc<OnceLock<(Directory, CurrentAuthority)>>,
-    served: Series,
 }
 
 impl BackupSource {
     pub(crate) fn new(member: Member, cluster: &str) -> Self {
-        let served = member.monitor().series(&SERVED, &[]);
-        Self { member, cluster: cluster.into(), directory: Arc::default(), served }
+        Self { member, cluster: cluster.into(), directory: Arc::default() }
     }
 
     /// Starts to serve, with the key files of `directory`.
@@ -105,13 +100,7 @@ impl BackupSource {
         }
         let (member, applied) = (self.member.clone(), self.member.view().index());
         match blocking(move || member.export_entries(end, applied)).await? {
-            Ok(entries) => {
-                let response = self.respond(applied, current, &entries).await?;
-                if current {
-                    self.served.set(rt::wall().0 / 1_000);
-                }
-                Ok(response)
-            }
+            Ok(entries) => self.respond(applied, current, &entries).await,
             Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {
                 Err(Status::new(410, "Expired", error.to_string()))
             }
@@ -128,7 +117,9 @@ impl BackupSource {
         current: bool,
         body: &[u8],
     ) -> Result<OperationOutput, Status> {
+        let authority = self.directory.get().map(|(_, authority)| authority.get());
         let header = Header {
+            authority: authority.map(|one| (one.published_pem(), one.lineage().step)),
             cluster: self.cluster.to_string(),
             apis: self.member.members().iter().map(|entry| api_address(&entry.info)).collect(),
             applied,
@@ -168,7 +159,7 @@ fn missing_key(state: &EncryptionState, files: &KeyFiles) -> Option<String> {
 }
 
 /// A member that listens on all its addresses is reached at the host of its link address.
-fn api_address(info: &MemberInfo) -> String {
+pub(crate) fn api_address(info: &MemberInfo) -> String {
     match (info.api.parse::<SocketAddr>(), info.link.rsplit_once(':')) {
         (Ok(api), Some((host, _))) if api.ip().is_unspecified() => format!("{host}:{}", api.port()),
         _ => info.api.clone(),

@@ -9,7 +9,7 @@ use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use apiserver::extension::aggregation;
 use apiserver::server::ApiServer;
 use apiserver::state::metrics_source::MetricsSource;
-use consensus::Member;
+use consensus::{Leader, Member};
 use controllers::horizontal_pod_autoscaler::{MetricsRequest, Query, Readings};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -37,7 +37,6 @@ const USUAL_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone)]
 pub(crate) struct AutoscalerMetrics {
-    pub(crate) member: Member,
     pub(crate) api: ApiServer,
     pub(crate) source: Arc<dyn MetricsSource>,
 }
@@ -45,7 +44,7 @@ pub(crate) struct AutoscalerMetrics {
 /// One measurement, before its metrics are read.
 struct Measuring {
     key: Key,
-    term: u64,
+    leader: Leader,
     view: Arc<View>,
     query: Query,
     usage: UsageSource,
@@ -63,11 +62,11 @@ enum UsageSource {
 
 impl AutoscalerMetrics {
     /// Runs until `stop`, and is active only on the leader.
-    pub(crate) async fn run(self, stop: Stop) {
+    pub(crate) async fn run(self, member: Member, stop: Stop) {
         while stop.unless(rt::sleep(POLL)).await.is_some() {
-            if let Some(term) = self.member.leading() {
-                let usual = self.run_term(term, 0..USUAL_BYTES_MAX);
-                let large = self.run_term(term, USUAL_BYTES_MAX..usize::MAX);
+            if let Some(leader) = member.as_leader() {
+                let usual = self.run_term(&leader, 0..USUAL_BYTES_MAX);
+                let large = self.run_term(&leader, USUAL_BYTES_MAX..usize::MAX);
                 stop.unless(futures::future::join(usual, large)).await;
             }
         }
@@ -75,22 +74,22 @@ impl AutoscalerMetrics {
 
     /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other. Those that
     /// wait for an aggregated API server do so at the same time, and delay no other.
-    async fn run_term(&self, term: u64, sizes: Range<usize>) {
+    async fn run_term(&self, leader: &Leader, sizes: Range<usize>) {
         let elected = rt::now();
         // The key includes the generation, so a changed autoscaler is due at once.
         let mut measured: BTreeMap<(Uid, u64), rt::Instant> = BTreeMap::new();
         let (mut waiting, mut calls) = (BTreeSet::new(), FuturesUnordered::new());
-        while self.member.leading() == Some(term) {
+        while leader.is_current() {
             let now = rt::now();
             measured.retain(|_, at| now.since(*at) < MEASURE_EVERY);
-            let autoscalers: Vec<_> = self.member.view().list(RESOURCE, None).cloned().collect();
+            let autoscalers: Vec<_> = leader.view().list(RESOURCE, None).cloned().collect();
             for autoscaler in autoscalers {
                 let version = (autoscaler.uid, autoscaler.facet.generation);
                 let is_due = !measured.contains_key(&version) && !waiting.contains(&autoscaler.uid);
                 if !sizes.contains(&autoscaler.bytes.len()) || !is_due {
                     continue;
                 }
-                let measuring = self.prepare(&autoscaler.key, term, now.since(elected));
+                let measuring = self.prepare(&autoscaler.key, leader, now.since(elected));
                 match measuring {
                     Some(measuring) if measuring.is_remote => {
                         waiting.insert(autoscaler.uid);
@@ -116,8 +115,8 @@ impl AutoscalerMetrics {
     }
 
     /// Returns `None` if there is nothing to measure. `leading` is the time since the election.
-    fn prepare(&self, key: &Key, term: u64, leading: Duration) -> Option<Measuring> {
-        let view = self.member.view();
+    fn prepare(&self, key: &Key, leader: &Leader, leading: Duration) -> Option<Measuring> {
+        let view = leader.view();
         let query = Query::new(&view, key)?;
         let is_delegated = |request: &MetricsRequest| {
             aggregation::is_delegated(&self.api, request.group, request.versions)
@@ -130,7 +129,15 @@ impl AutoscalerMetrics {
         let requests = query.requests();
         let is_remote =
             matches!(usage, UsageSource::Server(_)) || requests.iter().flatten().any(is_delegated);
-        Some(Measuring { key: key.clone(), term, view, query, usage, requests, is_remote })
+        Some(Measuring {
+            key: key.clone(),
+            leader: leader.clone(),
+            view,
+            query,
+            usage,
+            requests,
+            is_remote,
+        })
     }
 
     async fn read(&self, request: &MetricsRequest) -> Result<Vec<u8>, String> {
@@ -141,7 +148,7 @@ impl AutoscalerMetrics {
 
     /// Measures one autoscaler. Returns false if the next round should try again.
     async fn measure(self, measuring: Measuring) -> bool {
-        let Measuring { key, term, view, query, usage, requests, .. } = measuring;
+        let Measuring { key, leader, view, query, usage, requests, .. } = measuring;
         // One at a time, so that an autoscaler with many metrics does not delay the others.
         let mut responses = Vec::new();
         for request in &requests {
@@ -165,7 +172,7 @@ impl AutoscalerMetrics {
         };
 
         let readings = Readings { samples, responses };
-        let now = view.time().max(self.member.now());
+        let now = view.time().max(leader.now());
         let recorded =
             rt::blocking("measure autoscaler", move || query.record(readings, now)).await;
         let Ok(Some(proposed)) = recorded else { return true };
@@ -179,7 +186,7 @@ impl AutoscalerMetrics {
             note: proposed.note.into(),
             writes: proposed.writes,
         };
-        let outcome = self.member.submit_as_leader(term, command).await;
+        let outcome = leader.submit(command).await;
         if let Err(error) = &outcome {
             tracing::debug!(
                 %key, %error, "cannot record an autoscaler's measurement; will measure again"

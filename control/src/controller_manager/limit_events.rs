@@ -6,7 +6,7 @@ use crate::limits::LIMIT_EVENTS_MAX;
 use api::event_recorder::{KubernetesEvent, reference};
 use api::typed::AnyObject;
 use api::typed::core_v1::Event;
-use consensus::{Member, NOTICE_ACTOR};
+use consensus::{Leader, NOTICE_ACTOR};
 use controllers::framework::events;
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::key::Key;
@@ -25,12 +25,12 @@ pub(super) struct Notice<'a> {
 }
 
 /// Submits the Event, if one is due.
-pub(super) async fn record(member: &Member, term: u64, notice: Notice<'_>) {
+pub(super) async fn record(leader: &Leader, notice: Notice<'_>) {
     let Notice { id, agent, about, message } = notice;
-    let Some(write) = write(&member.view(), about, message) else { return };
+    let Some(write) = write(&leader.view(), about, message) else { return };
     let (actor, agent) = (NOTICE_ACTOR.into(), agent.into());
     let command = Command { id, actor, agent, writes: vec![write], ..Command::default() };
-    if let Err(error) = member.submit_as_leader(term, command).await {
+    if let Err(error) = leader.submit(command).await {
         tracing::debug!(%error, "cannot record the Event about a refused write, will retry");
     }
 }
@@ -70,6 +70,7 @@ fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consensus::Member;
     use serde_json::json;
 
     async fn create(member: &Member, key: &Key, kind: &str) {
@@ -89,7 +90,11 @@ mod tests {
             create(&member, &about, "Service").await;
             for _ in 0..2 {
                 let id = CommandId(rt::unique());
-                record(&member, 1, Notice { id, agent: "a", about: &about, message: "full" }).await;
+                record(
+                    &member.as_leader().expect("it leads"),
+                    Notice { id, agent: "a", about: &about, message: "full" },
+                )
+                .await;
             }
             let events = member.view().count(Event::RESOURCE, Some("shop"));
             assert_eq!(events, count.min(LIMIT_EVENTS_MAX));

@@ -185,6 +185,7 @@ impl WorkQueue {
         self.in_flight += 1;
         self.set_timer(item, None);
         let state = self.items.get_mut(item).expect("a queued key has a state");
+        assert!(!state.running, "a key has at most one decision in flight");
         state.queued = false;
         state.running = true;
         state.cause
@@ -249,6 +250,7 @@ impl WorkQueue {
 
     fn mark_resumed(&mut self, item: &ControllerKey) {
         let state = self.items.get_mut(item).expect("a key in flight has a state");
+        assert!(state.running, "only a key in flight is resumed");
         state.running = false;
         state.dirty = false;
         state.queued = true;

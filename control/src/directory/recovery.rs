@@ -9,6 +9,8 @@ use std::path::Path;
 
 /// Exists while a recovery changes the directory, and names its command.
 const RECOVERING: &str = "recovering";
+/// Exists if the cluster was recovered without this member, and has the time of that recovery.
+const SUPERSEDED: &str = "superseded";
 /// The files that a backup needs beside the log. A member may lack some of them.
 const KEY_FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, AUTHORITIES, "encryption.yaml"];
 
@@ -94,13 +96,21 @@ impl Directory {
     /// The identity, without any check; `None` if there is none.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// `Lost` if it is damaged, or missing beside the other files of a member.
     pub fn unchecked_identity(&self) -> Result<Option<MemberIdentity>, ControlError> {
-        let damaged = |why| ControlError::Foreign {
-            path: self.path.clone(),
-            why: format!("{IDENTITY} cannot be read ({why})"),
-        };
-        self.read(IDENTITY)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        let lost =
+            |why: &str| ControlError::Lost(format!("{}: {IDENTITY} {why}", self.path.display()));
+        match self.read(IDENTITY) {
+            Ok(Some(text)) => serde_json::from_str(&text)
+                .map(Some)
+                .map_err(|why| lost(&format!("cannot be read ({why})"))),
+            Ok(None) if self.log().exists() && self.path.join(AUTHORITY).exists() => {
+                Err(lost("is missing"))
+            }
+            Ok(None) => Ok(None),
+            Err(ControlError::Foreign { .. }) => Err(lost("cannot be read")),
+            Err(error) => Err(error),
+        }
     }
 
     pub(crate) fn key_files(&self) -> Result<KeyFiles, ControlError> {
@@ -144,6 +154,14 @@ impl Directory {
         Ok(())
     }
 
+    pub(crate) fn mark_superseded(&self, time: &str) -> Result<(), ControlError> {
+        self.write(SUPERSEDED, time)
+    }
+
+    pub(crate) fn check_not_superseded(&self) -> Result<(), ControlError> {
+        self.read(SUPERSEDED)?.map_or(Ok(()), |time| Err(ControlError::Superseded { time }))
+    }
+
     pub(crate) fn begin_recovery(&self, command: &str) -> Result<(), ControlError> {
         self.write(RECOVERING, command)
     }
@@ -162,15 +180,14 @@ impl Directory {
     }
 
     pub(crate) fn end_recovery(&self) -> Result<(), ControlError> {
-        self.remove(RECOVERING)?;
-        self.sync()
+        self.remove(SUPERSEDED)?;
+        self.remove(RECOVERING)
     }
 
     /// Renames a file or folder durably.
     pub(crate) fn rename(&self, from: &str, to: &str) -> Result<(), ControlError> {
-        std::fs::rename(self.path.join(from), self.path.join(to))
-            .map_err(|error| self.io_error(from, &error))?;
-        self.sync()
+        rt::durable::rename(&self.path.join(from), &self.path.join(to))
+            .map_err(|error| self.io_error(from, &error))
     }
 
     /// Removes a folder with its files, if it exists.
@@ -179,11 +196,6 @@ impl Directory {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(name, &error)),
             _ => Ok(()),
         }
-    }
-
-    fn sync(&self) -> Result<(), ControlError> {
-        let synced = std::fs::File::open(&self.path).and_then(|directory| directory.sync_all());
-        synced.map_err(|error| self.io_error("", &error))
     }
 }
 

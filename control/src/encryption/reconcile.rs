@@ -66,15 +66,15 @@ impl Encryption {
         let fetched = self.fetch_keys(&state).await;
         let forgotten = self.store.forget(&state.forgotten).await;
 
-        match (self.member.leading(), state.active()) {
+        match (self.member.as_leader(), state.active()) {
             (None, _) => {}
             (Some(_), None) => {
                 self.activate_key(AUTHOR, view).await.map_err(EncryptionError::Operation)?;
             }
-            (Some(term), Some(active)) => {
+            (Some(leader), Some(active)) => {
                 let missing = || EncryptionError::Missing(vec![active.id.clone()]);
                 let key = self.store.keys.get(&active.id).ok_or_else(missing)?;
-                self.rewrite(term, view, key).await?;
+                self.rewrite(&leader, view, key).await?;
             }
         }
         fetched.and(forgotten.map_err(Into::into))
@@ -112,7 +112,7 @@ impl Encryption {
     /// Seals the outdated Secrets of `view` with `key`, and records when the last plain one was.
     async fn rewrite(
         &self,
-        term: u64,
+        leader: &consensus::Leader,
         view: &Arc<View>,
         key: Arc<EncryptionKey>,
     ) -> Result<(), EncryptionError> {
@@ -123,7 +123,7 @@ impl Encryption {
         let had_plain = secrets.iter().any(|secret| sealed_with(&secret.bytes).is_none());
 
         let (mut stuck, mut unfinished) = (Vec::new(), 0);
-        while !secrets.is_empty() && self.member.leading() == Some(term) {
+        while !secrets.is_empty() && leader.is_current() {
             let batch = take_batch(&mut secrets);
             let (keys, key, read) = (self.store.keys.clone(), key.clone(), view.revision());
             let sealing = move || batch.iter().map(|one| reseal(&keys, &key, one)).collect();
@@ -142,7 +142,7 @@ impl Encryption {
                     Err(error) => stuck.push(error.to_string()),
                 }
             }
-            let outcomes = self.member.submit_all_as_leader(term, commands).await;
+            let outcomes = leader.submit_all(commands).await;
             unfinished +=
                 outcomes.iter().filter(|one| !matches!(one, Ok(Outcome::Done { .. }))).count();
         }

@@ -52,7 +52,7 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
         // leader.
         let _ = rt::timeout(NODE_POLL, leaderships.changed()).await;
         let leader = member.as_leader();
-        let term = leader.map(Leader::term);
+        let term = leader.as_ref().map(Leader::term);
         if leading.map(|(term, _)| term) != term {
             if leading.is_some() {
                 table.close_all("leadership has changed");
@@ -63,8 +63,8 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             quorum_seen = rt::now();
             table.resume();
         }
-        let Some((leader, (_, since))) = leader.zip(leading) else { continue };
-        if rt::timeout(NODE_POLL, leader.confirm()).await == Some(true) {
+        let Some((leader, (_, since))) = leader.as_ref().zip(leading) else { continue };
+        if rt::timeout(NODE_POLL, leader.confirm()).await.flatten().is_some() {
             quorum_seen = rt::now();
             table.resume();
             check_nodes(leader, table, since, &mut monitored).await;
@@ -85,7 +85,7 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
     }
 }
 
-async fn check_leases(leader: Leader<'_>, leases: &mut LeaseMonitor) {
+async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {
     loop {
         let view = leader.view();
         let Some(name) = leases.next_expired(&view, rt::now()) else { return };
@@ -108,7 +108,7 @@ async fn check_leases(leader: Leader<'_>, leases: &mut LeaseMonitor) {
 }
 
 async fn check_nodes(
-    leader: Leader<'_>,
+    leader: &Leader,
     table: &SessionTable,
     elected: rt::Instant,
     monitored: &mut MonitoredNodes,

@@ -5,13 +5,13 @@ use crate::limits::REQUEST_TIMEOUT;
 use crate::nodes::certificate;
 use crate::nodes::guard::NodeGuard;
 use crate::nodes::report::annotate;
-use crate::submit::{Actor, submit};
+use crate::submit::Actor;
 use api::cluster_network::ClusterNetwork;
 use api::status::Status;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::x509;
 use apiserver::node_access::NodeAccess;
-use consensus::Member;
+use consensus::Leader;
 use link::authority::{Authority, CertificateSubject, fingerprint};
 use link::error::LinkError;
 use link::limits::NODE_STREAMS_MAX;
@@ -30,7 +30,7 @@ pub(super) struct NodeRequests {
     pub(super) session: Session,
     pub(super) node: String,
     pub(super) guard: Arc<NodeGuard>,
-    pub(super) member: Member,
+    pub(super) leader: Leader,
     pub(super) authority: Arc<Authority>,
     pub(super) signer: Arc<Signer>,
     pub(super) access: Arc<OnceLock<NodeAccess>>,
@@ -70,7 +70,7 @@ impl NodeRequests {
 
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), LinkError> {
         let Some(request) = receiver.json::<Request>().await? else { return Ok(()) };
-        let node = self.guard.check(&self.member.view()).map(Option::<&_>::cloned);
+        let node = self.guard.check(&self.leader.view()).map(Option::<&_>::cloned);
         let known = matches!(node, Ok(Some(_)));
         match request {
             Request::Renewal(request) => {
@@ -96,7 +96,7 @@ impl NodeRequests {
         request: RenewalRequest,
     ) -> Result<RenewalResponse, LinkError> {
         let renew =
-            |key: String| certificate::renew(&self.authority, node, &key, self.member.now());
+            |key: String| certificate::renew(&self.authority, node, &key, self.leader.now());
         let certificate = request.public_key.map(renew).transpose()?;
         let Some(trust) = request.trust else {
             let renewed = |certificate| RenewalResponse::Renewed { certificate };
@@ -127,14 +127,15 @@ impl NodeRequests {
         };
         let actor = format!("system:node:{}", self.node);
         let by = Actor { actor: &actor, agent: "authority" };
-        let outcome = submit(&self.member, by, self.member.view().revision(), vec![write]).await;
+        let outcome =
+            self.leader.submit(by.command(self.leader.view().revision(), vec![write])).await;
         matches!(outcome, Ok(Outcome::Done { .. }))
     }
 
     async fn for_port(&self, request: PortRequest) -> PortResponse {
         match request {
             PortRequest::Certificate { public_key, address } => {
-                let api_service = ClusterNetwork::read(&*self.member.view()).api_address();
+                let api_service = ClusterNetwork::read(&*self.leader.view()).api_address();
                 let is_own = certificate::may_serve(self.session.remote(), address, api_service);
                 if !is_own {
                     tracing::warn!(
@@ -145,7 +146,7 @@ impl NodeRequests {
                 }
                 let (name, address) = (self.node.clone(), is_own.then_some(address));
                 let subject = CertificateSubject::KubeletPort { name, address };
-                match self.authority.sign(&subject, &public_key, self.member.now()) {
+                match self.authority.sign(&subject, &public_key, self.leader.now()) {
                     Ok(certificate) => PortResponse::Certificate(certificate),
                     Err(error) => PortResponse::Refused(error.to_string()),
                 }

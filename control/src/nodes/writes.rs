@@ -14,7 +14,7 @@ use apiserver::authentication::agent::JOIN_ANNOTATION;
 use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
-use consensus::Member;
+use consensus::Leader;
 use link::error::LinkError;
 use link::message::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use link::session::Session;
@@ -30,7 +30,7 @@ use tokio::sync::mpsc;
 
 /// Writes the reports of one session, with the node as the actor.
 pub(crate) struct ReportWriter {
-    pub(crate) member: Member,
+    pub(crate) leader: Leader,
     pub(crate) signer: Arc<Signer>,
     access: Arc<OnceLock<NodeAccess>>,
     pub(crate) node: String,
@@ -42,7 +42,7 @@ pub(crate) struct ReportWriter {
 
 impl ReportWriter {
     pub(super) fn new(
-        member: Member,
+        leader: Leader,
         signer: Arc<Signer>,
         access: Arc<OnceLock<NodeAccess>>,
         session: &Session,
@@ -52,7 +52,7 @@ impl ReportWriter {
     ) -> Self {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
-        Self { member, signer, access, node: node.to_owned(), version, guard, local }
+        Self { leader, signer, access, node: node.to_owned(), version, guard, local }
     }
 
     /// Writes reports until the session ends, and returns the reason.
@@ -149,7 +149,7 @@ impl ReportWriter {
         let (node, event) = (self.node.as_str(), parsed(event));
         if let Ok(event) = &event {
             crate::metrics::count_event(
-                self.member.monitor(),
+                self.leader.monitor(),
                 api::typed::core_v1::Event::new(event),
             );
         }
@@ -160,7 +160,7 @@ impl ReportWriter {
     }
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
-        let (node, now) = (self.node.as_str(), self.member.now());
+        let (node, now) = (self.node.as_str(), self.leader.now());
         let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
@@ -182,7 +182,7 @@ impl ReportWriter {
     }
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
-        let (view, now) = (self.member.view(), self.member.now());
+        let (view, now) = (self.leader.view(), self.leader.now());
         self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
@@ -199,7 +199,7 @@ impl ReportWriter {
         make: impl Fn(&View) -> Result<Option<Write>, Rejection>,
     ) -> Result<Revision, Rejection> {
         for _ in 0..REPORT_RETRIES {
-            let view = self.member.view();
+            let view = self.leader.view();
             self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let write = self.admit(&view, write).await?;
@@ -209,8 +209,7 @@ impl ReportWriter {
             let command = by.command(view.revision(), vec![write]);
             // A view keeps replaced objects in memory.
             drop(view);
-            let term = self.member.leading().ok_or("this member is no longer the leader")?;
-            match self.member.submit_as_leader(term, command).await {
+            match self.leader.submit(command).await {
                 Ok(Outcome::Done { last, .. }) => return Ok(last),
                 Ok(Outcome::Refused { .. }) => {}
                 Err(error) => return Err(format!("cannot commit the report: {error:?}")),

@@ -51,8 +51,10 @@ async fn follow(member: Member, peers: Peers) {
         let readings = join_all(others.map(|entry| read(&peers, &entry.info))).await;
         member.set_peer_clocks(readings.into_iter().flatten().collect());
 
-        if let Some(term) = member.leading().filter(|_| member.must_set_time_back()) {
-            tick(&member, term).await;
+        if let Some(leader) = member.as_leader()
+            && member.must_set_time_back()
+        {
+            tick(&leader).await;
         }
         let found = problems(&member);
         for (name, text, remedy) in found.iter().filter(|(name, ..)| !logged.contains(name)) {

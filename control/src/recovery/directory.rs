@@ -31,6 +31,8 @@ const NEW_LOG: &str = "log.new";
 pub enum RecoverError {
     #[error("{} holds no member", .0.display())]
     NoMember(PathBuf),
+    #[error("identity.json is lost, and the log has the members {}", .0.join(", "))]
+    Unnamed(Vec<String>),
     #[error("{} is not empty", .0.display())]
     NotEmpty(PathBuf),
     #[error("the member in {} is running", .0.display())]
@@ -53,6 +55,7 @@ impl RecoverError {
     pub fn next(&self) -> &'static str {
         match self {
             Self::NoMember(_) => "give the directory of a member or of `rutter up`",
+            Self::Unnamed(_) => "say with --name which of them this directory is",
             Self::NotEmpty(_) => "move it away, or choose another directory",
             Self::Running(_) => "stop it first",
             Self::PeerAnswers { .. } => {
@@ -83,16 +86,16 @@ pub struct Prepared {
 }
 
 enum Origin {
-    Member(MemberIdentity),
+    Member { id: u64, name: String },
     Backup(KeyFiles),
 }
 
 impl Prepared {
-    /// Reads the directory of a stopped member.
+    /// Reads the directory of a stopped member. `name` counts only if its identity is lost.
     ///
     /// # Errors
     /// If the member runs, was removed, or has no usable log.
-    pub fn of_member(path: &Path) -> Result<Self, RecoverError> {
+    pub fn of_member(path: &Path, name: Option<&str>) -> Result<Self, RecoverError> {
         let directory = Directory::at(path);
         match directory.recovering()? {
             Some(command) if command != IN_PLACE => directory.check_not_recovering()?,
@@ -100,9 +103,12 @@ impl Prepared {
             _ => {}
         }
         let absent = || RecoverError::NoMember(path.to_owned());
-        let name = directory.unchecked_identity()?.ok_or_else(absent)?.name;
-        let Some((identity, Credentials::Authority(authority))) = directory.identity(&name)? else {
-            return Err(absent());
+        let (identity, authority) = match directory.unchecked_identity() {
+            Err(ControlError::Lost(_)) => (None, Arc::new(authority_of(&directory.key_files()?)?)),
+            read => match directory.identity(&read?.ok_or_else(absent)?.name)? {
+                Some((identity, Credentials::Authority(authority))) => (Some(identity), authority),
+                _ => return Err(absent()),
+            },
         };
         let disk: Arc<dyn Disk> = match RealDisk::open_read_only(&directory.log()) {
             Err(DiskError::Locked(_)) => return Err(RecoverError::Running(path.to_owned())),
@@ -114,15 +120,13 @@ impl Prepared {
             .unwrap_or_default()
             .map(|(state, chain, note)| Checkpoint { state, chain, note });
         let recovery = Recovery::of_member(&disk, checkpoint)?;
-        let cluster = identity.cluster.clone();
-        Ok(Self {
-            recovery,
-            cluster,
-            authority,
-            origin: Origin::Member(identity),
-            reached: 0,
-            disk,
-        })
+        let cluster =
+            link::authority::cluster_of(authority.certificate_pem()).map_err(ControlError::from)?;
+        let origin = match identity {
+            Some(MemberIdentity { id, name, .. }) => Origin::Member { id, name },
+            None => find_member(&recovery.members(), name, path)?,
+        };
+        Ok(Self { recovery, cluster, authority, origin, reached: 0, disk })
     }
 
     /// Reads a backup.
@@ -158,7 +162,7 @@ impl Prepared {
     #[must_use]
     pub fn name(&self) -> String {
         match &self.origin {
-            Origin::Member(identity) => identity.name.clone(),
+            Origin::Member { name, .. } => name.clone(),
             Origin::Backup(_) => self.members().swap_remove(0).name,
         }
     }
@@ -209,7 +213,7 @@ impl Prepared {
     pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
         let Self { recovery, cluster, authority, origin, disk, .. } = self;
         let survivor = match &origin {
-            Origin::Member(identity) => Some(identity.id),
+            Origin::Member { id, .. } => Some(*id),
             Origin::Backup(_) => None,
         };
         let plan = Plan::new(&recovery, name, survivor, rt::wall());
@@ -225,24 +229,24 @@ impl Prepared {
                 directory.begin_recovery(FROM_BACKUP)?;
                 directory.reset()?;
                 let log = open_log(open("log"))?;
-                recovery.write(&log, &plan.founder, plan.entry.clone())?;
+                recovery.write(&log, &plan.founder, plan.entries.clone())?;
                 directory.save_key_files(files)?;
                 log
             }
-            Origin::Member(_) if recovery.damage().is_some() => {
+            Origin::Member { .. } if recovery.damage().is_some() => {
                 directory.begin_recovery(IN_PLACE)?;
                 directory.remove_folder(NEW_LOG)?;
                 let log = open_log(open(NEW_LOG))?;
-                recovery.write(&log, &plan.founder, plan.entry.clone())?;
+                recovery.write(&log, &plan.founder, plan.entries.clone())?;
                 directory.rename("log", &format!("log.damaged-{}", plan.founder.id))?;
                 directory.rename(NEW_LOG, "log")?;
                 directory.remove_folder("state")?;
                 directory.remove_folder("index")?;
                 log
             }
-            Origin::Member(_) => {
+            Origin::Member { .. } => {
                 directory.begin_recovery(IN_PLACE)?;
-                let append = recovery.in_place(plan.founder.clone(), plan.entry.clone());
+                let append = recovery.in_place(plan.founder.clone(), plan.entries.clone());
                 drop(disk);
                 let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
                 let log = open_log(retry_while_in_use(locked, || open("log")).await)?;
@@ -265,6 +269,22 @@ impl Prepared {
         directory.restore_owner()?;
         directory.end_recovery()?;
         Ok(plan)
+    }
+}
+
+/// Finds the member that is called `name`, or else like its directory, or is the only one.
+fn find_member(
+    members: &[MemberInfo],
+    name: Option<&str>,
+    path: &Path,
+) -> Result<Origin, RecoverError> {
+    let fits = |member: &&MemberInfo| match name {
+        Some(name) => member.name == name,
+        None => members.len() == 1 || path.ends_with(&member.name),
+    };
+    match members.iter().find(fits) {
+        Some(member) => Ok(Origin::Member { id: member.id, name: member.name.clone() }),
+        None => Err(RecoverError::Unnamed(members.iter().map(|one| one.name.clone()).collect())),
     }
 }
 

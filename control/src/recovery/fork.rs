@@ -97,7 +97,11 @@ pub fn write(
     // The member records its addresses when it starts.
     let id = recovery.highest_member() + 1;
     let founder = MemberInfo { id, name: MEMBER.into(), ..MemberInfo::default() };
-    recovery.write(&log.map_err(RecoveryError::from)?, &founder, first_entry(&view, &writes))?;
+    recovery.write(
+        &log.map_err(RecoveryError::from)?,
+        &founder,
+        vec![first_entry(&view, &writes)],
+    )?;
 
     if let Some(text) = file {
         directory.write(KEY_FILE, &text)?;
@@ -156,7 +160,8 @@ fn cluster_state(
     let mut writes =
         vec![own.write(view.cluster_object(cluster::SELF)), mark.expect("the object is valid")];
 
-    let mut obsolete = vec![crate::authority::record::NAME, FORMER_MEMBERS];
+    let mut obsolete =
+        vec![crate::authority::record::NAME, FORMER_MEMBERS, crate::backup::record::NAME];
     match encryption.filter(|state| !state.keys.is_empty()) {
         Some(state) => writes.push(state.write(view)),
         None => obsolete.push(encryption::state::NAME),

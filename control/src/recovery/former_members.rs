@@ -1,4 +1,4 @@
-//! Tells the members from before a recovery that they are removed. They could otherwise form a
+//! Tells the members from before a recovery to stop. They could otherwise form a
 //! majority, and serve the clients and nodes that do not know the recovered cluster. They learn it
 //! by themselves only if that has one of the old addresses.
 use super::FormerMembers;
@@ -22,7 +22,7 @@ const GENERATION: Metric = Metric::gauge(
 /// long ago. Every member does this after its start.
 pub(crate) async fn tell(member: Member, peers: Peers) {
     let generation = member.view().cluster().generation;
-    member.monitor().series(&GENERATION, &[]).set(generation);
+    member.monitor().series(&GENERATION, &[]).set(generation / 1_000);
     let Some(FormerMembers { time, mut links, survivors }) = FormerMembers::of(&member.view())
     else {
         return;
@@ -62,7 +62,7 @@ pub(crate) fn hear(member: &Member, from: &str, generation: u64, survivors: &[u6
         return;
     }
     tracing::error!(by = from, generation, "the cluster was recovered without this member");
-    member.mark_removed();
+    member.mark_superseded(generation);
 }
 
 /// The member with which the recoveries left `generation`, or the last one if all are older.

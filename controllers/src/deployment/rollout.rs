@@ -98,6 +98,10 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
         set.wanted -= removed;
         spare -= removed;
     }
+
+    assert!(new.wanted <= limits.desired, "the new set never exceeds the desired replicas");
+    assert!(old.iter().all(|set| set.wanted >= 0), "no set is scaled below zero");
+    assert!(spare >= 0, "no more available pods are removed than maxUnavailable allows");
 }
 
 /// Scales to `spec.replicas` without advancing the rollout. `sets` is sorted oldest first, and

@@ -37,6 +37,9 @@ pub enum FromNode {
         /// does not have it, the member sends all objects.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         position: Option<LogPosition>,
+        /// The newest generation that the node has followed. It refuses members of an earlier one.
+        #[serde(default)]
+        generation: u64,
     },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },

@@ -2,7 +2,9 @@
 //! system; in a simulation, from the current thread's `World`. Other crates must use these
 //! functions, so that simulations are deterministic. `fair` shares limits between the tasks of
 //! different clients, and `turns` shares CPU time. `monitor` holds metrics and problems.
+//! `durable` writes files that survive a power loss.
 #![warn(missing_docs)]
+pub mod durable;
 pub mod fair;
 pub mod monitor;
 mod polling;

@@ -1,10 +1,8 @@
 //! Keeps the proxy's last configuration, so that it can start while no API server answers.
 use super::config::ProxyConfig;
 use futures::future::BoxFuture;
-use std::fs::File;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use rt::durable::{self, Readers};
+use std::path::PathBuf;
 
 /// Storage that survives a restart of the container and a reboot of its node.
 pub trait ConfigStore: Send + Sync {
@@ -40,23 +38,14 @@ impl ConfigStore for SavedConfigFile {
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(config));
         Box::pin(async move {
-            let written =
-                rt::blocking("save ingress configuration", move || write_durably(&path, &bytes?))
-                    .await;
+            let written = rt::blocking("save ingress configuration", move || {
+                durable::write(&path, &bytes?, Readers::Owner)
+            })
+            .await;
             let written = written.or(Err(SaveError::Interrupted))?;
             written.map_err(|source| SaveError::Write { path: self.0.clone(), source })
         })
     }
-}
-
-fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(temporary, path)?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
 #[cfg(test)]

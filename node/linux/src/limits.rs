@@ -180,3 +180,7 @@ pub const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 pub const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A running node becomes NotReady after this many failed trial pods in a row.
 pub const TRIAL_FAILURES_MAX: u32 = 3;
+/// How long a layer counts as intact after its size was checked.
+pub(crate) const LAYER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// How many claims a node remembers whose data it has removed.
+pub(crate) const RECLAIMED_CLAIMS_MAX: usize = 10_000;

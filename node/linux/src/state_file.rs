@@ -1,9 +1,8 @@
 //! The agent's state file on disk.
 use futures::future::BoxFuture;
 use node::state_file::{StateFile, StateFileError};
-use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use rt::durable::{self, Readers};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "state";
@@ -28,50 +27,35 @@ impl DiskStateFile {
         Self { dir: dir.to_owned(), name: CLUSTER_FILE }
     }
 
-    /// The next version, until it is complete.
-    fn temporary(&self) -> PathBuf {
-        self.dir.join(self.name).with_extension("new")
-    }
-
-    fn write(&self, content: &[u8]) -> io::Result<()> {
-        let temporary = self.temporary();
-        unless_missing(std::fs::remove_file(&temporary))?;
-        let mut file = File::options().create_new(true).write(true).mode(0o600).open(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        std::fs::rename(temporary, self.dir.join(self.name))?;
-        File::open(&self.dir)?.sync_all()
-    }
-
-    fn delete(&self) -> io::Result<()> {
-        for path in [self.dir.join(self.name), self.temporary()] {
-            unless_missing(std::fs::remove_file(path))?;
-        }
-        File::open(&self.dir)?.sync_all()
+    fn path(&self) -> PathBuf {
+        self.dir.join(self.name)
     }
 
     fn change_failed(&self, operation: &'static str, source: io::Error) -> StateFileError {
-        StateFileError::Change { operation, path: self.dir.join(self.name), source }
+        StateFileError::Change { operation, path: self.path(), source }
     }
 }
 
 impl StateFile for DiskStateFile {
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>> {
         Box::pin(async {
-            let path = self.dir.join(self.name);
+            let path = self.path();
             unless_missing(std::fs::read(&path))
                 .map_err(|source| StateFileError::Read { path, source })
         })
     }
 
     fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), StateFileError>> {
-        Box::pin(
-            async move { self.write(&content).map_err(|error| self.change_failed("write", error)) },
-        )
+        Box::pin(async move {
+            durable::write(&self.path(), &content, Readers::Owner)
+                .map_err(|error| self.change_failed("write", error))
+        })
     }
 
     fn remove(&self) -> BoxFuture<'_, Result<(), StateFileError>> {
-        Box::pin(async { self.delete().map_err(|error| self.change_failed("remove", error)) })
+        Box::pin(async {
+            durable::remove(&self.path()).map_err(|error| self.change_failed("remove", error))
+        })
     }
 }
 

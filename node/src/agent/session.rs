@@ -67,6 +67,7 @@ async fn exchange_messages(
         features: seen.supported.clone(),
         seen_features: seen.features.clone(),
         position: seen.log.position.clone(),
+        generation: seen.log.generation,
     };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;

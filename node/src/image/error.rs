@@ -38,8 +38,6 @@ pub enum ImageError {
     /// `step` names the layer, as the progress report does.
     #[error("{step}: {source}")]
     Unpack { step: String, source: io::Error },
-    #[error("the metadata of image {image} is corrupt ({source}); pull it again")]
-    CorruptMetadata { image: String, source: serde_json::Error },
     #[error(transparent)]
     System(#[from] SystemError),
 }

@@ -499,6 +499,17 @@ impl Disk for SimulatedDisk {
         state.count_down()
     }
 
+    fn overwrite(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        let mut state = self.state()?;
+        let id = state.names.get(name).copied().unwrap_or(state.files_made);
+        state.files_made = state.files_made.max(id + 1);
+        state.files.insert(id, File { bytes: bytes.to_vec(), ..File::default() });
+        state.names.insert(name.to_owned(), id);
+        // Earlier syncs have returned before they are done, so this must not survive a power loss.
+        state.durable_names.remove(name);
+        Ok(())
+    }
+
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError> {
         let mut state = self.state()?;
         state.file(name)?;

@@ -59,6 +59,8 @@ struct VolumeState {
     directories: BTreeMap<PathBuf, Vec<String>>,
     /// The directories of each pod.
     published: BTreeMap<String, BTreeSet<PathBuf>>,
+    /// The files of deleted volumes, and `None` for recycled ones, by the uid of their claim.
+    reclaimed: BTreeMap<String, Option<Vec<String>>>,
     fault: Option<VolumeFault>,
     installs: u32,
     uses: Vec<VolumeUse>,
@@ -85,6 +87,7 @@ impl SimulatedVolumes {
         state.uids.clear();
         state.directories.clear();
         state.published.clear();
+        state.reclaimed.clear();
     }
 
     /// Reads or changes the files of a volume. Returns `None` if the directory does not exist.
@@ -155,7 +158,14 @@ impl VolumeDriver for SimulatedVolumes {
             let known = self.lock().published.get(&pod).is_some_and(|paths| paths.contains(&path));
             self.access(!known).await?;
             let state = &mut *self.lock();
-            let files = state.directories.entry(path.clone()).or_default();
+            let kept = match state.reclaimed.get(text(volume, "/spec/claimRef/uid")) {
+                Some(None) => {
+                    let error = injected(ErrorKind::NotFound, "the claim's volume was recycled");
+                    return Err(VolumeError::from(error).into());
+                }
+                kept => kept.cloned().flatten(),
+            };
+            let files = state.directories.entry(path.clone()).or_insert(kept.unwrap_or_default());
             let (claim, local) =
                 (text(volume, "/spec/claimRef/uid").into(), source_name(volume) == "local");
             state.uses.push(VolumeUse {
@@ -194,9 +204,16 @@ impl VolumeDriver for SimulatedVolumes {
                 let error = injected(ErrorKind::ResourceBusy, "a pod still uses the volume");
                 return Err(VolumeError::from(error).into());
             }
+            let claim = volume["spec"]["claimRef"]["uid"].as_str().map(str::to_owned);
             match text(volume, "/spec/persistentVolumeReclaimPolicy") {
-                "Delete" if path.is_relative() => _ = state.directories.remove(&path),
-                "Recycle" => _ = state.directories.entry(path).and_modify(Vec::clear),
+                "Delete" if path.is_relative() => {
+                    let files = state.directories.remove(&path);
+                    state.reclaimed.extend(claim.zip(files.map(Some)));
+                }
+                "Recycle" => {
+                    state.directories.entry(path).and_modify(Vec::clear);
+                    state.reclaimed.extend(claim.map(|claim| (claim, None)));
+                }
                 policy => {
                     let text = format!("the policy {policy} does not apply to this volume");
                     return Err(VolumeError::from(injected(ErrorKind::InvalidInput, &text)).into());

@@ -16,7 +16,7 @@ const SECOND: Nanos = 1_000_000_000;
 fn count_recovery(evidence: &Evidence) -> [(&'static str, u64); 3] {
     let recovery = evidence.recovery.as_ref();
     [
-        ("recoveries", u64::from(recovery.is_some())),
+        ("recoveries", recovery.map_or(0, |recovery| recovery.count)),
         ("revisions lost", recovery.map_or(0, |recovery| recovery.revisions_lost)),
         ("former members removed", recovery.map_or(0, |recovery| recovery.removed)),
     ]

@@ -29,7 +29,6 @@ impl Evidence {
             .collect();
         // `node_termination` needs to know every pod that deserved its eviction.
         self.lives.retain(|life| life.is_hog || new_uids.contains(&life.uid));
-        self.volume_uses.clear();
         self.mounts.clear();
         self.recovery = Some(recovery);
     }

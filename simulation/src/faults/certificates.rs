@@ -40,6 +40,6 @@ pub(super) const ROTATE_AUTHORITY: Fault = Fault {
     undo: |_, _| {},
 };
 
-fn with_nodes(_: &mut RandomStream, size: Size) -> Option<(Vec<Process>, u64)> {
+pub(super) fn with_nodes(_: &mut RandomStream, size: Size) -> Option<(Vec<Process>, u64)> {
     (size.nodes > 0).then_some((Vec::new(), 0))
 }

@@ -198,6 +198,42 @@ pub const IGNORED_FSYNC_UNREPLACED: Fault = Fault {
     ..IGNORED_FSYNC
 };
 
+/// A member that goes on with a shorter log could vote against writes that it has acknowledged.
+pub(super) const DELETED_FILE: Fault = Fault {
+    name: "deleted-file",
+    description: "a member is killed, and loses its newest segment (AMOUNT 1), half of it (2) or \
+        any file (3); it is replaced if it needs what is lost (one member per run)",
+    rate: 100,
+    lasts: (50, 10_000),
+    amount_max: 3,
+    sets_state: false,
+    draw: |random, size| {
+        let member = Process::Member(draw_number(random, size.members));
+        (size.members >= MEMBERS_MIN).then(|| (vec![member], random.between(1, 3)))
+    },
+    begin: |cluster, step| step.nodes().for_each(|node| delete_file(cluster, node, step)),
+    undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
+};
+
+fn delete_file(cluster: &dyn FaultTarget, node: Node, step: &PlannedFault) {
+    let is_affected = cluster.has_started(node) && cluster.allow_corruption(node);
+    cluster.down(node, false);
+    let (true, Some(device)) = (is_affected, cluster.device(node)) else { return };
+
+    let mut files = device.files();
+    let newest = files.iter().rposition(|(name, _)| name.starts_with("segment-"));
+    let Some(newest) = newest else { return };
+    match step.amount {
+        2 => {
+            let bytes = &mut files[newest].1;
+            bytes.truncate(bytes.len() / 2);
+        }
+        3 => _ = files.remove(usize::try_from(step.at).unwrap_or(0) % files.len()),
+        _ => _ = files.remove(newest),
+    }
+    device.replace_files(&files);
+}
+
 fn ignore_syncs(cluster: &dyn FaultTarget, step: &PlannedFault) {
     let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
     corruptible

@@ -24,8 +24,17 @@ pub(crate) const MEMBERS_MIN: u16 = 3;
 /// What a cluster is recovered from.
 #[derive(Clone, Copy)]
 pub(crate) enum Disaster {
-    Survivor { member: Node, flipped_bits: u64 },
-    Restore { paused: Node },
+    Survivor {
+        member: Node,
+        flipped_bits: u64,
+    },
+    /// The backup of this number is continued, and recovered as it was at its beginning.
+    Restore {
+        backup: u64,
+        paused: Node,
+    },
+    /// All members are lost, and the backup of this number was not continued.
+    OldBackup(u64),
 }
 
 /// The operations that faults perform on a cluster.
@@ -55,8 +64,10 @@ pub(crate) trait FaultTarget {
     fn fill_shared_disk(&self, member: Node, agent: Node, within: Duration, lasts: Duration);
     /// Makes a member write a checkpoint, and then flips `bits` bits in its older segments.
     fn damage_history(&self, member: Node, bits: u64);
-    /// Starts or continues a backup.
-    fn back_up(&self);
+    /// Starts or continues the backup of this number.
+    fn back_up(&self, backup: u64);
+    /// Whether the member has completed its start.
+    fn has_started(&self, member: Node) -> bool;
     /// Recovers the cluster, as `rutter recover` does.
     fn recover(&self, disaster: Disaster);
     /// Applies `change` to the links between `member` and the other members.

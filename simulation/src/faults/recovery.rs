@@ -1,5 +1,5 @@
-//! Faults after which the operator runs `rutter recover`. A run has at most one recovery, and some
-//! runs have none (`harness/recovery.rs`).
+//! Faults after which the operator runs `rutter recover`. `harness/recovery.rs` says when a
+//! recovery is left out.
 use super::fault::{Disaster, Fault, MEMBERS_MIN, draw_agent, draw_member};
 use crate::adapters::network::Network;
 
@@ -9,7 +9,7 @@ const BITS_MAX: u64 = 8;
 pub(super) const LOST_MAJORITY: Fault = Fault {
     name: "lost-majority",
     description: "a member is cut off from the others; at the end the cluster is recovered from \
-        it, and the others return as an old majority (one recovery per run)",
+        it, and the others return as an old majority",
     rate: 40,
     lasts: (50, 10_000),
     amount_max: 0,
@@ -36,7 +36,7 @@ pub(super) const LOST_MAJORITY: Fault = Fault {
 pub(super) const DAMAGED_SURVIVOR: Fault = Fault {
     name: "damaged-survivor",
     description: "at the end AMOUNT bits flip in a member's last segment, and the cluster is \
-        recovered from that member (one recovery per run)",
+        recovered from that member",
     rate: 30,
     lasts: (50, 2_000),
     amount_max: BITS_MAX,
@@ -57,14 +57,27 @@ pub(super) const DAMAGED_SURVIVOR: Fault = Fault {
 pub(super) const RESTORE: Fault = Fault {
     name: "restore",
     description: "at the end the cluster is recovered from a backup, as it was at the start, while \
-        a node is paused (one recovery per run)",
+        a node is paused",
     rate: 40,
     lasts: (50, 10_000),
     amount_max: 0,
     sets_state: false,
     draw: draw_agent,
-    begin: |cluster, _| cluster.back_up(),
+    begin: |cluster, step| cluster.back_up(step.at),
     undo: |cluster, step| {
-        step.nodes().for_each(|paused| cluster.recover(Disaster::Restore { paused }))
+        step.nodes()
+            .for_each(|paused| cluster.recover(Disaster::Restore { backup: step.at, paused }))
     },
+};
+
+/// The backup knows nothing of the recoveries, rotations and deletions in between.
+pub(super) const OLD_BACKUP: Fault = Fault {
+    name: "old-backup",
+    description: "at the end all members are lost, and the cluster is recovered from a backup that \
+        ended at the start",
+    rate: 80,
+    lasts: (2_000, 25_000),
+    draw: super::certificates::with_nodes,
+    undo: |cluster, step| cluster.recover(Disaster::OldBackup(step.at)),
+    ..RESTORE
 };

@@ -3,12 +3,13 @@ use super::Harness;
 use super::addresses::{CLIENTS, CLUSTER, name};
 use super::api_client::{ApiClient, ApiRequest};
 use super::certificate_files::MachineFiles;
-use crate::faults::{AGENTS, FaultTarget as _, PlannedFault, REPLACEMENT_OFFSET};
+use crate::faults::{AGENTS, FaultTarget as _, REPLACEMENT_OFFSET};
+use crate::scenario::SessionKind;
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use api::kinds::core::service_account::ROOT_CA;
 use apiserver::authentication::agent::AgentCertificate;
-use link::authority::{Authority, CertificateSubject, Key};
+use link::authority::{Authority, CertificateSubject, Key, pins};
 use link::error::LinkError;
 use link::peer::Peer;
 use link::renewal::{is_signed_by, validity};
@@ -32,7 +33,7 @@ const JOIN: &str = "simulated@0";
 type OpenedMember = (Option<Arc<Authority>>, Arc<dyn Sessions>);
 
 impl Harness {
-    fn newest_authority(&self) -> Arc<Authority> {
+    pub(super) fn newest_authority(&self) -> Arc<Authority> {
         let files = self.certificates.lock();
         let newest = files.authorities.values().max_by_key(|one| one.lineage().step);
         newest.unwrap_or(&self.authority).clone()
@@ -142,13 +143,58 @@ impl Harness {
         }
     }
 
+    /// Whether a rotation has begun, and has not ended on all members.
+    pub(super) fn is_rotating(&self) -> bool {
+        let step = self.newest_authority().lineage().step;
+        let files = self.certificates.lock();
+        files.rotations.0 > files.rotations.1
+            || files.authorities.values().any(|own| own.lineage().step != step)
+    }
+
+    /// Whether the run can go on from a log that ends with `view`, and from `authority`.
+    pub(super) fn may_continue_with(&self, authority: &Authority, view: &View) -> bool {
+        let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
+        let pem = authority.certificate_pem();
+        let fits = record["certificate"].as_str().unwrap_or(self.authority.certificate_pem())
+            == pem
+            && record["lineage"]["step"].as_u64().unwrap_or(0) == authority.lineage().step;
+        // Only QUIC refuses the nodes of a lost authority.
+        let is_noticed = self.scenario.sessions == SessionKind::Quic
+            || pem == self.newest_authority().certificate_pem();
+        fits && is_noticed && authority.previous().is_none()
+    }
+
+    /// Follows the remedy for nodes whose CA a recovery has lost, but only if the leader names it.
+    pub(super) fn readmit_nodes_of_lost_authority(&self) {
+        let newest = self.newest_authority();
+        let is_lost = |identity: &NodeIdentity| {
+            identity.authority != newest.bundle_pem()
+                && !pins(&identity.authority).iter().all(|pin| newest.knows(pin))
+        };
+        let files = self.certificates.lock();
+        let lost = files.identities.iter().filter(|(_, identity)| is_lost(identity));
+        let agents: Vec<Node> = lost.map(|(agent, _)| *agent).collect();
+        drop(files);
+
+        if newest.previous().is_some() {
+            for agent in agents {
+                self.kill(agent, false);
+                self.certificates.forget_identity(agent);
+                self.start(agent);
+            }
+        } else if !agents.is_empty()
+            && let Some(leader) = self.leader()
+        {
+            let problems = leader.monitor().report().problems;
+            if problems.iter().any(|problem| problem.remedy.contains("`rutter authority rotate`")) {
+                self.begin_rotation();
+            }
+        }
+    }
+
     /// Rotates the CA as an operator does, who repeats each command until it succeeds.
     pub(super) fn begin_rotation(&self) {
-        // A recovery can return to the old CA, and every node then needs a new token.
-        let recovers = |step: &PlannedFault| {
-            ["lost-majority", "damaged-survivor", "restore"].contains(&step.fault.name)
-        };
-        if self.scenario.plan.iter().any(recovers) {
+        if self.is_recovering() {
             return;
         }
         {

@@ -13,8 +13,8 @@ pub(crate) mod workloads;
 
 use super::Harness;
 use super::convergence::workloads::{
-    check_deployment, check_job, check_newest_set, check_replica_set, check_stateful_set,
-    in_deleted_namespace, is_terminated, ready,
+    check_deployment, check_job, check_newest_set, check_pod_count, check_replica_set,
+    check_stateful_set, in_deleted_namespace, is_terminated, ready,
 };
 use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
@@ -59,7 +59,9 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         check_deployment(&deployment.value()).and_then(|()| check_newest_set(&view, deployment))
     })?;
     let mut sets = of("replicasets.apps").filter(is_answered);
-    sets.try_for_each(|set| check_replica_set(&set.value()))?;
+    sets.try_for_each(|set| {
+        check_replica_set(&set.value()).and_then(|()| check_pod_count(&view, set))
+    })?;
     check_unanswered(&view)?;
     of("jobs.batch").try_for_each(|job| check_job(&job.value()))?;
     of("statefulsets.apps").try_for_each(|set| check_stateful_set(&view, set))?;

@@ -75,8 +75,12 @@ impl FaultTarget for Harness {
         self.checkpoint_and_flip_bits(member, bits);
     }
 
-    fn back_up(&self) {
-        self.continue_backup();
+    fn back_up(&self, backup: u64) {
+        self.continue_backup(backup);
+    }
+
+    fn has_started(&self, member: Node) -> bool {
+        self.member(member).is_some()
     }
 
     fn recover(&self, disaster: Disaster) {
@@ -181,6 +185,7 @@ impl FaultTarget for Harness {
             host.state_file.lock().content = None;
             host.cluster_file.lock().content = None;
             host.generation_file.lock().content = None;
+            self.lock().recovery.saved_generations.remove(&agent);
             self.forget_members(agent);
             host.network.reinstall();
             host.services.reinstall();

@@ -3,9 +3,11 @@ use crate::adapters::state_file::SimulatedStateFile;
 use crate::evidence::RecoveryEvidence;
 use crate::world::trace::Node;
 use consensus::Member;
+use link::authority::Authority;
 use model::revision::Revision;
 use node::agent::NodeAddress;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use store::disk::memory::MemoryDisk;
 use store::state::State;
 use tokio::sync::mpsc::UnboundedSender;
@@ -14,7 +16,11 @@ use tokio::sync::mpsc::UnboundedSender;
 #[derive(Clone)]
 pub(super) enum Role {
     /// The member from before the recovery, and its newest process.
-    Former(Option<(u32, Member)>),
+    Former {
+        id: u64,
+        founder: bool,
+        process: Option<(u32, Member)>,
+    },
     /// The machine is empty, and waits for its turn to join.
     Empty,
     Joined {
@@ -23,11 +29,17 @@ pub(super) enum Role {
     },
 }
 
+#[derive(Clone)]
+pub(super) struct StoredBackup {
+    pub(super) disk: MemoryDisk,
+    /// The revision and the authority at its beginning.
+    pub(super) moment: Revision,
+    pub(super) authority: Arc<Authority>,
+}
+
 #[derive(Default)]
 pub(super) struct RecoveryState {
-    pub(super) backup: MemoryDisk,
-    /// The revision to which the backup is restored.
-    pub(super) moment: Option<Revision>,
+    pub(super) backups: BTreeMap<u64, StoredBackup>,
     pub(super) roles: BTreeMap<Node, Role>,
     /// The state after the recovery's entry.
     pub(super) begun: Option<State>,

@@ -3,7 +3,7 @@
 //! removal, its machine is emptied and joins as a new member.
 use super::Harness;
 use super::addresses::{FOUNDER, name};
-use super::operator_state::{RecoveryState, Role};
+use super::operator_state::{RecoveryState, Role, StoredBackup};
 use crate::adapters::disk::Files;
 use crate::adapters::network::Network;
 use crate::evidence::RecoveryEvidence;
@@ -13,6 +13,7 @@ use crate::faults::{
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
 use control::recovery::Plan;
+use link::authority::Authority;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,15 @@ use store::view::View;
 const RESERVE_BYTES: u64 = 256 << 10;
 /// How long the former members cannot reach the recovered one, and a node stays paused.
 const OLD_MAJORITY_LASTS: Duration = Duration::from_secs(4);
+const RECOVERY_INTERVAL_MIN: Duration = Duration::from_secs(2);
+
+/// What a recovery has written.
+struct Recovered {
+    plan: Plan,
+    state: State,
+    files: Files,
+    authority: Arc<Authority>,
+}
 
 impl Harness {
     /// `None` in a run without a recovery.
@@ -37,15 +47,15 @@ impl Harness {
     pub(super) fn is_founder(&self, node: Node) -> Option<bool> {
         match self.role(node) {
             Some(Role::Empty) => None,
-            Some(Role::Joined { founder, .. }) => Some(founder),
-            Some(Role::Former(_)) | None => Some(node == FOUNDER),
+            Some(Role::Joined { founder, .. } | Role::Former { founder, .. }) => Some(founder),
+            None => Some(node == FOUNDER),
         }
     }
 
     /// The id of the member on `node`.
     pub(crate) fn member_id(&self, node: Node) -> u64 {
         match self.role(node) {
-            Some(Role::Joined { id, .. }) => id,
+            Some(Role::Joined { id, .. } | Role::Former { id, .. }) => id,
             _ => u64::from(node.0),
         }
     }
@@ -53,16 +63,20 @@ impl Harness {
     /// Remembers the process of a former member. Returns false for any other member.
     pub(super) fn keep_former(&self, node: Node, life: u32, member: &Member) -> bool {
         let mut inner = self.lock();
-        let Some(Role::Former(process)) = inner.recovery.roles.get_mut(&node) else { return false };
+        let Some(Role::Former { process, .. }) = inner.recovery.roles.get_mut(&node) else {
+            return false;
+        };
         *process = Some((life, member.clone()));
         true
     }
 
     /// Continues the backup from the leader, and remembers the revision of its first success.
-    pub(super) fn continue_backup(&self) {
+    pub(super) fn continue_backup(&self, number: u64) {
         let Some(leader) = self.leader() else { return };
-        let disk = Arc::new(self.lock().recovery.backup.clone());
-        let mut log = BackupLog::open(disk, self.log_options()).expect("the backup is intact");
+        let known = self.lock().recovery.backups.get(&number).map(|backup| backup.disk.clone());
+        let disk = known.unwrap_or_default();
+        let mut log = BackupLog::open(Arc::new(disk.clone()), self.log_options())
+            .expect("the backup is intact");
         let last = leader.view().index();
         if log.end().next == 0 {
             let Ok(base) = leader.export_base() else { return };
@@ -75,19 +89,38 @@ impl Harness {
             log.append(entries).expect("the entries continue the backup");
         }
         log.commit().expect("a disk in memory does not fail");
-        self.lock().recovery.moment.get_or_insert(log.view().revision());
+        let backup = StoredBackup {
+            disk,
+            moment: log.view().revision(),
+            authority: self.newest_authority(),
+        };
+        self.lock().recovery.backups.entry(number).or_insert(backup);
     }
 
     pub(super) fn log_options(&self) -> Options {
         let (segment_bytes, reserve_bytes) = (self.scenario.segment_bytes, RESERVE_BYTES);
-        Options { segment_bytes, reserve_bytes, ..Options::default() }
+        Options { segment_bytes, reserve_bytes, guards_end: true, ..Options::default() }
     }
 
-    /// Stops all members, recovers the cluster, and starts them again.
-    pub(super) fn recover_from(&self, disaster: Disaster) {
+    pub(crate) fn was_recovered(&self) -> bool {
+        self.lock().recovery.begun.is_some()
+    }
+
+    /// Whether a member has not yet joined since the last recovery.
+    pub(super) fn is_recovering(&self) -> bool {
+        let inner = self.lock();
+        let has_joined = |(node, role): (&Node, &Role)| {
+            matches!(role, Role::Joined { .. }) && inner.entered.contains(node)
+        };
+        !inner.recovery.roles.iter().all(has_joined)
+    }
+
+    fn may_recover(&self) -> bool {
         let scenario = &self.scenario;
         let inner = self.lock();
-        let is_first = inner.recovery.begun.is_none();
+        // Generations follow the clock, which must have passed the last recovery.
+        let last = inner.recovery.begun.as_ref().map(|state| state.view().time());
+        let is_later = last.is_none_or(|last| last + RECOVERY_INTERVAL_MIN < rt::wall());
         let is_intact = inner.lost.is_none() && inner.corruptible.is_none();
         drop(inner);
         // The invariants of these runs need the evidence from before the recovery.
@@ -97,27 +130,44 @@ impl Harness {
         // The recovered member looks for the former ones only at their recorded addresses.
         let has_moves = scenario.has_fault(&MIGRATE_ONE) || scenario.has_fault(&MIGRATE_ALL);
         // The Secrets of an earlier moment are lost by design if their key is forgotten.
-        if !is_first || !is_intact || needs_past || has_moves || scenario.has_workload("secrets") {
+        is_later && is_intact && !needs_past && !has_moves && !scenario.has_workload("secrets")
+    }
+
+    /// Stops all members, recovers the cluster, and starts those again that are not lost.
+    pub(super) fn recover_from(&self, disaster: Disaster) {
+        let are_all_lost = matches!(disaster, Disaster::OldBackup(_));
+        if !self.may_recover() || self.is_rotating() || self.is_recovering() && !are_all_lost {
             return;
         }
         let (survivor, paused) = match disaster {
             Disaster::Survivor { member, .. } => (member, None),
-            Disaster::Restore { paused } => (FOUNDER, Some(paused)),
+            Disaster::Restore { paused, .. } => (FOUNDER, Some(paused)),
+            Disaster::OldBackup(_) => (FOUNDER, None),
         };
-        let (plan, mut state, files) = match self.recovered_files(disaster, survivor) {
-            Ok(Some(recovered)) => recovered,
-            // No backup was made, or the damage has left no entry.
-            Ok(None) | Err(RecoveryError::Empty) => return,
-            Err(error) => panic!("the recovery failed: {error}"),
-        };
+        let Recovered { plan, mut state, files, authority } =
+            match self.recovered_files(disaster, survivor) {
+                Ok(Some(recovered)) => recovered,
+                // No backup was made, or the damage has left no entry.
+                Ok(None) | Err(RecoveryError::Empty) => return,
+                Err(error) => panic!("the recovery failed: {error}"),
+            };
 
         let members = self.members();
-        members.iter().for_each(|node| self.kill(*node, false));
+        for node in members.iter().copied() {
+            self.kill(node, false);
+            let (id, founder) = (self.member_id(node), self.is_founder(node) == Some(true));
+            self.lock().recovery.roles.insert(node, Role::Former { id, founder, process: None });
+            if are_all_lost {
+                self.empty_machine(node);
+            }
+        }
+        self.certificates.lock().authorities.insert(survivor, authority);
         self.devices[&survivor].replace_files(&files);
         let kept = state.view().revision().0;
-        // The membership takes one index, and the plan's entry the next.
-        let index = state.view().index() + 2;
-        store::apply::apply(&mut state, index, &plan.entry);
+        // The membership takes one index, and the plan's entries the next ones.
+        for (index, entry) in (state.view().index() + 2..).zip(&plan.entries) {
+            store::apply::apply(&mut state, index, entry);
+        }
         self.record_lost_volumes(&state.view());
         let observed = self.recorder.with(std::mem::take).observed_states;
         let revision_before = observed.iter().map(|seen| seen.revision.0).max().unwrap_or(0);
@@ -125,13 +175,17 @@ impl Harness {
         inner.observed_records.clear();
         let recovery = &mut inner.recovery;
         recovery.begun = Some(state);
-        recovery.roles = members.iter().map(|node| (*node, Role::Former(None))).collect();
         recovery.roles.insert(survivor, Role::Joined { id: plan.founder.id, founder: true });
         recovery.evidence = RecoveryEvidence {
             time: self.world.time(),
             generation: plan.founder.id,
-            floor: plan.entry.floor.0,
+            floor: plan.floor.0,
             revision_before,
+            generation_before: recovery
+                .evidence
+                .generation
+                .max(recovery.evidence.generation_before),
+            count: recovery.evidence.count + 1,
             revisions_lost: revision_before.saturating_sub(kept),
             ..RecoveryEvidence::default()
         };
@@ -148,6 +202,14 @@ impl Harness {
         });
     }
 
+    fn empty_machine(&self, node: Node) {
+        self.devices[&node].replace_files(&Files::new());
+        self.certificates.lock().authorities.remove(&node);
+        let mut inner = self.lock();
+        inner.entered.remove(&node);
+        inner.recovery.roles.insert(node, Role::Empty);
+    }
+
     fn record_lost_volumes(&self, recovered: &View) {
         let directories = self.volumes().into_values().flat_map(|volumes| volumes.provisioned());
         let is_lost = |name: &String| recovered.get("persistentvolumes", "", name).is_none();
@@ -155,13 +217,13 @@ impl Harness {
         self.lock().recovery.lost_volumes.extend(lost);
     }
 
-    /// Returns the plan, the recovered state, and the files of the recovered member.
     fn recovered_files(
         &self,
         disaster: Disaster,
         survivor: Node,
-    ) -> Result<Option<(Plan, State, Files)>, RecoveryError> {
+    ) -> Result<Option<Recovered>, RecoveryError> {
         let mut target = MemoryDisk::default();
+        let mut authority = self.newest_authority();
         let recovery = match disaster {
             Disaster::Survivor { flipped_bits, .. } => {
                 let mut files: BTreeMap<_, _> =
@@ -185,27 +247,40 @@ impl Harness {
                 }
                 recovery
             }
-            Disaster::Restore { .. } => {
-                let Some(moment) = self.lock().recovery.moment else { return Ok(None) };
-                self.continue_backup();
-                let disk: Arc<dyn Disk> = Arc::new(self.lock().recovery.backup.clone());
+            Disaster::OldBackup(number) => {
+                let Some(backup) = self.lock().recovery.backups.remove(&number) else {
+                    return Ok(None);
+                };
+                authority = backup.authority;
+                Recovery::of_backup(&(Arc::new(backup.disk) as _), None, Extent::default())?
+            }
+            Disaster::Restore { backup: number, .. } => {
+                self.continue_backup(number);
+                let backup = self.lock().recovery.backups.remove(&number);
+                let Some(StoredBackup { disk, moment, .. }) = backup else { return Ok(None) };
+                let disk: Arc<dyn Disk> = Arc::new(disk);
                 let extent = Extent { until: Some(Moment::Revision(moment)), ..Extent::default() };
                 Recovery::of_backup(&disk, None, extent)?
             }
         };
 
+        if !self.may_continue_with(&authority, &recovery.newest()) {
+            return Ok(None);
+        }
+
         let plan = Plan::new(&recovery, &name(survivor), None, rt::wall());
         let state = recovery.state();
         let log = Log::open(Arc::new(target.clone()), self.log_options())?;
         if log.reader().last().is_some() {
-            recovery.in_place(plan.founder.clone(), plan.entry.clone())(&log)?;
+            recovery.in_place(plan.founder.clone(), plan.entries.clone())(&log)?;
         } else {
-            recovery.write(&log, &plan.founder, plan.entry.clone())?;
+            recovery.write(&log, &plan.founder, plan.entries.clone())?;
         }
         let mut files = target.contents();
-        let own = self.devices[&survivor].files().into_iter();
-        files.extend(own.filter(|(name, _)| name == control::encryption::key_store::KEY_FILE));
-        Ok(Some((plan, state, files.into_iter().collect())))
+        // No run with a recovery changes these keys.
+        let mut all = self.devices.values().flat_map(|device| device.files());
+        files.extend(all.find(|(name, _)| name == control::encryption::key_store::KEY_FILE));
+        Ok(Some(Recovered { plan, state, files: files.into_iter().collect(), authority }))
     }
 
     /// Empties the machines of removed members, lets one of them join, and notes the generations
@@ -215,6 +290,7 @@ impl Harness {
         if roles.is_empty() {
             return;
         }
+        self.readmit_nodes_of_lost_authority();
         for (agent, host) in self.hosts.iter() {
             let content = host.generation_file.lock().content.clone().unwrap_or_default();
             let text = String::from_utf8_lossy(&content);
@@ -229,24 +305,21 @@ impl Harness {
         // The old majority can still give new volumes to the nodes that follow it.
         let begun = self.lock().recovery.begun.as_ref().map(State::view);
         if let Some(begun) = begun
-            && roles.values().any(|role| matches!(role, Role::Former(_)))
+            && roles.values().any(|role| matches!(role, Role::Former { .. }))
         {
             self.record_lost_volumes(&begun);
         }
 
         for (node, role) in &roles {
-            let Role::Former(Some((life, member))) = role else { continue };
+            let Role::Former { process: Some((life, member)), .. } = role else { continue };
             let health = member.status().health;
             if *life != self.world.incarnation(*node) || health == Health::Healthy {
                 continue;
             }
             self.kill(*node, false);
-            if health == Health::Removed {
-                self.devices[node].replace_files(&Files::new());
-                let mut inner = self.lock();
-                inner.entered.remove(node);
-                inner.recovery.roles.insert(*node, Role::Empty);
-                inner.recovery.evidence.removed += 1;
+            if matches!(health, Health::Superseded { .. }) {
+                self.empty_machine(*node);
+                self.lock().recovery.evidence.removed += 1;
             }
             self.start(*node);
         }
@@ -270,7 +343,7 @@ impl Harness {
         let inner = self.lock();
         let RecoveryState { begun, roles, evidence, saved_generations, .. } = &inner.recovery;
         begun.as_ref()?;
-        let former = roles.iter().filter(|(_, role)| matches!(role, Role::Former(_)));
+        let former = roles.iter().filter(|(_, role)| matches!(role, Role::Former { .. }));
         let saved = saved_generations.iter().map(|(agent, saved)| (name(*agent), saved.clone()));
         Some(RecoveryEvidence {
             not_removed: former.map(|(node, _)| name(*node)).collect(),

@@ -18,7 +18,7 @@ const FETCH_MAX: Duration = Duration::from_secs(400);
 impl Harness {
     /// Whether a fault of this run may damage old entries.
     pub(crate) fn damages_history(&self) -> bool {
-        let kinds = [DAMAGED_HISTORY.name, "bit-rot", "misdirected-write"];
+        let kinds = [DAMAGED_HISTORY.name, "bit-rot", "misdirected-write", "deleted-file"];
         self.scenario.plan.iter().any(|step| kinds.contains(&step.fault.name))
     }
 
@@ -99,6 +99,12 @@ impl Harness {
         }
     }
 
+    /// A member takes the deletion of that file for retention.
+    fn may_lack_oldest_segment(&self, node: Node) -> bool {
+        let mut steps = self.scenario.plan.iter().filter(|step| step.fault.name == "deleted-file");
+        steps.any(|step| step.amount == 3 && step.nodes().any(|target| target == node))
+    }
+
     fn histories(&self) -> Vec<MemberHistory> {
         let running =
             self.members().into_iter().filter_map(|node| Some((node, self.member(node)?)));
@@ -113,7 +119,8 @@ impl Harness {
             MemberHistory {
                 member: *node,
                 oldest_revision: member.oldest().0,
-                keeps_all: self.tuning(*node).keep == Tuning::default().keep,
+                keeps_all: self.tuning(*node).keep == Tuning::default().keep
+                    && !self.may_lack_oldest_segment(*node),
                 is_damaged: !damaged.is_empty(),
                 lacks: damaged.iter().map(|entries| entries.end - 1).find(is_readable),
             }

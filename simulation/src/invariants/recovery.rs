@@ -9,6 +9,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     if before >= floor {
         return Err(format!("the floor is {floor}, but the cluster had reached revision {before}"));
     }
+    let (generation, before) = (recovery.generation, recovery.generation_before);
+    if generation <= before {
+        return Err(format!("generation {generation} follows generation {before}"));
+    }
     for watch in &recovery.old_watches {
         if let Some(event) = watch.seen.iter().find(|event| event.revision > floor) {
             return Err(format!("a watch from revision {} went on with {event:?}", watch.from));
@@ -19,7 +23,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         return Err("a watcher has not listed again".into());
     }
     for (node, saved) in &recovery.saved_generations {
-        if saved.iter().any(|generation| *generation != recovery.generation) {
+        if !saved.is_sorted() || saved.last() > Some(&recovery.generation) {
             return Err(format!("node {node} has saved the generations {saved:?}"));
         }
     }
@@ -54,6 +58,7 @@ mod tests {
         let event = ReceivedEvent { what: "ADDED".into(), uid: "u".into(), revision: 101 };
         let continued = ApiWatch { seen: vec![event], ..ApiWatch::default() };
         for broken in [
+            RecoveryEvidence { generation_before: 5, ..good() },
             RecoveryEvidence { revision_before: 100, ..good() },
             RecoveryEvidence { old_watches: vec![continued], ..good() },
             RecoveryEvidence { saved_generations: vec![("n1".into(), vec![5, 0])], ..good() },

@@ -1,6 +1,7 @@
 //! A pod finds exactly the files that earlier pods of its claim have written: none are lost in a
 //! restart, a reboot or a rescheduling, and none are left from another claim. Only a reinstalled
-//! machine has lost its data.
+//! machine has lost its data. A recovery may bind a claim anew, so a pod must then only find the
+//! files that its claim had on that machine.
 use crate::adapters::volumes::VolumeUse;
 use crate::evidence::Evidence;
 use std::collections::BTreeMap;
@@ -10,11 +11,15 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for (node, uses) in &evidence.volume_uses {
         let mut written: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for VolumeUse { installs, claim, pod, found, .. } in uses.iter().filter(|used| used.local) {
-            if let Some(other) = homes.insert(claim, node).filter(|other| *other != node) {
+            if let Some(other) = homes.insert(claim, node).filter(|other| *other != node)
+                && evidence.recovery.is_none()
+            {
                 return Err(format!("the volume of claim {claim} was used on {other} and {node}"));
             }
             let expected = written.entry((claim, installs)).or_default();
-            if found != expected {
+            let is_kept =
+                evidence.recovery.is_some() && expected.iter().all(|file| found.contains(file));
+            if found != expected && !is_kept {
                 return Err(format!(
                     "pod {pod} found {found:?} for claim {claim} on {node}, expected {expected:?}"
                 ));

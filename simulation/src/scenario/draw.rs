@@ -153,7 +153,7 @@ fn draw_client_groups(random: &mut RandomStream) -> Vec<ClientGroup> {
     };
     workloads::ALL
         .iter()
-        .filter(|work| ![LOG_WORKLOAD, workloads::forecasts::WORKLOAD.name].contains(&work.name))
+        .filter(|work| !workloads::NEVER_DRAWN.contains(&work.name))
         .filter_map(|work| one(random, work))
         .collect()
 }

@@ -50,6 +50,12 @@ async fn act(worker: &mut WorkloadClient) {
     rt::sleep(PAUSE).await;
 }
 
+/// A recovery can bring back a claim whose volume was recycled since. Its pod never starts.
+pub(crate) async fn clean_up(worker: &mut WorkloadClient) -> bool {
+    let response = worker.ask("DELETE", &format!("{PODS}/scratch"), Value::Null).await;
+    matches!(response, Some((200 | 404, _)))
+}
+
 fn pod_spec() -> Value {
     json!({
         "terminationGracePeriodSeconds": 1,

@@ -87,6 +87,8 @@ const TABLE: &[(&str, Row)] = {
         ("misdirected-write", MovesAt(MEMBERS, "at 0s for 2s", "m2", NOT_UP)),
         ("lost-majority", Moves(MEMBERS, "m2", NO_LEADER)),
         ("damaged-survivor", MovesAt(MEMBERS, "at 0s for 1s", "m2 1", RECOVERED)),
+        ("old-backup", MovesAt(MEMBERS, "at 0s for 2s", "", RECOVERED)),
+        ("deleted-file", Moves(MEMBERS, "m2 1", NOT_UP)),
         ("restore", MovesAt(MEMBERS, "at 0s for 1s", "n1", RECOVERED)),
         ("ignored-fsync", Invisible("the disk reports success, and reads return what was written")),
         ("hold", Moves(MEMBERS, "m1 m2", PEER_DOWN)),

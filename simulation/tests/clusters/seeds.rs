@@ -5,6 +5,7 @@ use simulation::Options;
 file_cases! { the_seed_passes:
     seed_2_volume_removal_busy_loop,
     seed_3_node_sync_never_finishes,
+    seed_4_idle_member_fetches_no_history,
     seed_19_lagging_node_loses_its_session,
     seed_20_object_outlives_its_namespace,
     seed_34_damage_is_found_in_an_idle_cluster,

@@ -32,6 +32,12 @@ fn names(disk: &dyn Disk) {
         ok(disk.remove(name));
     }
     assert_eq!(ok(disk.list()), Vec::<String>::new(), "a removed file is not listed");
+
+    for content in [b"one", b"two"] {
+        ok(disk.overwrite("mark", content));
+        assert_eq!(ok(disk.read_at("mark", 0, 9)), content);
+    }
+    ok(disk.remove("mark"));
 }
 
 fn bytes(disk: &dyn Disk) {

@@ -194,6 +194,13 @@ impl Disk for RealDisk {
         self.file(name)?.sync_data().map_err(|error| disk_error(name, &error))
     }
 
+    fn overwrite(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.writable()?;
+        let file =
+            File::options().write(true).create(true).truncate(false).open(self.path.join(name));
+        file.and_then(|mut file| file.write_all(bytes)).map_err(|error| disk_error(name, &error))
+    }
+
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError> {
         self.writable()?;
         let file = self.file(name)?;

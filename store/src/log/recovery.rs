@@ -3,6 +3,7 @@
 use crate::base_snapshot;
 use crate::disk::Disk;
 use crate::log::damage::damaged;
+use crate::log::end_mark::EndMark;
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
 use crate::log::index::{Damage, LogIndex, Offsets, Segment};
@@ -13,6 +14,7 @@ use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, seque
 pub(crate) fn recover(
     disk: &dyn Disk,
     cluster: Option<u128>,
+    reached: EndMark,
     repair: bool,
 ) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
@@ -21,6 +23,7 @@ pub(crate) fn recover(
     let mut begun: Option<(u64, Vec<u8>)> = None;
     loop {
         let Some(&last) = sequences.last() else {
+            reached.check(EndMark::default())?;
             if let Some((sequence, bytes)) = begun {
                 remove_incomplete_segment(disk, sequence, &bytes, 1, repair)?;
             }
@@ -37,6 +40,7 @@ pub(crate) fn recover(
                     }
                     _ => {}
                 }
+                reached.check(EndMark { sequence: last, bytes: end.whole as u64 })?;
                 if let Some((sequence, bytes)) = begun {
                     remove_incomplete_segment(disk, sequence, &bytes, end.batch, repair)?;
                 }

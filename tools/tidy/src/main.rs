@@ -5,6 +5,8 @@ mod cycles;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod durable_files;
+#[cfg(test)]
 mod kind_names;
 #[cfg(test)]
 mod layers;

@@ -108,7 +108,7 @@ pub(super) async fn set_conditions(
     object: &Object,
     wanted: &[StatusCondition<'_>],
 ) -> bool {
-    let Some(term) = state.member().leading() else { return true };
+    let Some(leader) = state.member().as_leader() else { return true };
     let mut value = object.value();
     for condition in wanted {
         conditions::put(&mut value, *condition, rt::wall(), false);
@@ -129,7 +129,7 @@ pub(super) async fn set_conditions(
         note: "".into(),
         writes: vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }],
     };
-    matches!(state.member().submit_as_leader(term, command).await, Ok(Outcome::Done { .. }))
+    matches!(leader.submit(command).await, Ok(Outcome::Done { .. }))
 }
 
 /// An empty `namespace` or `name` selects all.

@@ -2,12 +2,13 @@
 //! A record is saved before anything is started for it, and removed after all of it has stopped.
 use crate::failure::Failure;
 use control::cloud::messages::NewInstance;
+use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
-use std::io::{self, Write as _};
+use std::io::{self};
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// The zones. Each has one group of the same name. The first node by name opens the host's node
@@ -95,7 +96,7 @@ impl CloudDir {
 
     /// Changes the state atomically and durably.
     pub(crate) fn edit<T>(&self, change: impl FnOnce(&mut CloudState) -> T) -> Result<T, Failure> {
-        let (path, new) = (self.file("state.json"), self.file("state.new"));
+        let path = self.file("state.json");
         let failure = |error| file_failure(&path, &error);
         let folder = File::open(self.0.join("cloud")).map_err(failure)?;
         folder.lock().map_err(failure)?;
@@ -103,14 +104,7 @@ impl CloudDir {
         let mut state = self.read()?;
         let result = change(&mut state);
 
-        let save = || {
-            let mut file =
-                File::options().create(true).truncate(true).write(true).mode(0o600).open(&new)?;
-            file.write_all(&serde_json::to_vec_pretty(&state)?)?;
-            file.sync_all()?;
-            std::fs::rename(&new, &path)?;
-            folder.sync_all()
-        };
+        let save = || durable::write(&path, &serde_json::to_vec_pretty(&state)?, Readers::Owner);
         save().map_err(failure)?;
         Ok(result)
     }

@@ -108,7 +108,7 @@ impl Upstream {
                 config.server.clone_from(&server);
                 config.server_name = None;
             }
-            match connect_in_time(&ApiClient::new(&config)?).await {
+            match connect_in_time(&ApiClient::of_cluster(&config)?).await {
                 Ok(connection) => {
                     self.lock().preferred = server;
                     return Ok(connection);

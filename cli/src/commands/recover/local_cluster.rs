@@ -77,7 +77,7 @@ impl LocalCluster {
 fn move_aside(member: &Path) -> Result<(), Failure> {
     let mut names = (1..=u32::MAX).map(|number| member.with_extension(format!("old-{number}")));
     let aside = names.find(|name| name.symlink_metadata().is_err()).expect("a name is free");
-    std::fs::rename(member, &aside).map_err(|error| {
+    rt::durable::rename(member, &aside).map_err(|error| {
         Failure::new(format!("{}: {error}", member.display()), "move that directory away by hand")
     })
 }

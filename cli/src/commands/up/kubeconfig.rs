@@ -2,6 +2,7 @@
 //! it works while any member is down. It is rewritten when the member renews its certificate.
 use super::layout::{Layout, address};
 use crate::failure::Failure;
+use rt::durable::{self, Readers};
 use std::path::PathBuf;
 
 fn path(layout: &Layout) -> PathBuf {
@@ -22,10 +23,7 @@ pub(crate) fn write(layout: &Layout) -> Result<PathBuf, Failure> {
             None => line.to_owned(),
         })
         .collect();
-    let mut options = std::fs::OpenOptions::new();
-    std::os::unix::fs::OpenOptionsExt::mode(options.create(true).truncate(true).write(true), 0o600);
-    let mut file = options.open(&path).map_err(bad)?;
-    std::io::Write::write_all(&mut file, (text.join("\n") + "\n").as_bytes()).map_err(bad)?;
+    durable::write(&path, (text.join("\n") + "\n").as_bytes(), Readers::Owner).map_err(bad)?;
     Ok(path)
 }
 

@@ -83,7 +83,7 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
             format!(
                 "run `rutter recover --from BACKUP --to {dir}`, or start over: run `rutter purge \
-                 --dir {dir}` and delete the directory"
+                 --dir {dir}` and move the directory away"
             ),
         )),
         Some(last) if *last > layout.members => {

@@ -6,6 +6,7 @@ use super::process::ChildProcess;
 use crate::failure::Failure;
 use crate::operator;
 use hyper::Method;
+use rt::durable::{self, Readers};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -73,7 +74,7 @@ pub(crate) fn move_aside(layout: &Layout, number: u16) -> Result<(), Failure> {
     let aside = home.with_extension("old");
     let moved = match std::fs::remove_dir_all(&aside) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => std::fs::rename(&home, &aside),
+        _ => durable::rename(&home, &aside),
     };
     moved.map_err(|error| {
         Failure::new(format!("{}: {error}", aside.display()), "move the old directory away by hand")
@@ -103,17 +104,7 @@ pub(crate) fn is_supervised(dir: &Path, name: &str) -> bool {
 /// Asks the `rutter up` that runs in `dir` to replace the member `name`.
 pub(crate) fn write_request(dir: &Path, name: &str, token: &str) -> Result<(), Failure> {
     let path = request_path(dir, name);
-    let temporary = path.with_extension("replace.new");
-    let write = || {
-        let mut options = std::fs::OpenOptions::new();
-        std::os::unix::fs::OpenOptionsExt::mode(
-            options.create(true).truncate(true).write(true),
-            0o600,
-        );
-        std::io::Write::write_all(&mut options.open(&temporary)?, token.as_bytes())?;
-        std::fs::rename(&temporary, &path)
-    };
-    write().map_err(|error| {
+    durable::write(&path, token.as_bytes(), Readers::Owner).map_err(|error| {
         Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable")
     })
 }

@@ -63,6 +63,7 @@ fn answers() -> Vec<Response> {
         Response::Refused("no".into()),
         Response::Acknowledged,
         Response::Removed,
+        Response::Superseded(7),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Finds the identity with which an agent starts: the saved one, or a new one for its token.
 use super::error::AgentError;
 use crate::state_file::DiskStateFile;
+use link::authority::fingerprint;
 use link::token::Token;
 use node::agent::{IdentityFiles, NodeIdentity, join_cluster};
 use node::state_file::StateFile as _;
@@ -40,6 +41,14 @@ pub(super) async fn load_or_join(
     }
 
     let token = flags.token.map(Token::parse).transpose()?;
+    let is_retired = |token: &Token| identity.retired.contains(&fingerprint(&token.pin));
+    if token.as_ref().is_some_and(is_retired) {
+        tracing::warn!(
+            "the token is ignored, because its certificate authority was replaced; if the cluster \
+             was recovered from a backup with that authority, run `rutter authority rotate`, and \
+             only then make a new token"
+        );
+    }
     let Some(token) = token.filter(|token| !identity.knows(&token.pin)) else {
         return Ok(identity);
     };

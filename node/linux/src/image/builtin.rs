@@ -27,7 +27,7 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
     if !layer_dir.is_dir() {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
         fill(&temporary, binary).cannot("create the built-in image")?;
-        if std::fs::rename(&temporary, &layer_dir).is_err() {
+        if rt::durable::rename(&temporary, &layer_dir).is_err() {
             // Another pull was faster.
             let _ = tree::remove(&temporary);
         }
@@ -59,11 +59,7 @@ pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
         return Ok(());
     }
     let temporary = root.with_extension(format!("{:016x}", rt::random()));
-    let installed = fill(&temporary, binary).and_then(|()| {
-        // After a power loss, `root` must be complete or absent.
-        nix::unistd::syncfs(File::open(&temporary)?)?;
-        std::fs::rename(&temporary, root)
-    });
+    let installed = fill(&temporary, binary).and_then(|()| rt::durable::commit(&temporary, root));
     installed.inspect_err(|_| _ = tree::remove(&temporary))
 }
 

@@ -65,7 +65,7 @@ impl ImageStore {
             result => result.map_err(std::io::Error::from).cannot("lock the image store")?,
         }
         let file_name =
-            |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
+            |path: &PathBuf| path.file_stem().map(|name| name.to_string_lossy().into_owned());
         let mut layers: BTreeSet<String> = used().iter().filter_map(file_name).collect();
         let mut blobs = BTreeSet::new();
         // Image volumes mount layers too.
@@ -73,10 +73,11 @@ impl ImageStore {
         let mounts = String::from_utf8_lossy(&mounts);
         for name in files(&self.dir.join("names"))? {
             let bytes = std::fs::read(&name).cannot_on("read", &name)?;
-            let image: Image = serde_json::from_slice(&bytes).at(&name)?;
+            // What only a damaged record or manifest names is of no use.
+            let Ok(image) = serde_json::from_slice::<Image>(&bytes) else { continue };
             layers.extend(image.lowers.iter().filter_map(file_name));
             let Some((_, digest)) = image.id.split_once('@') else { continue };
-            let manifest: Manifest = self.read_json(digest)?;
+            let Ok(manifest) = self.read_json::<Manifest>(digest) else { continue };
             let content =
                 manifest.layers.iter().chain([&manifest.config]).map(|blob| blob.digest.as_str());
             for digest in content.chain([digest]) {
@@ -90,7 +91,9 @@ impl ImageStore {
             let ours = |name: &String| hex(&format!("sha256:{name}")).is_ok();
             let unused = |path: &PathBuf| {
                 file_name(path).is_some_and(|name| {
-                    ours(&name) && !needed.contains(&name) && !overlay::is_in_volume(&mounts, path)
+                    ours(&name)
+                        && !needed.contains(&name)
+                        && !overlay::is_in_volume(&mounts, &dir.join(name))
                 })
             };
             for path in files(&dir)?.into_iter().filter(unused) {
@@ -98,6 +101,11 @@ impl ImageStore {
                 let temporary = self.temporary_path();
                 std::fs::rename(&path, &temporary).cannot_on("remove", &path)?;
                 unlinked.push(temporary);
+            }
+        }
+        for size in files(&self.dir.join("sizes"))? {
+            if !self.dir.join("layers").join(size.file_name().unwrap_or_default()).exists() {
+                remove(&size)?;
             }
         }
         drop(lock);

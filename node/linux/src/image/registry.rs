@@ -83,7 +83,7 @@ pub async fn find(images: &Arc<ImageStore>, name: &str) -> Result<Option<Image>,
 
 /// Downloads the image from the first endpoint that has it, and returns the manifest's digest.
 async fn fetch(
-    images: &ImageStore,
+    images: &Arc<ImageStore>,
     reference: &Reference,
     credentials: Option<Credentials>,
 ) -> Result<String, RuntimeError> {
@@ -112,7 +112,7 @@ async fn fetch(
 }
 
 impl Registry<'_> {
-    async fn fetch(&mut self, images: &ImageStore) -> Result<String, RuntimeError> {
+    async fn fetch(&mut self, images: &Arc<ImageStore>) -> Result<String, RuntimeError> {
         let reference = self.reference;
         let (mut digest, mut bytes) = self.manifest(reference.version()).await?;
         if let Ok(index) = serde_json::from_slice::<Index>(&bytes) {
@@ -180,7 +180,7 @@ impl Registry<'_> {
     /// refuse it.
     async fn blob(
         &mut self,
-        images: &ImageStore,
+        images: &Arc<ImageStore>,
         descriptor: &Descriptor,
         count: impl FnMut(usize) -> Result<(), ImageError>,
     ) -> Result<(), RuntimeError> {
@@ -190,13 +190,14 @@ impl Registry<'_> {
         let _lock = images.fetching.hold(&download_name).await;
         let private =
             images.private_origin(&descriptor.digest).map_err(RuntimeError::ImageStore)?;
-        if path.is_file() && private.is_none() {
+        let is_present = path.metadata().is_ok_and(|meta| meta.is_file() && meta.len() > 0);
+        if is_present && private.is_none() {
             return Ok(());
         }
         let response = self.get(&self.address(&format!("blobs/{}", descriptor.digest))).await?;
         // Anybody can name a digest. The registry of a private blob has now granted it to this
         // pull, and any other registry must show that it has the content.
-        if path.is_file() && private.as_ref() == Some(&self.endpoint.origin) {
+        if is_present && private.as_ref() == Some(&self.endpoint.origin) {
             return Ok(());
         }
         let temporary = TemporaryPath(images.temporary_path());
@@ -211,7 +212,11 @@ impl Registry<'_> {
 
         let origin = self.credentials.as_ref().map(|_| self.endpoint.origin.as_str());
         images.set_private_origin(&digest, origin).map_err(RuntimeError::ImageStore)?;
-        images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::ImageStore)
+        // Syncing a large file would block other tasks.
+        let store = images.clone();
+        let kept = rt::blocking("image-blob", move || store.commit_blob(&temporary.0, &digest));
+        let aborted = |_| RuntimeError::Failed("the task that stores a blob was aborted".into());
+        kept.await.map_err(aborted)?.map_err(RuntimeError::ImageStore)
     }
 
     /// Sends a GET request, authenticates on a challenge, and follows redirects.

@@ -1,4 +1,6 @@
 //! The local image store: blobs by digest, unpacked layers, and image names.
+mod integrity;
+
 use super::budget::Budget;
 use super::builtin;
 use super::endpoint::RegistryEndpoint;
@@ -8,10 +10,12 @@ use super::{Image, ImageConfig, Manifest};
 use crate::context::Context as _;
 use crate::limits::{MANIFEST_BYTES_MAX, UNPACKS_MAX};
 use crate::tree;
+use integrity::LayerState;
 use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
 use node::runtime::ImageInfo;
+use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -37,8 +41,10 @@ pub struct ImageStore {
     pub(super) gibibytes_max: Option<u32>,
     /// Held while a file of `names` is replaced.
     naming: Mutex<()>,
-    /// Held while an image of an earlier format is unpacked again.
+    /// Held while an image is unpacked again.
     upgrading: Mutex<()>,
+    /// When each layer was last found intact.
+    checked: Mutex<BTreeMap<PathBuf, rt::Instant>>,
     /// Locks of the images and blobs that are being downloaded.
     pub(super) fetching: KeyedLocks,
     /// Limits how many images are unpacked concurrently.
@@ -67,8 +73,8 @@ impl ImageStore {
     /// # Errors
     /// If the directory cannot be used.
     pub fn open(dir: &Path, binary: &Path) -> Result<Self, ImageError> {
-        for part in ["blobs/sha256", "layers", "names", "origins", "coming"] {
-            std::fs::create_dir_all(dir.join(part)).cannot("create the image store")?;
+        for part in ["blobs/sha256", "layers", "names", "origins", "sizes", "coming"] {
+            durable::create_directory(&dir.join(part)).cannot("create the image store")?;
         }
         // The path must be absolute: the shim mounts layers from another working directory.
         let dir = dir.canonicalize().at(dir)?;
@@ -79,6 +85,7 @@ impl ImageStore {
             gibibytes_max: None,
             naming: Mutex::default(),
             upgrading: Mutex::default(),
+            checked: Mutex::default(),
             fetching: KeyedLocks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
@@ -105,7 +112,7 @@ impl ImageStore {
         Self { progress, ..self }
     }
 
-    /// Looks up a local image. If an earlier version has unpacked it, this unpacks it again.
+    /// Looks up a local image. If it is damaged or of an earlier format, this unpacks it again.
     ///
     /// # Errors
     /// If the name is invalid or the metadata cannot be read.
@@ -114,12 +121,20 @@ impl ImageStore {
         if reference.is_builtin() {
             return builtin::image(&self.dir, &self.binary, &reference).map(Some);
         }
-        if self.record(&reference)?.is_some_and(|record| record.format < format())
-            && let Err(error) = self.upgrade(&reference)
-        {
+        let Some(record) = self.record(&reference)? else { return Ok(None) };
+        if record.format >= format() && !self.is_damaged(&record.image) {
+            return Ok(Some(record.image));
+        }
+
+        if let Err(error) = self.unpack_again(&reference) {
             tracing::warn!(image = name, %error, "cannot unpack an image again, will retry");
         }
-        Ok(self.record(&reference)?.map(|record| record.image))
+        let image = self.record(&reference)?.map(|record| record.image);
+        Ok(image.filter(|image| !self.is_damaged(image)))
+    }
+
+    fn is_damaged(&self, image: &Image) -> bool {
+        image.lowers.iter().any(|layer| self.layer_state(layer) == LayerState::Damaged)
     }
 
     /// Lists the local images.
@@ -175,6 +190,15 @@ impl ImageStore {
     }
 
     fn unpack(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, ImageError> {
+        let unpacked = self.unpack_layers(reference, manifest_digest);
+        unpacked.inspect_err(|_| self.remove_damaged_blobs(manifest_digest))
+    }
+
+    fn unpack_layers(
+        &self,
+        reference: &Reference,
+        manifest_digest: &str,
+    ) -> Result<Image, ImageError> {
         let manifest: Manifest = self.read_json(manifest_digest)?;
         manifest.check_layer_count()?;
         let config: ConfigFile = self.read_json(&manifest.config.digest)?;
@@ -190,7 +214,7 @@ impl ImageStore {
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
             let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
             let layer_dir = self.layer_dir(&layer.digest, diff, &lowers)?;
-            if !layer_dir.is_dir() {
+            if self.layer_state(&layer_dir) != LayerState::Intact {
                 let temporary = TemporaryPath(self.temporary_path());
                 let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
                 let found = progress::open(&self.blob(&layer.digest)?, &step, &self.progress)
@@ -199,7 +223,7 @@ impl ImageStore {
                 if found != *diff {
                     return Err(ImageError::LayerDigest { found, expected: diff.clone() });
                 }
-                temporary.commit_layer(&layer_dir)?;
+                self.commit_layer(&temporary, &layer_dir)?;
             }
             lowers.insert(0, layer_dir);
         }
@@ -208,7 +232,7 @@ impl ImageStore {
             let temporary = TemporaryPath(self.temporary_path());
             unpack::create_directory(&temporary.0).at(&temporary.0)?;
             lowers.push(self.dir.join("layers/empty"));
-            temporary.commit_layer(&lowers[0])?;
+            self.commit_layer(&temporary, &lowers[0])?;
         }
 
         Ok(Image {
@@ -231,28 +255,33 @@ impl ImageStore {
         Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
     }
 
-    /// Unpacks an image of an earlier format again, from its blobs. If that fails, the image keeps
-    /// its layers until it is pulled or loaded again.
-    fn upgrade(&self, reference: &Reference) -> Result<(), ImageError> {
+    /// Unpacks a damaged image, or one of an earlier format, from its blobs. If that fails, the
+    /// damaged one is removed, and the other keeps its layers until it is pulled or loaded again.
+    fn unpack_again(&self, reference: &Reference) -> Result<(), ImageError> {
         let _upgrading = self.upgrading.lock().unwrap_or_else(PoisonError::into_inner);
         let _store_lock = self.hold()?;
-        let outdated = || {
-            let record = self.record(reference)?.filter(|record| record.format < format());
-            Ok::<_, ImageError>(record.map(|record| record.image))
-        };
-        let Some(old) = outdated()? else { return Ok(()) };
-
-        let digest = old.id.rsplit('@').next().unwrap_or_default();
-        let image = self.unpack(reference, digest).unwrap_or_else(|error| {
-            tracing::warn!(image = %reference, %error,
-                "cannot unpack an image of an earlier version again; its old layers stay in use"
-            );
-            old.clone()
-        });
+        let current = || Ok::<_, ImageError>(self.record(reference)?.map(|record| record.image));
+        let Some(old) = current()? else { return Ok(()) };
+        let is_damaged = self.is_damaged(&old);
+        tracing::warn!(image = %reference, is_damaged, "unpacking an image again");
+        let unpacked = self.unpack(reference, old.id.rsplit('@').next().unwrap_or_default());
 
         // A pull may have moved the name meanwhile.
         let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
-        if outdated()?.is_some() { self.write_record(reference, &image) } else { Ok(()) }
+        if current()?.as_ref() != Some(&old) {
+            return Ok(());
+        }
+        match unpacked {
+            Ok(image) => self.write_record(reference, &Image { pulled: old.pulled, ..image }),
+            Err(error) if is_damaged => {
+                tracing::warn!(image = %reference, %error, "the image must be pulled or loaded");
+                self.remove(&reference.to_string())
+            }
+            Err(error) => {
+                tracing::warn!(image = %reference, %error, "the image keeps its old layers");
+                self.write_record(reference, &old)
+            }
+        }
     }
 
     fn record(&self, reference: &Reference) -> Result<Option<Record>, ImageError> {
@@ -260,8 +289,10 @@ impl ImageStore {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             result => result.cannot(format_args!("read the metadata of image {reference}"))?,
         };
-        self.read(&bytes)
-            .map_err(|source| ImageError::CorruptMetadata { image: reference.to_string(), source })
+        Ok(self.read(&bytes).unwrap_or_else(|error| {
+            tracing::warn!(image = %reference, %error, "an image's record is damaged; ignoring it");
+            None
+        }))
     }
 
     fn write_record(&self, reference: &Reference, image: &Image) -> Result<(), ImageError> {
@@ -325,7 +356,7 @@ impl ImageStore {
     /// # Errors
     /// On an I/O error.
     pub fn commit_blob(&self, temporary: &Path, digest: &str) -> Result<(), ImageError> {
-        std::fs::rename(temporary, self.blob(digest)?)
+        durable::commit(temporary, &self.blob(digest)?)
             .cannot("move a blob into the image store")?;
         Ok(())
     }
@@ -369,9 +400,7 @@ impl ImageStore {
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
-        let temporary = self.temporary_path();
-        std::fs::write(&temporary, bytes)
-            .and_then(|()| std::fs::rename(&temporary, path))
+        durable::write_through(&self.temporary_path(), path, bytes, Readers::All)
             .cannot_on("write", path)?;
         Ok(())
     }
@@ -380,16 +409,6 @@ impl ImageStore {
 /// A file or directory that is removed on drop, because a pull can fail or be cancelled at any
 /// time.
 pub(super) struct TemporaryPath(pub(super) PathBuf);
-
-impl TemporaryPath {
-    fn commit_layer(self, layer_dir: &Path) -> Result<(), ImageError> {
-        match std::fs::rename(&self.0, layer_dir) {
-            // Another image with this layer was faster.
-            Err(_) if layer_dir.is_dir() => Ok(()),
-            result => Ok(result.cannot("move a layer into the image store")?),
-        }
-    }
-}
 
 impl Drop for TemporaryPath {
     fn drop(&mut self) {
@@ -481,6 +500,34 @@ mod tests {
         tree::remove(&new.lowers[0]).expect("removes");
         tree::remove(&images.blob(&diff).expect("a digest")).expect("removes");
         assert_eq!(find_old(), Some(old.clone()));
+    }
+
+    #[test]
+    fn a_damaged_image_is_unpacked_again_or_counts_as_missing() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let find = || open().find("localhost/a:1").expect("reads");
+        let image = load(&open());
+        let (foreign, blob) = (image.lowers[0].join("x"), open().blob(&digest_of(&[0; 1_024])));
+        let damage = |path: &Path| std::fs::write(path, "x").expect("writes");
+
+        damage(&foreign);
+        assert_eq!(find().as_ref(), Some(&image));
+        assert!(!foreign.exists());
+
+        let blob = blob.expect("a digest");
+        damage(&foreign);
+        damage(&blob);
+        assert_eq!(find(), None);
+        assert!(!blob.exists(), "the next pull must download it");
+        assert_eq!(load(&open()), image);
+        assert!(!foreign.exists());
+
+        let name = Reference::parse("localhost/a:1").expect("a name").file();
+        damage(&dir.path().join("names").join(name));
+        assert_eq!(find(), None);
+        open().remove_unused(Default::default).expect("collects");
+        assert_eq!(std::fs::read_dir(dir.path().join("layers")).expect("lists").count(), 0);
     }
 
     #[test]

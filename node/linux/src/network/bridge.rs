@@ -10,6 +10,7 @@ use node::network::nft::NftError;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
+use rt::durable::{self, Readers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -341,7 +342,7 @@ impl Bridge {
         let ip = wanted
             .or_else(|| range.next(&used, last))
             .ok_or(NetworkError::NoFreeAddress { range })?;
-        std::fs::write(dir.join(ip.to_string()), id)
+        durable::write(&dir.join(ip.to_string()), id.as_bytes(), Readers::All)
             .and_then(|()| {
                 if wanted.is_some() {
                     Ok(())

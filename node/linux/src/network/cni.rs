@@ -15,6 +15,7 @@ use node::network::routes::{DesiredRoutes, RouteChanges, Routes};
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
+use rt::durable::{self, Readers};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -176,10 +177,8 @@ impl Cni {
             return Ok(None);
         }
         // The runtime reloads the directory on a rename, and must never read a partial file.
-        let new = ours.with_extension("new");
-        let written = std::fs::create_dir_all(&self.paths.configurations)
-            .and_then(|()| std::fs::write(&new, &text))
-            .and_then(|()| std::fs::rename(&new, &ours));
+        let written = durable::create_directory(&self.paths.configurations)
+            .and_then(|()| durable::write(&ours, text.as_bytes(), Readers::All));
         written.cannot_on("write", &ours)?;
         Ok(None)
     }

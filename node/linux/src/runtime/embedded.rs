@@ -313,7 +313,7 @@ impl Embedded {
 
     fn keep_unfinished(&self, id: &str) -> std::io::Result<()> {
         let dir = self.sandbox_dir(id);
-        std::fs::rename(dir.join(UNFINISHED_FILE), dir.join(SANDBOX_FILE))
+        rt::durable::rename(&dir.join(UNFINISHED_FILE), &dir.join(SANDBOX_FILE))
     }
 
     async fn terminate_sandbox(&self, id: &str) -> Result<(), RuntimeError> {

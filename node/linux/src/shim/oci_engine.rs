@@ -153,7 +153,7 @@ impl OciEngine {
 
         let scratch = Scratch::create(&self.dir)?;
         let file = scratch.0.join("process.json");
-        protocol::write_file(&file, &process).cannot_on("write", &file)?;
+        protocol::write_argument(&file, &process).cannot_on("write", &file)?;
         let streams = ProcessIo::open(&scratch, exec.stdin, exec.tty)?;
         let mut command = self.command(&scratch, "exec");
         command.args(["--detach", "--process"]).arg(file);
@@ -173,7 +173,7 @@ impl OciEngine {
 
         let scratch = Scratch::create(&self.dir)?;
         let file = scratch.0.join("resources.json");
-        protocol::write_file(&file, &resources).cannot_on("write", &file)?;
+        protocol::write_argument(&file, &resources).cannot_on("write", &file)?;
         let mut command = self.command(&scratch, "update");
         command.arg("--resources").arg(file).arg(id);
         run(command, scratch, Step::Other)

@@ -5,6 +5,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
+use rt::durable::{self, Readers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -164,15 +165,14 @@ pub fn read_file<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }
 
-/// Replaces a JSON file atomically. On a full disk it overwrites the file instead, which needs no
+/// Replaces a JSON file durably. On a full disk it overwrites the file instead, which needs no
 /// new block, so that containers can still be stopped.
 ///
 /// # Errors
 /// On an I/O error.
 pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
-    let beside = path.with_extension("new");
     let mut text = serde_json::to_vec(value)?;
-    match write_private(&beside, &text).and_then(|()| std::fs::rename(&beside, path)) {
+    match durable::write(path, &text, Readers::Owner) {
         Err(full) if full.kind() == io::ErrorKind::StorageFull => {
             let Ok(mut file) = File::options().write(true).open(path) else { return Err(full) };
             // JSON may end in spaces, so one write is enough.
@@ -182,6 +182,11 @@ pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
         }
         result => result,
     }
+}
+
+/// Writes a JSON file that only the next call of a program reads, so it need not be durable.
+pub(crate) fn write_argument<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
+    write_private(path, &serde_json::to_vec(value)?)
 }
 
 /// Writes a file that only its owner may read, because a container's environment holds secrets.

@@ -17,6 +17,7 @@ use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
 use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use registry::{CsiRegistry, Driver, NODE_SERVICE};
+use rt::durable::{self, Readers};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -122,7 +123,7 @@ fn write_volume_data(
         "specVolID": request.name(), "driverName": at.driver, "volumeHandle": at.handle,
         "volumeLifecycleMode": if request.inline { "Ephemeral" } else { "Persistent" },
     });
-    Ok(std::fs::write(&path, data.to_string()).at(&path)?)
+    Ok(durable::write(&path, data.to_string().as_bytes(), Readers::All).at(&path)?)
 }
 
 impl VolumePlugin for CsiPlugin {

@@ -38,5 +38,5 @@ pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(),
     ));
     tree::remove(&temporary).at(&temporary)?;
     Layers(layers).copy(Path::new("/"), &temporary).at(&temporary)?;
-    Ok(std::fs::rename(&temporary, mount_point).at(mount_point)?)
+    Ok(rt::durable::commit(&temporary, mount_point).at(mount_point)?)
 }

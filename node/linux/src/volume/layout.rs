@@ -5,6 +5,7 @@ use super::mount;
 use crate::context::Context as _;
 use crate::tree::ignore_missing;
 use node::volume::VolumeError;
+use rt::durable::{self, Readers};
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -88,8 +89,8 @@ impl Layout {
             return Err(VolumeError::KubeletDirTaken(layout.kubelet));
         }
         if !is_ours {
-            fs::write(&owner_file, agent_dir.as_os_str().as_bytes()).at(&owner_file)?;
-            File::open(&owner_file).and_then(|file| file.sync_all()).at(&owner_file)?;
+            durable::write(&owner_file, agent_dir.as_os_str().as_bytes(), Readers::All)
+                .at(&owner_file)?;
         }
         if choice.read_link().is_err() {
             std::os::unix::fs::symlink(&layout.kubelet, &choice).at(&choice)?;

@@ -4,6 +4,7 @@
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
 mod deleted;
+mod reclaimed;
 
 use super::layout::{KUBELET_DIR, path_component};
 use super::{empty_dir, fs_group, host_path, mount};
@@ -115,9 +116,10 @@ impl LocalDriver {
         path: &Path,
         writer: Option<&Pod>,
     ) -> io::Result<()> {
+        let was_reclaimed = reclaimed::contains(&self.agent_dir, volume)?;
         let marks = self.agent_dir.join(PROVISIONED);
         if local_path::node_of(volume.json()).is_some() && !marks.join(name).try_exists()? {
-            if restored_node(volume.json()).is_none() {
+            if restored_node(volume.json()).is_none() && !was_reclaimed {
                 empty_dir::directory(path, None)?;
             } else if !path.try_exists()? {
                 self.deleted.bring_back(name, path)?;
@@ -182,6 +184,10 @@ impl LocalDriver {
         {
             return Ok(Err(ReclaimRefusal::NestedMount));
         }
+        // A full disk must not prevent the removal that frees it.
+        if let Err(error) = reclaimed::insert(&self.agent_dir, volume) {
+            tracing::warn!(volume = name, %error, "cannot record a volume's removal; continuing");
+        }
         if delete {
             ignore_missing(fs::remove_file(mark))?;
             if !local_path::keeps_deleted_data(volume.json()) {
@@ -225,6 +231,7 @@ impl VolumeDriver for LocalDriver {
             let _guard = self.lock(name).await;
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
             let (mark, failed) = (marks.join(name), |error| VolumeError::disk(&path, error));
+            reclaimed::check_not_recycled(&self.agent_dir, volume).map_err(failed)?;
             if let Some(host) = volume.spec().host_path().present() {
                 // As in Kubernetes, an fsGroup does not apply to a hostPath.
                 host_path::check(&HostPath {

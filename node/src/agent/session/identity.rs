@@ -2,9 +2,8 @@
 //! have mode 0600.
 use link::authority::{AuthorityPin, Identity, Key, fingerprint, pins};
 use link::error::LinkError;
+use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "agent.json";
@@ -140,19 +139,7 @@ fn joining_key(dir: &Path) -> Result<Key, IdentityError> {
 }
 
 fn write(dir: &Path, name: &str, text: &[u8]) -> Result<(), IdentityError> {
-    let (temporary, path): (PathBuf, PathBuf) =
-        (dir.join(format!("{name}.coming")), dir.join(name));
-    let write = || {
-        let mut file = std::fs::OpenOptions::new()
-            .create(true)
-            .truncate(true)
-            .write(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(text)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, &path)?;
-        std::fs::File::open(dir)?.sync_all()
-    };
-    write().map_err(|source| IdentityError::File { path, source })
+    let path = dir.join(name);
+    durable::write(&path, text, Readers::Owner)
+        .map_err(|source| IdentityError::File { path, source })
 }

@@ -18,7 +18,7 @@ pub struct GenerationFile {
 #[derive(Default)]
 pub(crate) struct KnownLog {
     file: Option<GenerationFile>,
-    generation: u64,
+    pub(crate) generation: u64,
     /// The generation in the file.
     saved: u64,
     /// The position of the last bookmark.
@@ -52,7 +52,8 @@ impl KnownLog {
         }
         Err(LinkError::ForeignCluster(format!(
             "the member has generation {generation}, but the cluster was recovered without it and \
-             has generation {}",
+             has generation {}; if this member is the one to keep, correct its clock and run \
+             `rutter recover --dir` on it, or delete this node's folder `generation`",
             self.generation
         )))
     }

@@ -23,6 +23,7 @@ pub(super) fn check_services(
     view.list("services", None).try_for_each(|service| check_addresses(view, service, nodes))?;
     let services: Vec<Value> = view.list("services", None).map(|service| service.value()).collect();
     let slices: Vec<_> = view.list(SLICES, None).map(|slice| (slice, slice.value())).collect();
+    slices.iter().try_for_each(|(slice, value)| check_pods_exist(view, slice, value))?;
     let dns_is_off = dns::is_off(view);
     for (name, proxy) in nodes {
         let node = view.get("nodes", "", name).map(|node| node.value()).unwrap_or_default();
@@ -40,6 +41,20 @@ pub(super) fn check_services(
         }
     }
     Ok(())
+}
+
+/// An endpoint that is not ready gets no connections, so no other check would notice it.
+fn check_pods_exist(view: &View, slice: &Object, value: &Value) -> Result<(), String> {
+    let mut pods = list(value, "/endpoints")
+        .iter()
+        .filter(|one| one["targetRef"]["kind"] == "Pod")
+        .map(|one| text(one, "/targetRef/name"));
+    let is_managed = slice.facet.label("endpointslice.kubernetes.io/managed-by")
+        == Some("endpointslice-controller.k8s.io");
+    match pods.find(|name| view.get("pods", &slice.key.namespace, name).is_none()) {
+        Some(name) if is_managed => Err(format!("{} has the deleted pod {name}", slice.key)),
+        _ => Ok(()),
+    }
 }
 
 /// Checks that the endpoints of the Service `kubernetes` are exactly the API addresses in

@@ -105,6 +105,15 @@ pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     ))
 }
 
+/// A ReplicaSet's status can be outdated, if its controller waits to repeat a failed write.
+pub(crate) fn check_pod_count(view: &View, set: &Object) -> Result<(), String> {
+    let pods = view.list_by_owner(set.uid).filter(|pod| !is_terminated(pod)).count() as u64;
+    if pods < set.value_at(&["spec", "replicas"]).as_u64().unwrap_or(1) {
+        return Err(format!("{} has only {pods} pods", set.key));
+    }
+    Ok(())
+}
+
 /// Whether a pod has terminated, has released its address, and has no finalizer. With
 /// `restartPolicy: Always`, only an eviction or a shutdown may have ended it.
 pub(crate) fn is_terminated(pod: &Object) -> bool {

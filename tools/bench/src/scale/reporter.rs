@@ -92,6 +92,7 @@ impl Reporter {
 
     pub(super) fn hello(&self) -> FromNode {
         FromNode::Hello {
+            generation: 0,
             node: self.node.name.clone(),
             seen: if self.is_past_position { 0 } else { self.seen },
             version: env!("CARGO_PKG_VERSION").into(),

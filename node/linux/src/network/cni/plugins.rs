@@ -17,11 +17,11 @@ use node::network::routes::{DesiredRoutes, RouteChanges, Routes, RoutesError};
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
+use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -296,17 +296,12 @@ impl CniNetwork {
 
 /// Writes a record that survives a power loss, as the plug-ins' own files may.
 async fn save(dir: &Path, record: &AttachmentRecord) -> Result<(), SystemError> {
-    let (path, new) = (dir.join(RECORD_FILE), dir.join("attachment.new"));
+    let path = dir.join(RECORD_FILE);
     let text = serde_json::to_vec(record).cannot_on("write", &path)?;
-    let target = path.clone();
+    let dir = dir.to_owned();
     let written = rt::blocking("CNI record", move || {
-        let mut dirs = target.ancestors().skip(1).take(2).peekable();
-        std::fs::create_dir_all(dirs.peek().expect("the file is in a directory"))?;
-        let mut file = File::create(&new)?;
-        file.write_all(&text)?;
-        file.sync_all()?;
-        std::fs::rename(&new, &target)?;
-        dirs.try_for_each(|dir| File::open(dir)?.sync_all())
+        durable::create_directory(&dir)?;
+        durable::write(&dir.join(RECORD_FILE), &text, Readers::All)
     });
     written.await.unwrap_or_else(|_| Err(ErrorKind::Interrupted.into())).cannot_on("write", &path)
 }

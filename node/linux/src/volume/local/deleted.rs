@@ -1,12 +1,13 @@
 //! Keeps the directories of deleted volumes for a while, as `storage/.deleted/<volume>@<time>`, so
-//! that `rutter restore` can bring back their data.
+//! that `rutter restore` and `rutter recover` can bring back their data.
 use crate::limits::{DELETED_VOLUMES_FREE_BYTES, DELETED_VOLUMES_FREE_PERCENT};
 use crate::tree;
 use api::kinds::core::persistent_volume::DELETED_DATA_KEPT;
 use model::revision::Millis;
 use node::volume::driver::Purge;
+use rt::durable;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -39,8 +40,7 @@ impl DeletedVolumes {
     /// Moves a volume's directory here.
     pub(super) fn keep(&self, volume: &str, path: &Path, now: Millis) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
-        fs::rename(path, self.dir.join(format!("{volume}@{}", now.0)))?;
-        File::open(&self.dir)?.sync_all()
+        durable::rename(path, &self.dir.join(format!("{volume}@{}", now.0)))
     }
 
     /// Moves the volume's last directory to `path`.
@@ -51,7 +51,7 @@ impl DeletedVolumes {
                  empty one, create the directory, or delete the claim and create it again",
             ));
         };
-        fs::rename(entry.path, path)
+        durable::rename(&entry.path, path)
     }
 
     /// As `VolumeDriver::purge_oldest`.
@@ -75,8 +75,7 @@ impl DeletedVolumes {
             }
         };
         if is_due {
-            fs::rename(&oldest.path, &removing)?;
-            File::open(&self.dir)?.sync_all()?;
+            durable::rename(&oldest.path, &removing)?;
             tree::remove(&removing)?;
             tracing::info!(volume = oldest.volume, ?purge, "removed the data of a deleted volume");
         }

@@ -1,0 +1,44 @@
+//! Runs the scripts in `scripts/`, which inject faults through a TUN device and a loop disk.
+use crate::cluster::{any_kubectl, rutter};
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+use testing::{Need, require};
+
+fn run(script: &str, rounds: &str) {
+    let dir = tempfile::tempdir().expect("a directory");
+    symlink(rutter(), dir.path().join("rutter")).expect("links");
+    if Path::new(&any_kubectl()).is_absolute() {
+        symlink(any_kubectl(), dir.path().join("kubectl")).expect("links");
+    }
+    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap_or_default());
+    let status = Command::new("unshare")
+        .args(["--net", "--pid", "--mount-proc", "--kill-child"])
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(script))
+        .arg(dir.path())
+        .arg(rounds)
+        .env("PATH", path)
+        .status();
+    let logs = || Command::new("sh").args(["-c", "tail -n 20 *.log"]).current_dir(&dir).status();
+    assert!(status.expect("unshare runs").success(), "{:?}", logs());
+}
+
+#[test]
+fn members_serve_with_held_delayed_and_dropped_packets() {
+    let tun = Need::File("/dev/net/tun", "the kernel module tun");
+    if require(&[Need::Networks, tun, Need::Program("python3"), Need::Program("haproxy")]) {
+        run("member_faults.py", "2");
+    }
+}
+
+#[test]
+fn members_and_nodes_work_after_power_cuts() {
+    if require(&[
+        Need::Networks,
+        Need::LoopDevices,
+        Need::Program("python3"),
+        Need::Program("mkfs.ext4"),
+    ]) {
+        run("power_cuts.py", "1");
+    }
+}

@@ -1,0 +1,105 @@
+//! What a member can do as the leader of one term.
+use super::{Backend, Leader};
+use crate::history::Watch;
+use crate::submit::SubmitError;
+use model::command::{Command, Outcome};
+use model::revision::{Millis, Revision};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use store::view::View;
+use store::watch::{RevisionTooOld, WatchFilter};
+
+impl Leader {
+    /// The term in which the member led when the handle was made.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Whether the member still leads in that term, as far as it knows.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.member.leading() == Some(self.term)
+    }
+
+    /// Returns a view with all acknowledged writes, if a majority confirms that the member still
+    /// leads in that term.
+    pub async fn confirm(&self) -> Option<Arc<View>> {
+        let view = self.member.linearizable().await.ok()?;
+        self.is_current().then_some(view)
+    }
+
+    /// See `Member::view`.
+    #[must_use]
+    pub fn view(&self) -> Arc<View> {
+        self.member.view()
+    }
+
+    /// See `Member::now`.
+    #[must_use]
+    pub fn now(&self) -> Millis {
+        self.member.now()
+    }
+
+    /// The ids of the members to which clients should be sent, at least one. A new leader needs a
+    /// few round trips to learn of the others, so those in `assumed` count unless they object.
+    #[must_use]
+    pub fn serving_members(&self, assumed: BTreeSet<u64>) -> BTreeSet<u64> {
+        let mut ids = self.member.node().map(|node| node.serving_followers()).unwrap_or_default();
+        let service = &self.member.shared.service;
+        let others = assumed.into_iter().filter(|id| *id != self.member.id());
+        ids.extend(others.filter(|id| service.last_report(*id) != Some(false)));
+        if ids.is_empty() || !service.is_withdrawn.load(Relaxed) {
+            ids.insert(self.member.id());
+        }
+        ids
+    }
+
+    /// See `Member::monitor`.
+    #[must_use]
+    pub fn monitor(&self) -> &rt::monitor::Monitor {
+        self.member.monitor()
+    }
+
+    /// See `Member::leadership`.
+    #[must_use]
+    pub fn leadership(&self) -> super::LeadershipWatch {
+        self.member.leadership()
+    }
+
+    /// See `Member::watch`.
+    ///
+    /// # Errors
+    /// If the revision is no longer retained.
+    pub fn watch(&self, filter: WatchFilter, after: Revision) -> Result<Watch, RevisionTooOld> {
+        self.member.watch(filter, after)
+    }
+
+    /// Like `Member::submit`, but in that term or not at all. A busy leader may delay the command
+    /// by a few milliseconds, to put it into one entry with others.
+    ///
+    /// # Errors
+    /// `Unavailable` if the member no longer leads in that term.
+    pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
+        match &self.member.kind {
+            Backend::Raft(node) => node.submit(command, Some(self.term)).await,
+            Backend::Standalone(standalone) => standalone.submit(&self.member.shared, command),
+        }
+    }
+
+    /// Like `submit` for independent commands, which share as few log entries as possible. Returns
+    /// one result for each command, in order.
+    pub async fn submit_all(&self, commands: Vec<Command>) -> Vec<Result<Outcome, SubmitError>> {
+        let count = commands.len();
+        let results = match &self.member.kind {
+            Backend::Raft(node) => node.submit_all(commands, Some(self.term)).await,
+            Backend::Standalone(standalone) => commands
+                .into_iter()
+                .map(|command| standalone.submit(&self.member.shared, command))
+                .collect(),
+        };
+        assert_eq!(results.len(), count, "each command has one result");
+        results
+    }
+}

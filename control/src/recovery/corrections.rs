@@ -1,0 +1,103 @@
+//! What must not go back when a cluster is recovered at an earlier moment: the exclusion of a node,
+//! the loss of a Secret's key, and the deletion of a volume's directory.
+use api::kinds::core::node::JOIN_ANNOTATION;
+use api::kinds::core::persistent_volume::RESTORED;
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Secret};
+use api::volume_binding::local_path;
+use apiserver::authentication::agent::AgentCertificate;
+use apiserver::encryption::sealed_with;
+use apiserver::encryption::state::EncryptionState;
+use controllers::framework::writes::{remove, replace};
+use model::command::{Change, Condition, Write};
+use model::object::Object;
+use serde::Serialize;
+use store::view::View;
+
+/// The writes, and what the operator must know about them.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Corrections {
+    /// The nodes that were deleted since the moment. They stay deleted.
+    pub shut_out_nodes: Vec<String>,
+    /// `namespace/name` of the Secrets whose key was forgotten, and that get their newest version.
+    pub newer_secrets: Vec<String>,
+    /// The number of such Secrets that have no newer version. They cannot be read.
+    pub secrets: u64,
+    /// `namespace/name` of the claims whose volumes were deleted or recycled since the moment.
+    pub claims: Vec<String>,
+    #[serde(skip)]
+    pub(super) writes: Vec<Write>,
+}
+
+impl Corrections {
+    /// `view` is the recovered state, and `newest` that at the end of the log.
+    pub(super) fn new(view: &View, newest: &View) -> Self {
+        let mut corrections = Self::default();
+        let keys = EncryptionState::of(newest).keys;
+        let is_unreadable = |secret: &Object| {
+            sealed_with(&secret.bytes).is_some_and(|id| keys.iter().all(|key| key.id != id))
+        };
+        let later = |old: &Object| {
+            newest.get_key(&old.key).filter(|new| new.uid == old.uid).map(|new| &**new)
+        };
+        let changed = |resource| {
+            view.list(resource, None).filter(|old| newest.get_key(&old.key) != Some(old))
+        };
+
+        for node in changed(Node::RESOURCE) {
+            corrections.node(node, later(node));
+        }
+        for volume in changed(PersistentVolume::RESOURCE) {
+            corrections.volume(view, volume, later(volume));
+        }
+        for secret in changed(Secret::RESOURCE).filter(|secret| is_unreadable(secret)) {
+            corrections.secret(secret, later(secret));
+        }
+        corrections
+    }
+
+    fn node(&mut self, old: &Object, new: Option<&Object>) {
+        match new.filter(|new| new.facet.deleting.is_none()) {
+            None => {
+                self.shut_out_nodes.push(old.key.name.to_string());
+                self.writes.push(remove(old));
+            }
+            Some(new) => {
+                if let Some(join) = AgentCertificate::for_node(new).join {
+                    self.annotate(old, JOIN_ANNOTATION, &join);
+                }
+            }
+        }
+    }
+
+    fn secret(&mut self, old: &Object, new: Option<&Object>) {
+        let Some(new) = new else { return self.secrets += 1 };
+        self.newer_secrets.push(format!("{}/{}", old.key.namespace, old.key.name));
+        let (key, change) = (old.key.clone(), Change::Put(new.body()));
+        self.writes.push(Write { key, condition: Condition::Exists, change });
+    }
+
+    fn volume(&mut self, view: &View, old: &Object, new: Option<&Object>) {
+        let (before, after) = (old.value(), new.map(Object::value).unwrap_or_default());
+        let [claim, later] =
+            [&before, &after].map(|one| PersistentVolume::new(one).spec().claim_ref());
+        let exists = view
+            .get(PersistentVolumeClaim::RESOURCE, claim.namespace(), claim.name())
+            .is_some_and(|object| object.uid.to_string() == claim.uid());
+        if !exists || claim.uid() == later.uid() {
+            return;
+        }
+        self.claims.push(format!("{}/{}", claim.namespace(), claim.name()));
+        // The node then keeps the deleted directory until a pod needs it.
+        if let Some(node) = local_path::node_of(&before) {
+            self.annotate(old, RESTORED, node);
+        }
+    }
+
+    fn annotate(&mut self, object: &Object, name: &str, text: &str) {
+        let mut value = object.value();
+        Node::FIELD.metadata().annotations().insert(&mut value, name, text);
+        // This fails only for an object of the largest size.
+        self.writes.extend(replace(object, &value).ok().flatten());
+    }
+}
