@@ -381,7 +381,7 @@ impl World {
             panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker)))
         });
         let ended = !matches!(result, Ok(Poll::Pending));
-        if let Err(message) = result {
+        if let Some(message) = result.err().or_else(panics::take_handled) {
             lock(&self.0).panics.push(Panicked { node, task: name, message });
         }
         if ended {

@@ -230,7 +230,8 @@ fn describe(report: &Report, is_backup: bool) -> String {
     };
     if is_backup {
         lines.push("What the cluster wrote after the end of the backup is lost.".into());
-        lines.push("If that includes a rotation of the authority, run `rutter authority rotate` again, and \
+        lines.push(
+            "If that includes a rotation of the authority, run `rutter authority rotate` again, and \
              only then give the nodes new tokens.".into());
     } else if !former.is_empty() {
         lines.push(format!("What {former} wrote without {member} is lost."));

@@ -9,6 +9,11 @@ thread_local! {
     static LAST: Cell<Option<String>> = const { Cell::new(None) };
 }
 
+/// Returns the message of a panic that the last `body` has caught itself, as controllers do.
+pub(crate) fn take_handled() -> Option<String> {
+    LAST.take()
+}
+
 /// Runs `body` and returns its panic message as the error.
 pub(crate) fn catch<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();

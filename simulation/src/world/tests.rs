@@ -155,3 +155,11 @@ fn the_same_seed_gives_the_same_trace() {
         assert!(one.last_common_checkpoint(&ring(8, order)).is_some());
     }
 }
+
+#[test]
+fn a_panic_that_its_task_catches_is_detected() {
+    let world = World::new(1, Order::Fifo);
+    world.spawn_on(Node(1), "catching", async { _ = std::panic::catch_unwind(|| panic!("lost")) });
+    world.run(LONG, |_| false);
+    assert_eq!(world.panics().len(), 1);
+}

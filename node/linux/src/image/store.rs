@@ -10,7 +10,7 @@ use super::{Image, ImageConfig, Manifest};
 use crate::context::Context as _;
 use crate::limits::{MANIFEST_BYTES_MAX, UNPACKS_MAX};
 use crate::tree;
-use integrity::LayerState;
+use integrity::{LayerSizes, LayerState, digest_of_file};
 use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
@@ -43,8 +43,7 @@ pub struct ImageStore {
     naming: Mutex<()>,
     /// Held while an image is unpacked again.
     upgrading: Mutex<()>,
-    /// When each layer was last found intact.
-    checked: Mutex<BTreeMap<PathBuf, rt::Instant>>,
+    sizes: LayerSizes,
     /// Locks of the images and blobs that are being downloaded.
     pub(super) fetching: KeyedLocks,
     /// Limits how many images are unpacked concurrently.
@@ -79,13 +78,13 @@ impl ImageStore {
         // The path must be absolute: the shim mounts layers from another working directory.
         let dir = dir.canonicalize().at(dir)?;
         let images = Self {
+            sizes: LayerSizes::new(dir.join("sizes")),
             dir,
             binary: binary.to_owned(),
             endpoints: Vec::new(),
             gibibytes_max: None,
             naming: Mutex::default(),
             upgrading: Mutex::default(),
-            checked: Mutex::default(),
             fetching: KeyedLocks::default(),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
@@ -134,7 +133,7 @@ impl ImageStore {
     }
 
     fn is_damaged(&self, image: &Image) -> bool {
-        image.lowers.iter().any(|layer| self.layer_state(layer) == LayerState::Damaged)
+        image.lowers.iter().any(|layer| self.sizes.layer_state(layer) == LayerState::Damaged)
     }
 
     /// Lists the local images.
@@ -194,6 +193,21 @@ impl ImageStore {
         unpacked.inspect_err(|_| self.remove_damaged_blobs(manifest_digest))
     }
 
+    /// Removes the image's blobs that do not match their digests, so that a pull downloads them.
+    fn remove_damaged_blobs(&self, manifest_digest: &str) {
+        let manifest = self.read_json::<Manifest>(manifest_digest);
+        let content = manifest.iter().flat_map(|one| one.layers.iter().chain([&one.config]));
+        let digests: std::collections::BTreeSet<&str> = content.map(|blob| &*blob.digest).collect();
+        for digest in digests {
+            if let Ok(path) = self.blob(digest)
+                && digest_of_file(&path).is_ok_and(|found| found != digest)
+            {
+                let error = durable::remove(&path).err().map(|error| error.to_string());
+                tracing::warn!(digest, error, "a blob of an image is damaged; removing it");
+            }
+        }
+    }
+
     fn unpack_layers(
         &self,
         reference: &Reference,
@@ -214,7 +228,7 @@ impl ImageStore {
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
             let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
             let layer_dir = self.layer_dir(&layer.digest, diff, &lowers)?;
-            if self.layer_state(&layer_dir) != LayerState::Intact {
+            if self.sizes.layer_state(&layer_dir) != LayerState::Intact {
                 let temporary = TemporaryPath(self.temporary_path());
                 let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
                 let found = progress::open(&self.blob(&layer.digest)?, &step, &self.progress)
@@ -223,7 +237,7 @@ impl ImageStore {
                 if found != *diff {
                     return Err(ImageError::LayerDigest { found, expected: diff.clone() });
                 }
-                self.commit_layer(&temporary, &layer_dir)?;
+                self.sizes.commit_layer(&temporary.0, &layer_dir)?;
             }
             lowers.insert(0, layer_dir);
         }
@@ -232,7 +246,7 @@ impl ImageStore {
             let temporary = TemporaryPath(self.temporary_path());
             unpack::create_directory(&temporary.0).at(&temporary.0)?;
             lowers.push(self.dir.join("layers/empty"));
-            self.commit_layer(&temporary, &lowers[0])?;
+            self.sizes.commit_layer(&temporary.0, &lowers[0])?;
         }
 
         Ok(Image {

@@ -1,16 +1,15 @@
 //! Notices damaged layers and blobs. The directory `sizes` has the number of files and bytes with
 //! which each layer was unpacked. Reading all their content would delay the start of pods too much.
-use super::{ImageStore, TemporaryPath};
 use crate::context::Context as _;
-use crate::image::Manifest;
 use crate::limits::LAYER_CHECK_INTERVAL;
 use node::image::{ImageError, digest_text};
-use rt::durable;
+use rt::durable::{self, Readers};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
+use std::sync::{Mutex, PoisonError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LayerState {
@@ -21,7 +20,17 @@ pub(super) enum LayerState {
     Damaged,
 }
 
-impl ImageStore {
+pub(super) struct LayerSizes {
+    dir: PathBuf,
+    /// When each layer was last found intact.
+    checked: Mutex<BTreeMap<PathBuf, rt::Instant>>,
+}
+
+impl LayerSizes {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, checked: Mutex::default() }
+    }
+
     pub(super) fn layer_state(&self, layer: &Path) -> LayerState {
         let checked = || self.checked.lock().unwrap_or_else(PoisonError::into_inner);
         if !layer.is_dir() {
@@ -41,9 +50,9 @@ impl ImageStore {
     }
 
     /// Moves an unpacked layer into the store, unless another image with this layer was faster.
-    pub(super) fn commit_layer(&self, new: &TemporaryPath, layer: &Path) -> Result<(), ImageError> {
+    pub(super) fn commit_layer(&self, new: &Path, layer: &Path) -> Result<(), ImageError> {
         const OPERATION: &str = "move a layer into the image store";
-        let lock = File::open(self.dir.join("sizes")).cannot(OPERATION)?;
+        let lock = File::open(&self.dir).cannot(OPERATION)?;
         lock.lock().cannot(OPERATION)?;
         if self.layer_state(layer) == LayerState::Intact {
             return Ok(());
@@ -54,27 +63,13 @@ impl ImageStore {
             let aside = layer.with_extension(format!("{:016x}", rt::random()));
             durable::rename(layer, &aside).cannot(OPERATION)?;
         }
-        self.write(&self.size_file(layer), size_of_tree(&new.0).as_bytes())?;
-        Ok(durable::commit(&new.0, layer).cannot(OPERATION)?)
-    }
-
-    /// Removes the image's blobs that do not match their digests, so that a pull downloads them.
-    pub(super) fn remove_damaged_blobs(&self, manifest_digest: &str) {
-        let manifest = self.read_json::<Manifest>(manifest_digest);
-        let content = manifest.iter().flat_map(|one| one.layers.iter().chain([&one.config]));
-        let digests: std::collections::BTreeSet<&str> = content.map(|blob| &*blob.digest).collect();
-        for digest in digests {
-            if let Ok(path) = self.blob(digest)
-                && digest_of_file(&path).is_ok_and(|found| found != digest)
-            {
-                let error = durable::remove(&path).err().map(|error| error.to_string());
-                tracing::warn!(digest, error, "a blob of an image is damaged; removing it");
-            }
-        }
+        durable::write(&self.size_file(layer), size_of_tree(new).as_bytes(), Readers::All)
+            .cannot(OPERATION)?;
+        Ok(durable::commit(new, layer).cannot(OPERATION)?)
     }
 
     fn size_file(&self, layer: &Path) -> PathBuf {
-        self.dir.join("sizes").join(layer.file_name().unwrap_or_default())
+        self.dir.join(layer.file_name().unwrap_or_default())
     }
 }
 
@@ -83,7 +78,7 @@ fn size_of_tree(root: &Path) -> String {
     format!("{} files, {} bytes\n", size.inodes, size.bytes)
 }
 
-fn digest_of_file(path: &Path) -> io::Result<String> {
+pub(super) fn digest_of_file(path: &Path) -> io::Result<String> {
     let (mut file, mut digest) = (BufReader::new(File::open(path)?), Sha256::new());
     while let part @ [_, ..] = file.fill_buf()? {
         let length = part.len();
