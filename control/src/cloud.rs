@@ -32,7 +32,6 @@ use calls::{Answer, Call, CallError, Calls};
 use consensus::{Leader, Member};
 use controllers::framework::events::write_once;
 use futures::FutureExt as _;
-use link::token::Role;
 use messages::{LoadBalancerSpec, NewInstance};
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
@@ -53,7 +52,7 @@ pub const SCALER_AGENT: &str = controllers::cloud::drain::COMPONENT;
 /// Calls the provider while the member is the leader.
 #[derive(Clone)]
 pub(crate) struct CloudManager {
-    pub(crate) member: Member,
+    pub(crate) tokens: join_tokens::NodeTokens,
     pub(crate) api: ApiServer,
     pub(crate) authority: CurrentAuthority,
     pub(crate) provider: Arc<dyn CloudProvider>,
@@ -61,31 +60,31 @@ pub(crate) struct CloudManager {
     pub(crate) cluster: Arc<str>,
 }
 
-impl CloudManager {
-    /// Records that the cluster has a provider, which need not answer yet. From then on new Nodes
-    /// wait for their zone. Retries until a majority has committed that.
-    pub(crate) async fn announce(&self) {
-        loop {
-            if let Ok(view) = self.member.linearizable().await {
-                let Some(write) = description::announce(&view) else { return };
-                let by = Actor { actor: MEMBER_ACTOR, agent: OBSERVER_AGENT };
-                let note = "a member was started with --cloud";
-                // The next read shows whether it has worked.
-                let _ = submit::command(&self.member, by, view.revision(), note, vec![write]).await;
-            }
-            rt::sleep(SETUP_RETRY_PAUSE).await;
+/// Records that the cluster has a provider, which need not answer yet. From then on new Nodes
+/// wait for their zone. Retries until a majority has committed that.
+pub(crate) async fn announce(member: &Member) {
+    loop {
+        if let Ok(view) = member.linearizable().await {
+            let Some(write) = description::announce(&view) else { return };
+            let by = Actor { actor: MEMBER_ACTOR, agent: OBSERVER_AGENT };
+            let note = "a member was started with --cloud";
+            // The next read shows whether it has worked.
+            let _ = submit::command(member, by, view.revision(), note, vec![write]).await;
         }
+        rt::sleep(SETUP_RETRY_PAUSE).await;
     }
+}
 
+impl CloudManager {
     /// Runs until `stop`, and is active only on the leader, while the part `cloud` is on.
-    pub(crate) async fn run(self, stop: Stop) {
+    pub(crate) async fn run(self, member: Member, stop: Stop) {
         while stop.unless(rt::sleep(CLOUD_POLL)).await.is_some() {
-            if let Some(leader) = self.member.as_leader() {
-                if description::announce(&self.member.view()).is_some() {
-                    stop.unless(self.announce()).await;
+            if let Some(leader) = member.as_leader() {
+                if description::announce(&leader.view()).is_some() {
+                    stop.unless(announce(&member)).await;
                 }
                 stop.unless(rt::race(self.observe(&leader), self.scale(&leader))).await;
-                self.member.monitor().series(&MACHINES_MISSING, &[]).set(0);
+                leader.monitor().series(&MACHINES_MISSING, &[]).set(0);
             }
         }
     }
@@ -98,31 +97,31 @@ impl CloudManager {
     async fn observe(&self, leader: &Leader) {
         let (mut observer, mut calls) = (Observer::default(), Calls::default());
         let (mut wanted, mut is_outdated) = (Vec::new(), true);
-        let errors = self.member.monitor().series(&CLOUD_ERRORS, &[]);
-        let missing = self.member.monitor().series(&MACHINES_MISSING, &[]);
+        let errors = leader.monitor().series(&CLOUD_ERRORS, &[]);
+        let missing = leader.monitor().series(&MACHINES_MISSING, &[]);
         while Self::is_active(leader) {
-            is_outdated |= observer.follow(&self.member.view());
+            is_outdated |= observer.follow(&leader.view());
             // The view must be newer than the lists. Otherwise something that a newer leader has
             // asked for would look like a leftover, and be deleted.
             if is_outdated && let Some(view) = leader.confirm().await {
                 observer.follow(&view);
                 let decision;
-                (wanted, decision) = observer.plan(context(&view, self.member.now()));
+                (wanted, decision) = observer.plan(context(&view, leader.now()));
                 is_outdated = !Self::submit(leader, OBSERVER_AGENT, &view, decision).await;
             }
 
-            let due = observer.due_calls(&self.member.view(), rt::now());
+            let due = observer.due_calls(&leader.view(), rt::now());
             calls.start(rt::now(), wanted.iter().chain(&due), |call| {
                 self.clone().call(call).boxed()
             });
             let mut events = Decision::default();
             let finished = calls.finished(CLOUD_POLL).await;
-            let view = self.member.view();
+            let view = leader.view();
             for finished in finished {
                 // A call that has succeeded must not start again if the next plan fails.
                 wanted.retain(|call| call.subject() != finished.call.subject());
                 errors.add(matches!(finished.result, Err(CallError::Cloud(_))).into());
-                observer.record(context(&view, self.member.now()), finished, &mut events);
+                observer.record(context(&view, leader.now()), finished, &mut events);
                 missing.set(observer.machines_missing());
                 is_outdated = true;
             }
@@ -134,14 +133,14 @@ impl CloudManager {
     async fn scale(&self, leader: &Leader) {
         let mut scaler = Scaler::default();
         while Self::is_active(leader) {
-            let (view, now) = (self.member.view(), rt::now());
+            let (view, now) = (leader.view(), rt::now());
             if scaler.follow(&view, now) {
                 let (read, mut taken) = (view.clone(), std::mem::take(&mut scaler));
-                let time = self.member.now();
+                let time = leader.now();
                 let decide = move || (taken.decide(context(&read, time), now), taken);
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
                     scaler = taken;
-                    let decision = self.admit(&view, decision).await;
+                    let decision = self.admit(&view, leader.now(), decision).await;
                     Self::submit(leader, SCALER_AGENT, &view, decision).await;
                 }
             }
@@ -151,7 +150,12 @@ impl CloudManager {
 
     /// Passes new Nodes through admission webhooks and policies, as if they registered. A refusal
     /// replaces the decision by an Event, and the scaler tries again after its pause.
-    async fn admit(&self, view: &View, mut decision: Decision) -> Decision {
+    async fn admit(
+        &self,
+        view: &View,
+        now: model::revision::Millis,
+        mut decision: Decision,
+    ) -> Decision {
         let writes = decision.commands.iter_mut().flat_map(|command| &mut command.writes);
         for write in writes.filter(|write| &*write.key.resource == Node::RESOURCE) {
             let user = UserInfo::new(MEMBER_ACTOR, &[]);
@@ -167,8 +171,7 @@ impl CloudManager {
                         message: &message,
                     };
                     let about = api::cloud::settings(view).map(|settings| settings.value());
-                    let event =
-                        about.and_then(|one| write_once(view, &one, event, self.member.now()));
+                    let event = about.and_then(|one| write_once(view, &one, event, now));
                     return Decision::one(event.into_iter().collect(), "");
                 }
             }
@@ -245,10 +248,9 @@ impl CloudManager {
         let by = Actor { actor: MEMBER_ACTOR, agent: SCALER_AGENT };
         let valid_millis = NODE_PROVISION_MAX.as_secs() * 1_000;
         let authority = self.authority.get();
-        let token =
-            join_tokens::create(&self.member, by, &authority, Role::Node, valid_millis, None);
+        let token = self.tokens.create(by, &authority, valid_millis);
         let token = token.await.map_err(|status| CallError::Api(status.message.clone()))?;
-        let members = self.member.members().into_iter().map(|entry| entry.info.link).collect();
+        let members = self.tokens.members();
         Ok(NewInstance { node_name: node.into(), group, members, token: token.to_string() })
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod load_generator;
 pub(crate) mod member_changes;
 
 use crate::authority::CurrentAuthority;
+use crate::authority::admin_kubeconfig::renew_copy;
 use crate::authority::rotation::{Rotation, Stragglers};
 use crate::backup;
 use crate::controller_manager::timings::SchedulerTimings;
@@ -85,12 +86,8 @@ impl Operator {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
                 self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
             }
-            ("backup/completed", true) => {
-                let completion = serde_json::from_value(operation.body.clone());
-                let completion =
-                    completion.map_err(|error| Status::bad_request(error.to_string()))?;
-                backup::record::write(&self.link_server.member, by, &completion).await?;
-                Ok(OperationOutput::Value(json!({})))
+            ("backup/completed" | "backup/certificate", true) => {
+                self.for_backup(by, &operation).await.map(OperationOutput::Value)
             }
             ("member/upgrade", true) => self.upgrade(by).await.map(OperationOutput::Value),
             ("member/lead", true) => {
@@ -216,6 +213,18 @@ impl Operator {
     fn authority(&self) -> Result<&CurrentAuthority, Status> {
         let services = self.link_server.node_services();
         Ok(&services.map_err(|error| Status::unavailable(error.to_string()))?.authority)
+    }
+
+    async fn for_backup(&self, by: Actor<'_>, operation: &Operation) -> Result<Value, Status> {
+        let member = &self.link_server.member;
+        if operation.verb == "backup/certificate" {
+            let key = operation.body["publicKey"].as_str().unwrap_or_default();
+            let certificate = renew_copy(member, &self.authority()?.get(), by, key).await?;
+            return Ok(json!({"certificate": certificate}));
+        }
+        let completion = serde_json::from_value(operation.body.clone());
+        let completion = completion.map_err(|error| Status::bad_request(error.to_string()))?;
+        backup::record::write(member, by, &completion).await.map(|()| json!({}))
     }
 
     async fn rotation(&self, by: Actor<'_>, operation: &Operation) -> Result<Value, Status> {

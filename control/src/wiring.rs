@@ -203,21 +203,23 @@ impl WiredMember {
         self.tasks.push(rt::spawn("encryption", link_server.encryption.clone().run(stop.clone())));
         self.registrations.push(crate::metrics::register(member));
         let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
-            member: member.clone(),
+            tokens: crate::operator::join_tokens::NodeTokens::new(member.clone()),
             api: self.api.clone(),
             authority: self.authority.clone(),
             provider,
             cluster,
         });
-        self.tasks.extend(cloud.clone().map(|cloud| rt::spawn("cloud", cloud.run(stop.clone()))));
+        let has_cloud = cloud.is_some();
+        let cloud = cloud.map(|cloud| cloud.run(member.clone(), stop.clone()));
+        self.tasks.extend(cloud.map(|cloud| rt::spawn("cloud", cloud)));
         self.tasks.push(rt::spawn("decide", {
             let (member, timings, stop) =
                 (member.clone(), self.operator.timings.clone(), stop.clone());
             let api = self.api.clone();
             async move {
                 stop.unless(crate::bootstrap::parts::disable(&member, &disable)).await;
-                if let Some(cloud) = cloud {
-                    stop.unless(cloud.announce()).await;
+                if has_cloud {
+                    stop.unless(crate::cloud::announce(&member)).await;
                 }
                 controller_manager::run(member, api, Reconciler::builtin(), timings, stop).await;
             }

@@ -217,3 +217,5 @@ pub const VOLUME_UPKEEP_WAIT_MAX: Duration = Duration::from_secs(300);
 pub const PLUGIN_MESSAGE_MAX: usize = 1_000;
 /// How long a new session waits until the cluster's generation is saved.
 pub(crate) const GENERATION_SAVE_MAX: Duration = Duration::from_secs(2);
+/// How far a node's clock may be behind the time of its join.
+pub(crate) const JOIN_CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);

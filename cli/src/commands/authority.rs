@@ -115,5 +115,8 @@ fn finished_text(done: &Value) -> String {
             shut_out.join(", ")
         );
     }
+    if shut_out.contains(&"the backup") {
+        text += "Give the backup a new copy of admin.kubeconfig.\n";
+    }
     text + "Take a new backup. If the old key was stolen, also run `rutter secrets rotate`.\n"
 }

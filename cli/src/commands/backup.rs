@@ -167,7 +167,11 @@ impl Client {
                 }
             };
             if attempts % servers == 0 {
-                tracing::warn!(error = failure.what, "the backup is falling behind, will retry");
+                tracing::warn!(
+                    error = failure.what,
+                    "the backup is falling behind, will retry; if the members run, its certificate \
+                     may be refused: copy admin.kubeconfig again"
+                );
                 printer.last = None;
                 let round = u32::try_from(attempts / servers - 1).unwrap_or(u32::MAX);
                 rt::sleep(doubling(RETRY_PAUSES.0, round, RETRY_PAUSES.1)).await;

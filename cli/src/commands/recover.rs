@@ -203,7 +203,8 @@ fn describe(report: &Report, is_backup: bool) -> String {
     if let Some(damage) = &report.damage {
         lines.push(format!("The log is damaged: {}.", damage.error));
         lines.push(match damage.entries {
-            0 => "The history is lost. No later entry was found.".to_owned(),
+            0 => "The history is lost. Later writes may be lost too, even acknowledged ones."
+                .to_owned(),
             lost => format!(
                 "The history is lost, and so are at least {lost} later entries, up to {}.",
                 damage.until
@@ -231,8 +232,10 @@ fn describe(report: &Report, is_backup: bool) -> String {
     if is_backup {
         lines.push("What the cluster wrote after the end of the backup is lost.".into());
         lines.push(
-            "If that includes a rotation of the authority, run `rutter authority rotate` again, and \
-             only then give the nodes new tokens.".into());
+            "If that includes a rotation of the authority, run `rutter authority rotate` again, \
+             and only then give the nodes new tokens."
+                .into(),
+        );
     } else if !former.is_empty() {
         lines.push(format!("What {former} wrote without {member} is lost."));
     }

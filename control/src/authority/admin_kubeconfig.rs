@@ -5,6 +5,8 @@ use crate::directory::Directory;
 use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig, with_members};
 use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, SETUP_RETRY_PAUSE};
+use crate::submit::{Actor, command};
+use api::status::Status;
 use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
 use consensus::{Member, MemberInfo, MembershipEntry};
@@ -15,6 +17,30 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 const USER: &str = "kubernetes-admin";
+
+fn administrator() -> CertificateSubject {
+    CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] }
+}
+
+/// Signs a new key (PEM) for a backup's copy of the file, and records that in the log. No
+/// CertificateSigningRequest may name the administrators' group.
+pub(crate) async fn renew_copy(
+    member: &Member,
+    authority: &Authority,
+    by: Actor<'_>,
+    public_key: &str,
+) -> Result<String, Status> {
+    if by.actor != USER {
+        let message = "only the certificate of admin.kubeconfig is renewed";
+        return Err(Status::new(403, "Forbidden", message));
+    }
+    let signed = authority.sign(&administrator(), public_key, member.now());
+    let certificate = signed.map_err(|error| Status::bad_request(error.to_string()))?;
+
+    let note = "renew the administrator's certificate of a backup";
+    let recorded = command(member, by, member.view().revision(), note, Vec::new()).await;
+    recorded.map(|_| certificate).map_err(|error| Status::unavailable(error.to_string()))
+}
 
 pub(crate) struct AdminKubeconfig {
     directory: Directory,
@@ -64,13 +90,11 @@ impl AdminKubeconfig {
         members: &[MembershipEntry],
         now: Millis,
     ) -> Result<Validity, ControlError> {
-        let holder =
-            CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
         let own = match self.usable(authority, now)? {
             Some(own) => own,
             None => Identity {
                 authority_pem: authority.published_pem(),
-                ..authority.issue(&holder, now)?
+                ..authority.issue(&administrator(), now)?
             },
         };
 

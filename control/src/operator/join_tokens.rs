@@ -28,6 +28,30 @@ fn key(id: &str) -> Key {
     Key::new(Secret::RESOURCE, NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
 }
 
+/// Creates the tokens of new nodes, for code that may otherwise write only as the leader.
+#[derive(Clone)]
+pub(crate) struct NodeTokens(Member);
+
+impl NodeTokens {
+    pub(crate) fn new(member: Member) -> Self {
+        Self(member)
+    }
+
+    pub(crate) async fn create(
+        &self,
+        by: Actor<'_>,
+        authority: &Authority,
+        valid_ms: u64,
+    ) -> Result<Token, Status> {
+        create(&self.0, by, authority, Role::Node, valid_ms, None).await
+    }
+
+    /// The link addresses at which a token is accepted.
+    pub(crate) fn members(&self) -> Vec<String> {
+        self.0.members().into_iter().map(|entry| entry.info.link).collect()
+    }
+}
+
 /// Creates a token and stores its hash. `replaces` is the ID of the member that the new one
 /// replaces.
 ///

@@ -57,17 +57,6 @@ pub fn is_signed_by(certificate_pem: &str, authority_pem: &str) -> bool {
     verify().is_some()
 }
 
-/// Returns a signing request (PEM) for `key`, with the subject of a certificate (PEM). `None` if
-/// that is malformed.
-#[must_use]
-pub fn signing_request(certificate_pem: &str, key: &crate::authority::Key) -> Option<String> {
-    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).ok()?;
-    let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
-    let key = rcgen::KeyPair::from_pem(&key.private_pem).ok()?;
-    let plain = rcgen::CertificateParams::default().serialize_request(&key).ok()?;
-    crate::x509_name::replace_request_subject(plain.der(), certificate.subject().as_raw(), &key)
-}
-
 /// Whether a node should renew its certificate (PEM): it expires soon, came with the join token, or
 /// has the longer lifetime that earlier versions issued.
 #[must_use]

@@ -44,6 +44,7 @@ pub(crate) fn replace_subject(certificate: &[u8], subject: &[u8], key: &KeyPair)
 }
 
 /// Replaces the subject of a certificate request.
+#[cfg(test)]
 pub(crate) fn replace_request_subject(
     request: &[u8],
     subject: &[u8],

@@ -6,6 +6,7 @@ mod budget;
 pub mod builtin;
 pub mod endpoint;
 pub mod garbage_collection;
+mod integrity;
 pub(crate) mod layers;
 pub mod progress;
 pub mod registry;

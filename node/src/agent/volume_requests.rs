@@ -1,14 +1,19 @@
 //! Collects what a driver needs for one volume of a pod: Secrets, the CSIDriver, the attachment and
-//! tokens. Pure.
+//! tokens.
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::tokens::Tokens;
+use crate::limits::JOIN_CLOCK_ERROR_MAX;
 use crate::pod::env::{self, TokenKey};
 use crate::pod::spec::{Pod, Volume};
 use crate::pod::volume_files::TOKEN_SECONDS;
 use crate::volume::plugin::{AttachedStorage, SecretData, VolumeRequest};
+use api::kinds::core::node::JOIN_ANNOTATION;
+use api::kinds::core::persistent_volume::RESTORED;
 use api::kinds::storage::volume_attachment::{Attachable, sha256_hex};
-use api::typed::core_v1::{PersistentVolume, Secret, SecretReference};
+use api::typed::core_v1::{Node, PersistentVolume, Secret, SecretReference};
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
+use api::volume_binding::local_path;
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,8 +48,13 @@ pub(super) fn complete(
     cache: &ObjectCache,
     node: &str,
     (pod, volume): (&Arc<Pod>, &Volume),
-    source: Value,
+    mut source: Value,
 ) -> Result<VolumeRequest, Unavailable> {
+    if cache.node(node).is_some_and(|node| precedes_join(&source, node, rt::wall())) {
+        // The driver then creates no empty directory in place of one that an earlier machine had.
+        PersistentVolume::FIELD.metadata().annotations().insert(&mut source, RESTORED, node);
+    }
+
     let (inline, typed) = (!volume.has_claim(), PersistentVolume::new(&source));
     let (csi, flex) = (typed.spec().csi(), typed.spec().flex_volume());
     let csi_driver = cache.get(&ObjectKey::new(CSIDriver::RESOURCE, "", csi.driver()));
@@ -77,6 +87,17 @@ pub(super) fn complete(
         csi_driver,
         volume: source,
     })
+}
+
+/// Whether a volume of the built-in provisioner was created before the node's machine joined.
+fn precedes_join(volume: &Value, node: Node<'_>, now: Millis) -> bool {
+    let join = node.metadata().annotations().get(JOIN_ANNOTATION);
+    let seconds = join.and_then(|join| join.rsplit_once('@')?.1.parse::<u64>().ok());
+    let joined = Millis(seconds.unwrap_or(0).saturating_mul(1_000));
+    let created = PersistentVolume::new(volume).metadata().creation_timestamp();
+    let is_older = created.as_str().and_then(Millis::parse).is_some_and(|created| created < joined);
+    // A join in the future comes from a wrong clock.
+    is_older && joined <= now + JOIN_CLOCK_ERROR_MAX && local_path::node_of(volume).is_some()
 }
 
 /// The service account tokens that the volume's CSIDriver requests.
@@ -216,6 +237,21 @@ mod tests {
         let pod = Arc::new(Pod::read(&pod).expect("a pod"));
         let source = inline(&pod, &pod.spec.volumes[0]).unwrap_or_else(|| source.clone());
         complete(&cache, "n", (&pod, &pod.spec.volumes[0]), source)
+    }
+
+    #[test]
+    fn a_volume_from_before_the_join_must_have_its_data() {
+        let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
+        let annotations = json!({"pv.kubernetes.io/provisioned-by": "rutter.dev/local-path"});
+        let source = json!({
+            "metadata": {"annotations": annotations, "creationTimestamp": "1970-01-01T00:00:05Z"},
+            "spec": {"local": {"path": "/v"}},
+        });
+        for (join, needs_data) in [("t@5", false), ("t@6", true), ("t@99999999999", false)] {
+            let node = json!({"metadata": {"name": "n", "annotations": {JOIN_ANNOTATION: join}}});
+            let made = request(&[("nodes", node)], volume.clone(), &source).expect("a request");
+            assert_eq!(made.volume["metadata"]["annotations"][RESTORED] == "n", needs_data);
+        }
     }
 
     #[test]

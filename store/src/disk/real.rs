@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};
 use std::ops::Range;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -196,8 +197,12 @@ impl Disk for RealDisk {
 
     fn overwrite(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.writable()?;
-        let file =
-            File::options().write(true).create(true).truncate(false).open(self.path.join(name));
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .custom_flags(nix::libc::O_NOFOLLOW)
+            .open(self.path.join(name));
         file.and_then(|mut file| file.write_all(bytes)).map_err(|error| disk_error(name, &error))
     }
 

@@ -12,6 +12,7 @@ const SMALL: Options = Options {
     cache_bytes: 0,
     reserve_bytes: 0,
     read_only: false,
+    guards_end: false,
 };
 
 fn open(disk: &MemoryDisk) -> Result<Log, LogError> {

@@ -1,5 +1,4 @@
-//! Renews the certificate in a backup's copy of a kubeconfig, as a kubelet does: with a
-//! CertificateSigningRequest. The backup's user is an administrator, and approves it itself.
+//! Renews the certificate in a backup's copy of `admin.kubeconfig`.
 use crate::client::Connection;
 use crate::failure::Failure;
 use crate::kubeconfig;
@@ -7,14 +6,10 @@ use api::format::base64;
 use control::limits::KUBECONFIG_LEFT_MIN;
 use hyper::Method;
 use link::authority::Key;
-use link::renewal::{is_signed_by, signing_request, validity};
+use link::renewal::{is_signed_by, validity};
 use rt::durable::{self, Readers};
 use serde_json::json;
 use std::path::Path;
-use std::time::Duration;
-
-const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-const POLL: Duration = Duration::from_millis(100);
 
 /// Rewrites the file if its certificate ends soon, or is not of the first CA in `authority` (PEM).
 /// Leaves other kinds of credentials alone, and the files that a member renews.
@@ -48,13 +43,16 @@ pub(super) async fn renew(
         validity(&certificate).is_some_and(|valid| rt::wall() + KUBECONFIG_LEFT_MIN < valid.ends);
     if !lasts || !is_signed_by(&certificate, authority) {
         let new_key = Key::generate().map_err(|error| failure(&error))?;
-        let request = signing_request(&certificate, &new_key);
-        let request = request.ok_or_else(|| failure(&"its certificate is malformed"))?;
-        let signed = sign(connection, &request).await?;
-        if !is_signed_by(&signed, authority) {
+        // A key that cannot be saved would only be one more credential.
+        durable::write(path, old.as_bytes(), Readers::Owner).map_err(|error| failure(&error))?;
+        let request = json!({"publicKey": new_key.public_pem});
+        let answer =
+            connection.json(Method::POST, "/rutter/v1/backup/certificate", Some(&request)).await?;
+        let signed = answer["certificate"].as_str().unwrap_or_default();
+        if !is_signed_by(signed, authority) {
             return Err(failure(&"the members do not yet agree on the authority"));
         }
-        replace(&certificate, &signed);
+        replace(&certificate, signed);
         replace(&key, &new_key.private_pem);
     }
 
@@ -63,28 +61,4 @@ pub(super) async fn renew(
         tracing::info!(path = %path.display(), "renewed the backup's kubeconfig");
     }
     Ok(())
-}
-
-/// Returns the certificate (PEM). The caller limits the time.
-async fn sign(connection: &mut Connection, request: &str) -> Result<String, Failure> {
-    let name = format!("rutter-backup-{:016x}", rt::random());
-    let spec = json!({
-        "request": base64::encode(request.as_bytes()),
-        "signerName": "kubernetes.io/kube-apiserver-client",
-        "usages": ["client auth", "digital signature"],
-        "expirationSeconds": 3 * KUBECONFIG_LEFT_MIN.as_secs(),
-    });
-    let object = json!({"metadata": {"name": name}, "spec": spec});
-    let mut object = connection.json(Method::POST, REQUESTS, Some(&object)).await?;
-    let approved = json!({"type": "Approved", "status": "True", "reason": "BackupRenewal"});
-    object["status"] = json!({"conditions": [approved]});
-    connection.json(Method::PUT, &format!("{REQUESTS}/{name}/approval"), Some(&object)).await?;
-
-    loop {
-        let object = connection.json(Method::GET, &format!("{REQUESTS}/{name}"), None).await?;
-        if let Some(pem) = object["status"]["certificate"].as_str().and_then(base64::decode) {
-            return Ok(String::from_utf8_lossy(&pem).into_owned());
-        }
-        rt::sleep(POLL).await;
-    }
 }

@@ -1,5 +1,6 @@
 //! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It
 //! needs no registry.
+use super::integrity::{LayerSizes, LayerState};
 use super::{Image, ImageConfig};
 use crate::context::Context as _;
 use crate::tree;
@@ -13,7 +14,12 @@ use std::path::{Path, PathBuf};
 ///
 /// # Errors
 /// If the binary or its libraries cannot be linked or copied.
-pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, ImageError> {
+pub(super) fn image(
+    sizes: &LayerSizes,
+    dir: &Path,
+    binary: &Path,
+    reference: &Reference,
+) -> Result<Image, ImageError> {
     let meta = std::fs::metadata(binary).cannot_on("read the binary", binary)?;
     let stamp = meta
         .modified()
@@ -24,13 +30,13 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
         format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes(),
     );
     let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
-    if !layer_dir.is_dir() {
+    if sizes.layer_state(&layer_dir) != LayerState::Intact {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
         fill(&temporary, binary).cannot("create the built-in image")?;
-        if rt::durable::rename(&temporary, &layer_dir).is_err() {
-            // Another pull was faster.
-            let _ = tree::remove(&temporary);
-        }
+        let committed = sizes.commit_layer(&temporary, &layer_dir);
+        // It is left if another pull was faster.
+        let _ = tree::remove(&temporary);
+        committed?;
     }
     let config = ImageConfig {
         entrypoint: Some(vec!["/rutter".into(), "hello".into()]),
@@ -69,14 +75,14 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
     }
     let program = root.join("rutter");
     std::fs::hard_link(std::fs::canonicalize(binary)?, &program)
-        .or_else(|_| copy_durably(binary, &program))?;
+        .or_else(|_| copy(binary, &program))?;
     let Some(loader) = interpreter(&File::open(binary)?)? else { return Ok(()) };
     // Ask the dynamic loader for the libraries, as `ldd` does.
     let listing =
         std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
     for path in libraries(&String::from_utf8_lossy(&listing.stdout)) {
         if let Some(name) = path.file_name() {
-            copy_durably(&path, &root.join("lib").join(name))?;
+            copy(&path, &root.join("lib").join(name))?;
         }
     }
     let target = root.join(loader.strip_prefix("/").unwrap_or(&loader));
@@ -84,16 +90,15 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(parent)?;
     }
     if !target.exists() {
-        copy_durably(&loader, &target)?;
+        copy(&loader, &target)?;
     }
-    copy_durably(&loader, &root.join("loader"))
+    copy(&loader, &root.join("loader"))
 }
 
 /// Libraries are never hard links, because `chown -R` on the node's directory would then change the
 /// machine's own.
-fn copy_durably(from: &Path, to: &Path) -> std::io::Result<()> {
-    std::fs::copy(from, to)?;
-    File::open(to)?.sync_all()
+fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::copy(from, to).map(drop)
 }
 
 /// Paths in the loader's own listing: `libc.so.6 => /lib/libc.so.6 (0x…)`.

@@ -1,16 +1,14 @@
 //! The local image store: blobs by digest, unpacked layers, and image names.
-mod integrity;
-
 use super::budget::Budget;
 use super::builtin;
 use super::endpoint::RegistryEndpoint;
+use super::integrity::{LayerSizes, LayerState, digest_of_file};
 use super::progress::{self, Progress};
 use super::unpack;
 use super::{Image, ImageConfig, Manifest};
 use crate::context::Context as _;
 use crate::limits::{MANIFEST_BYTES_MAX, UNPACKS_MAX};
 use crate::tree;
-use integrity::{LayerSizes, LayerState, digest_of_file};
 use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
@@ -118,10 +116,14 @@ impl ImageStore {
     pub fn find(&self, name: &str) -> Result<Option<Image>, ImageError> {
         let reference = Reference::parse(name)?;
         if reference.is_builtin() {
-            return builtin::image(&self.dir, &self.binary, &reference).map(Some);
+            return builtin::image(&self.sizes, &self.dir, &self.binary, &reference).map(Some);
         }
         let Some(record) = self.record(&reference)? else { return Ok(None) };
-        if record.format >= format() && !self.is_damaged(&record.image) {
+        // Without its blobs, a layer of unknown size is all that the node has.
+        let is_unknown = |layer: &PathBuf| self.sizes.layer_state(layer) == LayerState::Unknown;
+        let is_unchecked =
+            record.image.lowers.iter().any(is_unknown) && self.has_blobs(&record.image);
+        if record.format >= format() && !is_unchecked && !self.is_damaged(&record.image) {
             return Ok(Some(record.image));
         }
 
@@ -130,6 +132,14 @@ impl ImageStore {
         }
         let image = self.record(&reference)?.map(|record| record.image);
         Ok(image.filter(|image| !self.is_damaged(image)))
+    }
+
+    fn has_blobs(&self, image: &Image) -> bool {
+        let manifest = self.read_json::<Manifest>(image.id.rsplit('@').next().unwrap_or_default());
+        manifest.is_ok_and(|manifest| {
+            let mut blobs = manifest.layers.iter().chain([&manifest.config]);
+            blobs.all(|blob| self.blob(&blob.digest).is_ok_and(|path| path.is_file()))
+        })
     }
 
     fn is_damaged(&self, image: &Image) -> bool {
@@ -269,7 +279,7 @@ impl ImageStore {
         Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
     }
 
-    /// Unpacks a damaged image, or one of an earlier format, from its blobs. If that fails, the
+    /// Unpacks a damaged image, or one of an earlier format, from its blobs. Without them, the
     /// damaged one is removed, and the other keeps its layers until it is pulled or loaded again.
     fn unpack_again(&self, reference: &Reference) -> Result<(), ImageError> {
         let _upgrading = self.upgrading.lock().unwrap_or_else(PoisonError::into_inner);
@@ -287,6 +297,8 @@ impl ImageStore {
         }
         match unpacked {
             Ok(image) => self.write_record(reference, &Image { pulled: old.pulled, ..image }),
+            // The disk may be full.
+            Err(error) if is_damaged && self.has_blobs(&old) => Err(error),
             Err(error) if is_damaged => {
                 tracing::warn!(image = %reference, %error, "the image must be pulled or loaded");
                 self.remove(&reference.to_string())
@@ -528,6 +540,18 @@ mod tests {
         damage(&foreign);
         assert_eq!(find().as_ref(), Some(&image));
         assert!(!foreign.exists());
+
+        damage(&foreign);
+        tree::remove(&dir.path().join("sizes")).expect("removes");
+        assert!(find().is_some() && !foreign.exists(), "a layer of unknown size is not trusted");
+
+        damage(&foreign);
+        let failing = open();
+        tree::remove(&dir.path().join("coming")).expect("removes");
+        damage(&dir.path().join("coming"));
+        assert_eq!(failing.find("localhost/a:1").expect("reads"), None);
+        tree::remove(&dir.path().join("coming")).expect("removes");
+        assert!(find().is_some(), "a failure of the disk removes no image");
 
         let blob = blob.expect("a digest");
         damage(&foreign);

@@ -47,8 +47,9 @@ impl DeletedVolumes {
     pub(super) fn bring_back(&self, volume: &str, path: &Path) -> io::Result<()> {
         let Some(entry) = self.entries()?.into_iter().rfind(|entry| entry.volume == volume) else {
             return Err(io::Error::other(
-                "the volume was restored, but this node no longer has its data; to start with an \
-                 empty one, create the directory, or delete the claim and create it again",
+                "the volume was restored, or is older than the node's last join, and this node no \
+                 longer has its data; to start with an empty one, \
+                 create the directory, or delete the claim and create it again",
             ));
         };
         durable::rename(&entry.path, path)
