@@ -414,6 +414,10 @@ impl Batcher {
     fn gather(&mut self, lead: Leadership) -> Vec<QueuedCommands> {
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
         while let Some(group) = self.taken.pop_front().or_else(|| self.queue.try_recv().ok()) {
+            // Its caller has given up. On a leader that was cut off, that may have been hours ago.
+            if group.result.is_closed() {
+                continue;
+            }
             if let Some(error) = group.refusal(self.me, lead) {
                 notify(vec![group.result], &ProposalResult::NotAccepted(error.into()));
                 continue;

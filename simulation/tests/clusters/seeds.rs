@@ -22,6 +22,8 @@ file_cases! { the_seed_passes:
     seed_7000445_replacement_member_joins_late,
     seed_32000955_finished_pod_keeps_its_address,
     seed_41007147_segment_is_damaged_twice,
+    seed_41010440_node_stays_with_a_deposed_leader,
+    seed_52200038_timed_out_writes_arrive_late,
 }
 
 fn the_seed_passes(test: &str) {
