@@ -310,6 +310,6 @@ mod tests {
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 31, "{kinds:?}");
+        assert_eq!(kinds.len(), 32, "{kinds:?}");
     }
 }
