@@ -44,7 +44,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || finalizing(object)) {
         keys.push(object.key.clone());
     }
-    if deleted || (finalizing(object) && !before.is_some_and(finalizing)) {
+    // A second deletion can change the policy.
+    let policy = |object: &Object| finalizing(object).then(|| has_finalizer(object, FOREGROUND));
+    if deleted || (finalizing(object) && before.and_then(policy) != policy(object)) {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
     // An owner in foreground deletion may be waiting for this dependent.

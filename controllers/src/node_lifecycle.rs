@@ -54,7 +54,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             // Only a newly bound pod has not been checked yet. An unready node has a `NoExecute`
             // taint, or soon gets one.
             let before = event.before.as_ref().and_then(|pod| pod.facet.field("spec.nodeName"));
-            let name = object.facet.field("spec.nodeName").filter(|name| before != Some(name));
+            // A pod that is evicted at once is still ready.
+            let begins_deletion = object.facet.deleting.is_some()
+                && event.before.as_ref().is_some_and(|pod| pod.facet.deleting.is_none());
+            let name = object
+                .facet
+                .field("spec.nodeName")
+                .filter(|name| before != Some(name) || begins_deletion);
             let node = name.and_then(|name| view.get(Node::RESOURCE, "", name));
             node.filter(|node| has_no_execute_taint(node))
                 .map(|node| node.key.clone())
@@ -97,13 +103,18 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let may_evict = LazyCell::new(|| may_evict(view, &execute));
     for pod in view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name) {
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
-        if pod.facet.deleting.is_some() || phase.is_terminal() {
+        if phase.is_terminal() {
             continue;
         }
         if execute.is_empty() && !pod.mentions(&Pod::FIELD.status().conditions(), NODE_NOT_READY) {
             continue;
         }
         let value = pod.value();
+        if pod.facet.deleting.is_some() {
+            // A Service without other endpoints uses terminating pods that are still ready.
+            mark_ready(view, pod, value, is_true(&node, "Ready"), now, &mut decision);
+            continue;
+        }
         match eviction_time(view, Pod::new(&value), &execute) {
             Some(due) if due <= now && *may_evict => evict(view, pod, &value, now, &mut decision),
             due => {

@@ -404,6 +404,12 @@ fn only_expires_events(command: &Command) -> bool {
         .all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
 }
 
+/// The proxy repeats the Event about an invalid Secret every five minutes.
+fn repeats_ingress_event(command: &Command) -> bool {
+    command.actor.ends_with(":rutter-ingress")
+        && command.writes.iter().all(|write| &*write.key.resource == "events")
+}
+
 /// Waits, and describes the commands that the idle cluster wrote in that time.
 async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
     let Some(before) = harness.view().map(|view| view.index()) else {
@@ -412,12 +418,13 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
     rt::sleep(period).await;
     let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
+    let is_unexpected = |one: &Command| !only_expires_events(one) && !repeats_ingress_event(one);
     let describe = |entry: Entry| {
         let keys = |writes: &[model::command::Write]| {
             writes.iter().map(|write| write.key.to_string()).collect::<Vec<_>>().join(" ")
         };
         let commands = entry.commands;
-        commands.into_iter().filter(|command| !only_expires_events(command)).map(move |one| {
+        commands.into_iter().filter(is_unexpected).map(move |one| {
             format!("{} ({}): {} {}", one.actor, one.agent, keys(&one.writes), one.note)
         })
     };

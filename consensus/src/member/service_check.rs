@@ -1,6 +1,6 @@
 //! Tries a consistent read from time to time, and tells the leader the result. Unlike a heartbeat,
 //! that read needs a majority, both directions of the network, and a current view.
-use crate::limits::SERVICE_CHECK_INTERVAL;
+use crate::limits::{SERVICE_CHECK_INTERVAL, SUBMIT_TIMEOUT};
 use crate::raft::network::Peers;
 use crate::read_index::ReadIndexClient;
 use crate::rpc::codec::Request;
@@ -11,10 +11,22 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Runs while the member is healthy.
 pub(super) async fn run(shared: Arc<MemberState>, reader: ReadIndexClient, peers: Peers) {
     let service = &shared.service;
+    // The applied index, and since when later entries have waited for it to grow.
+    let mut waiting: Option<(u64, rt::Instant)> = None;
     while shared.unhealthy_reason().is_none() {
         let next = rt::now().after(SERVICE_CHECK_INTERVAL);
         let can_read = reader.linearizable().await.is_ok();
         service.cannot_read.store(!can_read, Relaxed);
+
+        // A majority with a stalled disk still confirms reads.
+        let applied = shared.published.view().index();
+        let has_more =
+            shared.history().is_some_and(|history| history.reader().next() > applied + 1);
+        let known = waiting.filter(|(index, _)| *index == applied);
+        waiting = has_more.then(|| known.unwrap_or((applied, rt::now())));
+        let is_stuck =
+            waiting.is_some_and(|(_, since)| rt::now().since(since) > SUBMIT_TIMEOUT / 2);
+        service.cannot_write.store(is_stuck, Relaxed);
 
         let lead = shared.leadership();
         let report = async {

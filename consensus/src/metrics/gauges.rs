@@ -39,11 +39,18 @@ pub(crate) fn register(me: u64, shared: &Arc<MemberState>, raft: &Raft, log: &Lo
         let has_leader = report_peers(me, &shared, &raft, report);
         report.count(&HAS_LEADER, &[], has_leader.into());
         let cannot_read = shared.service.cannot_read.load(Relaxed);
+        let cannot_write = shared.service.cannot_write.load(Relaxed);
         let has_failed = shared.unhealthy_reason().is_some();
-        report.count(&HEALTHY, &[], (!has_failed && !cannot_read).into());
+        report.count(&HEALTHY, &[], (!has_failed && !cannot_read && !cannot_write).into());
         if cannot_read && !has_failed {
             let remedy = "check its disk, and the network to the other members in both directions";
             report.problem("reads-fail", "consistent reads fail", remedy);
+        } else if cannot_write && !has_failed {
+            report.problem(
+                "writes-fail",
+                "no write is committed",
+                "check the disks of all members",
+            );
         }
         report.count(&LOG_BYTES, &[], log.bytes());
         report.count(&OLDEST, &[], crate::history::oldest(&shared).0);

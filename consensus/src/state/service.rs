@@ -9,6 +9,8 @@ use tokio::sync::Notify;
 pub(crate) struct ServiceState {
     /// This member's last check has failed.
     pub(crate) cannot_read: AtomicBool,
+    /// Entries of this member's log have waited for seconds, and none was committed.
+    pub(crate) cannot_write: AtomicBool,
     /// This member is about to stop.
     pub(crate) is_withdrawn: AtomicBool,
     /// Starts the next check at once.

@@ -244,7 +244,10 @@ mod tests {
         let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
         let annotations = json!({"pv.kubernetes.io/provisioned-by": "rutter.dev/local-path"});
         let source = json!({
-            "metadata": {"annotations": annotations, "creationTimestamp": "1970-01-01T00:00:05Z"},
+            "metadata": {
+                "name": "v", "annotations": annotations,
+                "creationTimestamp": "1970-01-01T00:00:05Z",
+            },
             "spec": {"local": {"path": "/v"}},
         });
         for (join, needs_data) in [("t@5", false), ("t@6", true), ("t@99999999999", false)] {

@@ -26,6 +26,8 @@ const NAMESPACE: &str = "/api/v1/namespaces/default";
 /// The time for a call to the log, and for the start of a pod.
 const CALL_MAX: Duration = Duration::from_secs(5);
 const POD_START_MAX: Duration = Duration::from_secs(22);
+/// A pull can take ten times its mean, and must fit into that time.
+const PULL_MILLIS_MAX: u64 = 500;
 /// How long rounds of requests begin, and the pause between them.
 const ROUNDS_PERIOD: Duration = Duration::from_secs(15);
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -39,7 +41,9 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
     let probe = Probe { harness, faults };
     let mut from = probe.view().revision();
     rt::sleep(last_change(&scenario.plan)).await;
-    harness.set_failure_rates(scenario.failure_rates.without_failures());
+    let mut rates = scenario.failure_rates.without_failures();
+    rates.pull_millis = rates.pull_millis.min(PULL_MILLIS_MAX);
+    harness.set_failure_rates(rates);
     rt::sleep(SERVICE_DELAY).await;
 
     if !probe.faults.leave_majority(scenario.size.members) {

@@ -24,6 +24,9 @@ file_cases! { the_seed_passes:
     seed_41007147_segment_is_damaged_twice,
     seed_41010440_node_stays_with_a_deposed_leader,
     seed_52200038_timed_out_writes_arrive_late,
+    seed_41011355_member_without_writes_is_healthy,
+    seed_41011464_second_deletion_changes_the_policy,
+    seed_52400066_terminating_pod_on_a_dead_node,
 }
 
 fn the_seed_passes(test: &str) {
