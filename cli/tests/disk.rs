@@ -142,9 +142,8 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
         flip(&path, at);
     }
     assert_eq!(std::fs::read(&path).expect("reads"), whole, "reading changed nothing");
-    // A torn write is not corruption: it is truncated, and the leader sends it again.
-    let file = std::fs::OpenOptions::new().write(true).open(&path).expect("opens");
-    file.set_len(whole.len() as u64 - 10).expect("cuts");
+    // A torn write after the synced end is not corruption: it is truncated.
+    std::fs::write(&path, [&whole[..], &[1; 10]].concat()).expect("writes");
     members.start("m2");
     members.await_ready("m2");
     members.agree("m1", 3);

@@ -420,7 +420,7 @@ fn the_documented_application_answers_from_two_machines() {
         machines.kubectl(taints).filter(|taints| !taints.contains("key"))
     });
     let block =
-        include_str!("../../docs/machines.md").split("```").nth(3).expect("its second block");
+        include_str!("../../docs/machines.md").rsplit("```").nth(1).expect("its last block");
     let lines: Vec<&str> =
         block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
     let (ask, before) = lines.split_last().expect("commands");
