@@ -309,6 +309,11 @@ impl Backup {
         Ok(caught_up && (self.sealing_key.is_none() || self.stored_keys.is_some()))
     }
 
+    /// Makes the next complete copy save its revision in the description, however soon it comes.
+    pub fn describe_next_copy(&mut self) {
+        self.described_at = None;
+    }
+
     /// Saves the log's revision in the description, unless that was done recently.
     fn save_revision(&mut self) -> Result<(), BackupError> {
         let (Some(log), Some(description)) = (&self.log, &mut self.description) else {

@@ -196,6 +196,7 @@ impl Client {
         {
             // The report is an entry too, and the kubeconfig may have a new certificate.
             self.connection = None;
+            self.backup.describe_next_copy();
             return self.copy_entries().await.map(|(_, complete)| complete);
         }
         Ok(true)
