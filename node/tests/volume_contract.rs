@@ -58,6 +58,10 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     let mut bound = volume.clone();
     bound["spec"]["claimRef"] = json!({"uid": "recovered"});
     check_recovered_claim(storage, &bound).await;
+    let is_recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
+    if is_recycled && volume["spec"]["local"].is_object() {
+        check_lost_claim(storage, volume).await;
+    }
 
     let (path, other_path) = (publish(volume, "first").await, publish(other, "neighbor").await);
     storage.write(&path, "data");
@@ -101,9 +105,26 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
             .await
             .expect("reclaiming is idempotent, and needs no space");
     }
-    let recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
-    assert_eq!(storage.has(&path, "data"), recycled.then_some(false));
+    assert_eq!(storage.has(&path, "data"), is_recycled.then_some(false));
     assert_eq!(storage.has(&other_path, "other"), Some(true));
+}
+
+/// The files of a claim that a recovery has lost do not reach the volume's next claim.
+async fn check_lost_claim(storage: &dyn Storage, volume: &Value) {
+    let [lost, next] = ["lost", "next"].map(|uid| {
+        let mut bound = volume.clone();
+        bound["spec"]["claimRef"] = json!({"uid": uid});
+        bound
+    });
+    let publish = async |volume| storage.driver().publish(volume, &pod("p"), false).await;
+    storage.write(&publish(&lost).await.expect("it is published"), "private");
+    storage.driver().unpublish("p").await.expect("it is unpublished");
+
+    let error = publish(&next).await.expect_err("the volume was not recycled");
+    assert!(error.to_string().contains("files of another claim"), "{error}");
+    storage.driver().reclaim(&next).await.expect("it is reclaimed");
+    let error = publish(&lost).await.expect_err("its data is gone");
+    assert!(error.to_string().contains("was recycled"), "{error}");
 }
 
 /// A claim that a recovery brings back gets its data or an error, but no empty directory.

@@ -28,6 +28,7 @@ pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_O
 pub use fault::{Fault, Plan, PlannedFault, Process};
 pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};
 pub(crate) use node_network::TAKEN_PORT;
+pub(crate) use process::SUSPEND;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 

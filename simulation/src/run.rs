@@ -38,6 +38,9 @@ const CONVERGE_MAX: Duration = Duration::from_secs(900);
 /// Without nodes: the time limit for an election after the last fault, and then for all members to
 /// catch up.
 const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
+/// The timers of a suspended member stood still. After it resumes, it needs this long to finish the
+/// writes that it began, and to follow the jump of its wall clock.
+const RESUME_MAX: Duration = Duration::from_secs(40);
 /// The largest error that a seed draws for a clock without a fault.
 const CLOCK_ERROR_MAX: Duration = Duration::from_secs(2);
 
@@ -237,6 +240,9 @@ async fn run_phases(
     });
     // The clients' own timeouts bound this wait.
     let _ = done.await;
+    if scenario.has_fault(&faults::SUSPEND) {
+        rt::sleep(RESUME_MAX).await;
+    }
     let timers =
         if has_timers { timers::observe(harness, &mut worker, end).await } else { Vec::new() };
     let (wrote, mut converged) = if scenario.size.members_only() {

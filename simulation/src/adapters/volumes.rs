@@ -61,6 +61,8 @@ struct VolumeState {
     published: BTreeMap<String, BTreeSet<PathBuf>>,
     /// The files of deleted volumes, and `None` for recycled ones, by the uid of their claim.
     reclaimed: BTreeMap<String, Option<Vec<String>>>,
+    /// The claim whose files each static `local` volume holds.
+    claims: BTreeMap<PathBuf, String>,
     fault: Option<VolumeFault>,
     installs: u32,
     uses: Vec<VolumeUse>,
@@ -88,6 +90,7 @@ impl SimulatedVolumes {
         state.directories.clear();
         state.published.clear();
         state.reclaimed.clear();
+        state.claims.clear();
     }
 
     /// Reads or changes the files of a volume. Returns `None` if the directory does not exist.
@@ -166,8 +169,16 @@ impl VolumeDriver for SimulatedVolumes {
                 kept => kept.cloned().flatten(),
             };
             let files = state.directories.entry(path.clone()).or_insert(kept.unwrap_or_default());
-            let (claim, local) =
-                (text(volume, "/spec/claimRef/uid").into(), source_name(volume) == "local");
+            let claim = text(volume, "/spec/claimRef/uid").to_owned();
+            let local = source_name(volume) == "local";
+            if local && path.is_absolute() {
+                let is_recycled = text(volume, "/spec/persistentVolumeReclaimPolicy") == "Recycle";
+                if is_recycled && state.claims.get(&path).is_some_and(|last| *last != claim) {
+                    let error = injected(ErrorKind::Other, "it has the files of another claim");
+                    return Err(VolumeError::from(error).into());
+                }
+                state.claims.insert(path.clone(), claim.clone());
+            }
             state.uses.push(VolumeUse {
                 installs: state.installs,
                 claim,
@@ -211,6 +222,7 @@ impl VolumeDriver for SimulatedVolumes {
                     state.reclaimed.extend(claim.zip(files.map(Some)));
                 }
                 "Recycle" => {
+                    let claim = state.claims.remove(&path).or(claim);
                     state.directories.entry(path).and_modify(Vec::clear);
                     state.reclaimed.extend(claim.map(|claim| (claim, None)));
                 }

@@ -155,7 +155,7 @@ pub(super) const STARVE: Fault = Fault {
 
 /// As in a suspended virtual machine, a lease that is measured with the monotonic clock seems valid
 /// for too long.
-pub(super) const SUSPEND: Fault = Fault {
+pub(crate) const SUSPEND: Fault = Fault {
     name: "suspend",
     description: "a machine is suspended, and its monotonic clock stops",
     rate: 300,

@@ -137,6 +137,9 @@ impl LocalDriver {
         if !meta.is_dir() {
             return Err(ErrorKind::NotADirectory.into());
         }
+        if local_path::node_of(volume.json()).is_none() {
+            reclaimed::assign(&self.agent_dir, name, volume)?;
+        }
         let Some(pod) = writer.filter(|pod| pod.spec.security_context.fs_group.is_some()) else {
             return Ok(());
         };
@@ -185,7 +188,7 @@ impl LocalDriver {
             return Ok(Err(ReclaimRefusal::NestedMount));
         }
         // A full disk must not prevent the removal that frees it.
-        if let Err(error) = reclaimed::insert(&self.agent_dir, volume) {
+        if let Err(error) = reclaimed::insert(&self.agent_dir, name, volume) {
             tracing::warn!(volume = name, %error, "cannot record a volume's removal; continuing");
         }
         if delete {
@@ -200,7 +203,8 @@ impl LocalDriver {
             tree::empty(&real)?;
         }
         // After a power loss, the next claim must not find the old files.
-        File::open(if delete { &self.root } else { &real })?.sync_all().map(Ok)
+        File::open(if delete { &self.root } else { &real })?.sync_all()?;
+        reclaimed::unassign(&self.agent_dir, name).map(Ok)
     }
 
     fn is_protected(&self, dir: &Path) -> bool {
