@@ -27,7 +27,7 @@ build:
 
 release:
 	@tools/scripts/install build
-	@echo "building rutter with full optimisation (docs/building.md says how long that takes)"
+	@echo "building rutter with full optimisation (docs/internals/building.md has the time)"
 	@cargo build --locked --release -p rutter-cli
 
 up:            ## build, then run three members and a node on this machine until Ctrl-C
@@ -59,7 +59,7 @@ check:         ## check formatting, lints, the rules of the codebase, documentat
 	@tools/scripts/install check
 	@tools/scripts/check
 
-bench: release ## run the benchmarks and write docs/benchmarks.md; select with SECTIONS="dns parts"
+bench: release ## run the benchmarks and write their page; select with SECTIONS="dns parts"
 	@tools/scripts/install bench
 	@cargo build --locked --release -p rutter-bench
 	@tools/scripts/bench $(SECTIONS)

@@ -1,4 +1,4 @@
-//! Finds the system's RocksDB for the linker (`docs/building.md`).
+//! Finds the system's RocksDB for the linker (`docs/internals/building.md`).
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,11 +1,11 @@
-//! Runs the commands of `docs/debugger/changes.md` on a real cluster, with stock kubectl.
+//! Runs the commands of `docs/guides/debugger/changes.md` on a real cluster, with stock kubectl.
 
 use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-const PAGE: &str = include_str!("../../docs/debugger/changes.md");
+const PAGE: &str = include_str!("../../docs/guides/debugger/changes.md");
 
 /// A shell in which kubectl has the cluster in `~/.kube/config`, and finds the plug-in.
 fn shell(cluster: &Cluster, line: &str) -> Command {

@@ -1,5 +1,5 @@
-//! Runs `docs/machines.md` line by line. Each machine is a loopback address with its own
-//! directory.
+//! Runs `docs/getting-started/machines.md` line by line. Each machine is a loopback address with
+//! its own directory.
 
 use crate::cluster::{eventually, rutter, text};
 use serde_json::Value;
@@ -9,8 +9,10 @@ use std::process::{Child, Command, Stdio};
 
 /// The lines of the page's first block, without comments.
 fn lines() -> Vec<String> {
-    let block =
-        include_str!("../../docs/machines.md").split("```").nth(1).expect("a block of commands");
+    let block = include_str!("../../docs/getting-started/machines.md")
+        .split("```")
+        .nth(1)
+        .expect("a block of commands");
     block
         .lines()
         .map(str::trim)

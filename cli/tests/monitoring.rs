@@ -35,13 +35,13 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
 fn each_rule_has_a_runbook_and_a_test() {
     let read = |path| std::fs::read_to_string(file(path)).expect("the file exists");
     let (page, tests) =
-        (read("docs/operations/runbooks.md"), read("tools/prometheus/rules-test.yaml"));
+        (read("docs/guides/operations/runbooks.md"), read("tools/prometheus/rules-test.yaml"));
     let rules = rules();
     let names: Vec<_> = rules.iter().map(|rule| rule["alert"].as_str().expect("a name")).collect();
     let headings: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("## ")).collect();
     assert_eq!(headings, names);
     for (rule, name) in rules.iter().zip(names) {
-        let runbook = format!("docs/operations/runbooks.md#{}", name.to_lowercase());
+        let runbook = format!("docs/guides/operations/runbooks.md#{}", name.to_lowercase());
         assert_eq!(rule["annotations"]["runbook"], runbook);
         assert!(tests.contains(&format!("\"{name}\"")), "no test makes {name} fire");
     }
@@ -54,7 +54,7 @@ fn metrics(members: &Members, name: &str) -> String {
 /// Asserts that the page declares each metric that a rule or the documentation names.
 fn assert_metrics_exist(page: &str) {
     let documented =
-        std::fs::read_to_string(file("docs/operations/monitoring.md")).expect("exists");
+        std::fs::read_to_string(file("docs/guides/operations/monitoring.md")).expect("exists");
     let expressions: String = rules().iter().map(|rule| format!("{} ", rule["expr"])).collect();
     let all = expressions + &documented;
     let words = all.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');

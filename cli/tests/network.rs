@@ -419,8 +419,10 @@ fn the_documented_application_answers_from_two_machines() {
     eventually("both nodes take pods", || {
         machines.kubectl(taints).filter(|taints| !taints.contains("key"))
     });
-    let block =
-        include_str!("../../docs/machines.md").rsplit("```").nth(1).expect("its last block");
+    let block = include_str!("../../docs/getting-started/machines.md")
+        .rsplit("```")
+        .nth(1)
+        .expect("its last block");
     let lines: Vec<&str> =
         block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
     let (ask, before) = lines.split_last().expect("commands");

@@ -1,5 +1,6 @@
 //! Searches for a seed that finds each injected bug, and records it in `injected-bugs.txt` and
-//! `docs/simulation.md`. Optional arguments: the number of seeds to try, and names of bugs.
+//! `docs/internals/simulation.md`. Optional arguments: the number of seeds to try, and names of
+//! bugs.
 use simulation::find_bug::{Detection, with_table};
 use std::fs::{read_to_string, write};
 
@@ -8,7 +9,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const SEEDS: u64 = 100;
 const SCENARIOS: &str = "simulation/injected-bugs.txt";
-const PAGE: &str = "docs/simulation.md";
+const PAGE: &str = "docs/internals/simulation.md";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (numbers, names): (Vec<String>, Vec<String>) =

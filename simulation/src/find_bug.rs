@@ -79,7 +79,7 @@ impl Detection {
     }
 }
 
-/// Returns the text of `docs/simulation.md` with a new table of `detections`.
+/// Returns the text of `docs/internals/simulation.md` with a new table of `detections`.
 #[must_use]
 pub fn with_table(page: &str, detections: &[Detection]) -> String {
     const HEADER: &str = "| bug | effect | seed | violated invariant |\n|---|---|---|---|\n";

@@ -1,10 +1,10 @@
-//! `docs/simulation.md` has a row for every fault, workload, invariant and injected bug, with the
-//! description from the code.
+//! `docs/internals/simulation.md` has a row for every fault, workload, invariant and injected bug,
+//! with the description from the code.
 use simulation::find_bug::{Detection, with_table};
 use simulation::{faults, invariants, workloads};
 
 fn page() -> String {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/simulation.md");
     std::fs::read_to_string(path).expect("the page exists")
 }
 
@@ -26,7 +26,10 @@ fn every_fault_workload_and_invariant_has_a_row() {
     let page = page();
     for fault in faults::ALL {
         let row = fault_row(fault);
-        assert!(page.contains(&format!("\n{row}\n")), "docs/simulation.md lacks a row `{row}`");
+        assert!(
+            page.contains(&format!("\n{row}\n")),
+            "docs/internals/simulation.md lacks a row `{row}`"
+        );
     }
     let workloads = workloads::ALL.iter().map(|workload| (workload.name, workload.description));
     let properties =
@@ -34,7 +37,7 @@ fn every_fault_workload_and_invariant_has_a_row() {
     for (name, description) in workloads.chain(properties) {
         assert!(
             page.contains(&format!("\n| {name} | {description} |")),
-            "docs/simulation.md lacks a row `| {name} | {description} |`"
+            "docs/internals/simulation.md lacks a row `| {name} | {description} |`"
         );
     }
 }

@@ -221,7 +221,8 @@ def main():
     print(
         f"Each cluster is `rutter up --members 1` with one application pod, idle for {SECONDS} s. "
         "All its processes count, pods included. "
-        "The cost of a [part](parts/README.md) is the difference between a cluster with only "
+        "The cost of a [part](../guides/parts/README.md) is the difference between "
+        "a cluster with only "
         "that part and clusters without any. "
         f"Those {len(baselines)} equal clusters differed by {noise['RssAnon']:.1f} MiB and "
         f"{noise['cpu']:.2f} % of a core, so figures of that size are noise. "

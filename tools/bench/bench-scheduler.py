@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the scheduler's section of docs/benchmarks.md.
+"""Prints the scheduler's section of docs/reference/benchmarks.md.
 Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter-bench schedule`]"""
 
 import json

@@ -459,7 +459,8 @@ def state():
 def history():
     text = (
         "## The past: 10 million revisions, one member\n\n"
-        "`rutter-bench history` reads through [the history index](debugger/index.md), without "
+        "`rutter-bench history` reads through "
+        "[the history index](../internals/history-index.md), without "
         "HTTP. Aims apply to the median.\n\n"
     )
     return text + table(["figure", "value", "aim"], history_rows())
@@ -497,7 +498,7 @@ def simulation():
     ]
     return (
         "## Simulated clusters, one core\n\n"
-        "`rutter simulate`: see [simulation.md](simulation.md).\n\n"
+        "`rutter simulate`: see [simulation.md](../internals/simulation.md).\n\n"
         + table(head, simulation_rows())
     )
 
@@ -528,7 +529,8 @@ INTRODUCTION = (
     "Servers, load generator and disk share these cores, so rates vary between runs. The stable "
     "figure is CPU time per operation, summed over all server processes. Rounds of Rutter and "
     "etcd alternate within one run, in changing order. Figures are medians over the rounds, with "
-    "minimum and maximum in brackets. A ratio above 1 favours Rutter. [profile.md](profile.md) "
+    "minimum and maximum in brackets. A ratio above 1 favours Rutter. "
+    "[profile.md](../internals/profile.md) "
     "explains the missed aims.\n\n"
 )
 

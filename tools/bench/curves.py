@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """curves.py RUTTER [CURVE...]: measures how the cost of one change grows with the cluster, and
-prints the Markdown tables of docs/scale.md. RUTTER is the path of the program. It needs root, for
-the real node."""
+prints the Markdown tables of docs/internals/scale.md. RUTTER is the path of the program. It needs
+root, for the real node."""
 
 import json
 import shutil

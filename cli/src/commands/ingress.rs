@@ -19,7 +19,7 @@ pub(crate) struct Ingress {
 pub(crate) async fn run(flags: &Ingress, output: Output) -> Result<(), Failure> {
     let Some(dir) = &flags.install else {
         let next = "the cluster runs this command itself while an Ingress exists, see \
-            docs/parts/ingress.md";
+            docs/guides/parts/ingress.md";
         return program::run(&flags.with, Box::pin(crate::program::stopped()))
             .await
             .map_err(|error| Failure::new(error, next));

@@ -1,5 +1,5 @@
 //! Three members and three agents, each a process on its own host, started as in
-//! `docs/machines.md`. Dropping the value kills them and purges their pods.
+//! `docs/getting-started/machines.md`. Dropping the value kills them and purges their pods.
 use super::topology::Topology;
 use crate::cluster::{eventually, rutter, text};
 use nix::sys::signal::{Signal, kill};

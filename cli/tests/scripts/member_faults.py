@@ -194,7 +194,7 @@ def lose_leader(how):
 
 
 def start_balancer():
-    """Runs the configuration of docs/machines.md."""
+    """Runs the configuration of docs/getting-started/machines.md."""
     text = "defaults\n" + PAGE.read_text().split("\ndefaults\n")[1].split("```")[0]
     for n, name in enumerate(("FIRST", "SECOND", "THIRD"), 1):
         text = text.replace(name, f"10.77.0.{n}")
@@ -202,7 +202,7 @@ def start_balancer():
     shell("haproxy -D -f haproxy.cfg")
 
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/machines.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/getting-started/machines.md"
 KUBECTL = "kubectl --cache-dir cache --kubeconfig m1/admin.kubeconfig -s https://127.0.0.1:7443"
 os.chdir(sys.argv[1])
 os.umask(0o077)

@@ -1,5 +1,5 @@
-//! An example CSI driver, whose volumes are directories. docs/parts/volume-plugins.md shows how to
-//! run it.
+//! An example CSI driver, whose volumes are directories. docs/guides/parts/volume-plugins.md shows
+//! how to run it.
 mod driver;
 mod grpc;
 mod messages;

@@ -98,7 +98,7 @@ fn an_invalid_configuration_is_reported_and_the_default_profile_runs() {
 
 #[test]
 fn the_documented_configuration_packs_pods() {
-    let page = include_str!("../../../docs/parts/scheduler.md");
+    let page = include_str!("../../../docs/guides/parts/scheduler.md");
     let yaml = page.split("```").find_map(|block| block.strip_prefix("yaml")).expect("an example");
     let mut world = cluster();
     world.put("configmaps", api::codec::yaml::parse(yaml.as_bytes()).expect("YAML").value);

@@ -1,5 +1,5 @@
 //! `rutter-bench scale`: three members with hollow nodes, their pods and Services, and one real
-//! node (Kubernetes: clusterloader2's load test on kubemark). docs/scale.md describes it.
+//! node (Kubernetes: clusterloader2's load test on kubemark). docs/internals/scale.md describes it.
 mod caller;
 mod fleet;
 mod frames;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs the commands of docs/application.md on a cluster of its own. Then it kills every member,
-breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every request must succeed
-without members before that. Standard library only."""
+"""Runs the commands of docs/getting-started/application.md on a cluster of its own. Then it kills
+every member, breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every
+request must succeed without members before that. Standard library only."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ from tap import FAILED, done, equal, eventually, step  # noqa: E402
 TOOLS = Path(os.environ["COMPAT_TOOLS"])
 OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", "5"))
 PATIENCE = 90
-PAGE = (ROOT / "docs/application.md").read_text()
+PAGE = (ROOT / "docs/getting-started/application.md").read_text()
 INSTALL, DEFINE, WRITE, AFTER_REBOOT = (
     block.splitlines() for block in re.findall(r"```bash\n(.*?)```", PAGE, re.S)
 )
