@@ -13,7 +13,7 @@ import tempfile
 import threading
 import time
 
-from measured import Measured, servers
+from measured import Measured, clusters, servers
 
 RUTTER = os.path.abspath(sys.argv[1])
 OBJECTS = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000
@@ -26,15 +26,8 @@ os.environ["RUTTER_BACKUP_PASSPHRASE"] = "only a benchmark"
 @contextlib.contextmanager
 def member(home, port, *flags):
     """Runs m1 until it is killed with SIGKILL."""
-    line = [RUTTER, "control", "--name", "m1", "--dir", home, "--load-generator", *flags]
-    line += ["--api", f"127.0.0.1:{port}", "--link", f"127.0.0.1:{port}"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        try:
-            if not process.stdout.readline():
-                sys.exit("the member did not start")
-            yield Measured(servers.cluster(f"{home}/admin.kubeconfig"), {})
-        finally:
-            process.kill()
+    with clusters.member([RUTTER], home, port, "--load-generator", *flags):
+        yield Measured(servers.cluster(f"{home}/admin.kubeconfig"), {})
 
 
 def write(server):
@@ -64,10 +57,11 @@ class Follower:
             self.stored.append((json.loads(line)["revision"], time.monotonic()))
 
     def time_of(self, revision):
-        while not self.stored or self.stored[-1][0] < revision:
-            if self.process.poll() is not None:
-                sys.exit("rutter backup failed")
-            time.sleep(0.01)
+        def is_stored():
+            assert self.process.poll() is None, "rutter backup failed"
+            return self.stored and self.stored[-1][0] >= revision
+
+        clusters.eventually(f"the backup has revision {revision}", is_stored, 600)
         return next(at for stored, at in self.stored if stored >= revision)
 
 

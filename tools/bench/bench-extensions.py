@@ -10,7 +10,6 @@ import http.server
 import json
 import os
 import re
-import signal
 import ssl
 import statistics
 import subprocess
@@ -21,7 +20,7 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from measured import Measured, encode, kubernetes, rutter, servers  # noqa: E402
+from measured import Measured, clusters, encode, kubernetes, rutter, servers  # noqa: E402
 
 RUTTER = os.path.abspath(sys.argv[1])
 BASELINE = os.environ.get("BENCH_BASELINE")
@@ -170,12 +169,10 @@ def connect(target, count):
 def under_callgrind(program):
     """Runs one member. Yields it, and a function that returns the instructions of some work."""
     with tempfile.TemporaryDirectory(prefix="rutter-bench-") as home:
-        api, link = (f"127.0.0.1:{port}" for port in servers.free_ports(2))
+        (port,) = servers.free_ports(1)
         line = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]
-        line += [f"--callgrind-out-file={home}/counts", program, "control", "--found"]
-        line += ["--name", "m1", "--dir", f"{home}/m1", "--api", api, "--link", link]
-        streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
-        with subprocess.Popen(line, text=True, **streams) as member:
+        line += [f"--callgrind-out-file={home}/counts", program]
+        with clusters.member(line, f"{home}/m1", port, "--found") as member:
 
             def command(*words):
                 line = ["vgdb", f"--pid={member.pid}", *words]
@@ -190,16 +187,10 @@ def under_callgrind(program):
                 dump.unlink()
                 return total
 
-            try:
-                if not any("member started" in line for line in member.stderr):
-                    sys.exit(f"{program} does not start under valgrind")
-                threading.Thread(target=member.stderr.read, daemon=True).start()
-                target = Measured(servers.cluster(f"{home}/m1/admin.kubeconfig"), {})
-                target.wait_for("/api/v1/namespaces/default/serviceaccounts/default")
-                command("instrumentation", "on")
-                yield target, count
-            finally:
-                member.send_signal(signal.SIGKILL)
+            target = Measured(servers.cluster(f"{home}/m1/admin.kubeconfig"), {})
+            target.wait_for("/api/v1/namespaces/default/serviceaccounts/default")
+            command("instrumentation", "on")
+            yield target, count
 
 
 def instructions(program):

@@ -4,26 +4,21 @@ the same priority level floods the leader with lists or stalled requests. Prints
 section."""
 
 import concurrent.futures
-import contextlib
 import http.client
 import json
 import multiprocessing
 import os
 import resource
 import select
-import signal
 import socket
 import ssl
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
-import servers  # noqa: E402
+from measured import clusters, servers  # noqa: E402
 
 RUTTER = os.path.abspath(sys.argv[1])
 ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 3
@@ -73,8 +68,8 @@ def tenant(admin, address, name):
 
     def fill(first):
         server = servers.Server(f"https://{address}", TLS, token)
-        while server.send("GET", config_maps(name) + "?limit=1")["code"] == 403:
-            time.sleep(0.1)
+        path = config_maps(name) + "?limit=1"
+        clusters.eventually("the role is bound", lambda: server.send("GET", path)["code"] != 403)
         for number in range(first, OBJECTS[name], 32):
             create(server, config_maps(name), config_map(f"c{number}"))
 
@@ -197,27 +192,11 @@ def measure(leader, tokens, kind):
         process.join()
 
 
-@contextlib.contextmanager
-def cluster():
-    """Three members. Yields an administrator's connection, and the leader's status."""
-    with tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-") as directory:
-        line = [RUTTER, "up", "--dir", f"{directory}/home", "--nodes", "0", "--api-port", str(PORT)]
-        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True) as up:
-            try:
-                assert any("The cluster is up" in line for line in up.stdout), "rutter up failed"
-                kubeconfig = f"{directory}/home/kubeconfig"
-                line = [RUTTER, "status", "--kubeconfig", kubeconfig, "--output", "json"]
-                members = json.loads(subprocess.check_output(line))["members"]
-                leader = next(member for member in members if member["role"] == "leader")
-                yield servers.cluster(kubeconfig), leader
-            finally:
-                up.send_signal(signal.SIGINT)
-                up.communicate()
-
-
 def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
-    with cluster() as (admin, leader):
+    with clusters.up([RUTTER], nodes=0, port=PORT, below=".") as cluster:
+        admin = servers.cluster(cluster.kubeconfig)
+        leader = cluster.leader()
         tokens = {name: tenant(admin, leader["api"], name) for name in reversed(OBJECTS)}
         # The members are still busy with the new objects, which would flatter the ratios.
         measure(leader, tokens, "nothing")

@@ -16,6 +16,8 @@ import time
 import urllib.request
 from pathlib import Path
 
+from measured import clusters
+
 CONNECTIONS, CHANGE_SECONDS, ROLLOUT_EVERY, REST_STEPS = 32, 0.14, 25, 25
 CORES = sorted(os.sched_getaffinity(0))
 ADDRESS, IMAGE, PROXY_USER = "10.203.0.1", "localhost/proxies:local", 65532
@@ -46,11 +48,7 @@ def must(*command):
 
 
 def until(what, check):
-    for _ in range(600):
-        if found := check():
-            return found
-        time.sleep(0.2)
-    sys.exit(f"{what}: not within two minutes")
+    return clusters.eventually(what, check, 120)
 
 
 def api(method, path, body=None):
@@ -65,20 +63,6 @@ def api(method, path, body=None):
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read().decode()
     )
     return text if path.endswith("/log") else json.loads(text)
-
-
-def start(ready, *command):
-    log = tempfile.NamedTemporaryFile(dir=".", delete=False)
-    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    until(
-        command[0],
-        lambda: (
-            ready in (text := Path(log.name).read_text())
-            or process.poll() is not None
-            and sys.exit(text)
-        ),
-    )
-    return process
 
 
 def settled_pods(namespace, count):
@@ -325,25 +309,12 @@ def measure(rutter, changes):
     Path("summary.lua").write_text(SUMMARY)
     must(Path(__file__).parent / "../scripts/ingress-image", "image.tar")
     kubectl = shutil.which(Path(rutter).parent / "../tools/kubectl-1.35") or "kubectl"
-    cluster = start(
-        "The cluster is up",
-        *on_cores(CORES[1:] or CORES),
-        rutter,
-        "up",
-        "--members",
-        "1",
-        "--dir",
-        "cluster",
-    )
-    try:
-        must(rutter, "image", "load", "--dir", "cluster", "image.tar")
-        start("Starting to serve", kubectl, "--kubeconfig", "cluster/kubeconfig", "proxy")
+    with clusters.up([*on_cores(CORES[1:] or CORES), rutter], members=1) as cluster:
+        must(rutter, "image", "load", "--dir", cluster.directory, "image.tar")
+        proxy = [kubectl, "--kubeconfig", cluster.kubeconfig, "proxy"]
+        clusters.Process(proxy, "Starting to serve").wait_until_ready()
         deploy()
         compare(changes)
-    finally:
-        cluster.terminate()
-        cluster.wait()
-        must(rutter, "purge", "--dir", "cluster")
 
 
 match sys.argv[1:]:

@@ -11,6 +11,8 @@ import sys
 import tempfile
 import time
 
+from measured import clusters
+
 BYTES, ECHOES, ROUNDS = 400 << 20, 5_000, 5
 
 
@@ -57,14 +59,6 @@ def must(*arguments, **more):
 
 def within(namespace, *arguments):
     return ["nsenter", f"--net={namespace}", *arguments]
-
-
-def until(what, check):
-    for _ in range(600):
-        if found := check():
-            return found
-        time.sleep(0.1)
-    sys.exit(f"{what}: not within a minute")
 
 
 def hosts():
@@ -124,15 +118,8 @@ def pods(namespaces, rutter, folder):
     """Runs a pod on each node and returns their network namespaces and addresses."""
 
     def start(name, *arguments):
-        log = open(f"{folder}/{name}.log", "w")
-        command = within(
-            namespaces[name], rutter, *arguments, "--name", name, "--dir", f"{folder}/{name}"
-        )
-        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        until(
-            name,
-            lambda: any(text in open(log.name).read() for text in ["serves the API", "runs pods"]),
-        )
+        flags = ["--name", name, "--dir", f"{folder}/{name}"]
+        clusters.start(within(namespaces[name], rutter), *arguments, *flags).wait_until_ready()
 
     start("m1", "control", "--api", "10.201.0.1:6443", "--link", "10.201.0.1:6543", "--found")
     config = ["--kubeconfig", f"{folder}/m1/admin.kubeconfig"]
@@ -151,17 +138,11 @@ def pods(namespaces, rutter, folder):
             "metadata": {"name": name},
             "spec": {"nodeName": name, "containers": [{"name": "c", "image": "rutter.dev/hello"}]},
         }
-        until(
-            name,
-            lambda: (
-                subprocess.run(
-                    [*kubectl, "create", "-f", "-"],
-                    input=json.dumps(pod),
-                    text=True,
-                    capture_output=True,
-                ).returncode
-                == 0
-            ),
+        clusters.eventually(
+            f"the pod {name} is created",
+            lambda: must(*kubectl, "create", "-f", "-", input=json.dumps(pod)),
+            60,
+            retry_on=subprocess.CalledProcessError,
         )
         must(*kubectl, "wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
         inside = f"{folder}/{name}/network/netns"

@@ -6,13 +6,13 @@ each in its own network namespace. Needs root."""
 import contextlib
 import json
 import os
-import signal
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
+
+from measured import clusters
 
 RUTTER = os.path.abspath(sys.argv[1])
 SECONDS = int(sys.argv[2]) if len(sys.argv) > 2 else 60
@@ -20,7 +20,8 @@ SETTLE_SECONDS = 20
 TARGET = subprocess.check_output([Path(__file__).parent / "../scripts/target"], text=True).strip()
 NETWORK = """ip link set lo up; ip link add eth0 type veth peer name eth1
 ip address add 192.0.2.2/24 dev eth0
-ip link set eth0 up; ip link set eth1 up; ip route add default dev eth0; exec "$@" """
+ip link set eth0 up; ip link set eth1 up; ip route add default dev eth0
+echo ready; exec sleep infinity"""
 
 # For each part: what it does during the measurement, and its counterpart in k3s.
 PARTS = {
@@ -90,29 +91,16 @@ class Cluster:
 
     def __init__(self, stack, *parts):
         print("a cluster with", ", ".join(parts) or "no part", file=sys.stderr, flush=True)
-        self.parts, self.dir = (
-            parts,
-            stack.enter_context(tempfile.TemporaryDirectory(prefix="rutter-bench-")),
-        )
-        command = [
-            RUTTER,
-            "up",
-            "--members",
-            "1",
-            "--dir",
-            self.dir,
-            *(f"--disable={part}" for part in PARTS if part not in parts),
-        ]
-        self.up = subprocess.Popen(
-            ["unshare", "--net", "sh", "-ec", NETWORK, "-", *command],
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        if not any("The cluster is up" in line for line in self.up.stdout):
-            sys.exit("rutter up failed")
-        network = stack.enter_context(open(f"/proc/{self.up.pid}/ns/net"))
-        self.enter = ["nsenter", f"--net=/proc/{os.getpid()}/fd/{network.fileno()}"]
-        stack.callback(self.stop)
+        self.parts = parts
+        # This process keeps the network namespace until the cluster is purged.
+        network = clusters.Process(["unshare", "--net", "sh", "-ec", NETWORK], "ready")
+        stack.callback(network.kill)
+        network.wait_until_ready()
+        self.enter = ["nsenter", f"--net=/proc/{network.pid}/ns/net"]
+
+        flags = [f"--disable={part}" for part in PARTS if part not in parts]
+        up = clusters.up([*self.enter, RUTTER], *flags, members=1)
+        self.dir = stack.enter_context(up).directory
         self.kubectl("create", "--validate=false", "-f", "-", input=application(parts))
 
     def kubectl(self, *arguments, input=None):
@@ -145,11 +133,6 @@ class Cluster:
             )
         if "load-balancer" in self.parts:
             wait("service/web", "--for=condition=rutter.dev/LoadBalancerReady")
-
-    def stop(self):
-        self.up.send_signal(signal.SIGINT)
-        self.up.communicate()
-        subprocess.run([*self.enter, RUTTER, "purge", "--dir", self.dir], stdout=subprocess.DEVNULL)
 
     def processes(self):
         """The processes that name the cluster's directory, and their descendants."""

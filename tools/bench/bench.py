@@ -7,6 +7,7 @@ others still run. All scripts here expect rutter-bench beside RUTTER.
 To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
 prints the section."""
 
+import contextlib
 import functools
 import glob
 import json
@@ -14,7 +15,6 @@ import os
 import platform
 import re
 import resource
-import signal
 import subprocess
 import sys
 import tempfile
@@ -23,6 +23,7 @@ import time
 
 sys.dont_write_bytecode = True
 import chart  # noqa: E402
+from measured import clusters  # noqa: E402
 
 if len(sys.argv) < 3:
     sys.exit(__doc__)
@@ -98,44 +99,18 @@ def log_rows():
     return rows
 
 
-class Cluster:
-    """Three members and no node, started with `rutter up`."""
-
-    def __enter__(self):
-        self.dir = tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-")
-        home = os.path.join(self.dir.name, "home")
-        policy = os.path.join(self.dir.name, "audit.yaml")
-        with open(policy, "w") as file:
-            file.write(
-                "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n"
-                "rules: [{level: Metadata}]\n"
-            )
-        command = [
-            RUTTER,
-            "up",
-            "--dir",
-            home,
-            "--nodes",
-            "0",
-            "--api-port",
-            str(PORT),
-            "--audit-policy-file",
-            policy,
-        ]
-        self.up = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        if not any("The cluster is up" in line for line in self.up.stdout):
-            self.__exit__()
-            sys.exit("rutter up failed")
-        self.kubeconfig = os.path.join(home, "kubeconfig")
-        return self
-
-    def __exit__(self, *_):
-        self.up.send_signal(signal.SIGINT)
-        self.up.wait()
-        self.dir.cleanup()
-
-    def bench(self, *arguments):
-        return bench("api", *arguments, "--kubeconfig", self.kubeconfig)
+@contextlib.contextmanager
+def audited_cluster():
+    """Runs three members and no node. Yields a function that runs `rutter-bench api` on them."""
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as policy:
+        policy.write(
+            "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n"
+            "rules: [{level: Metadata}]\n"
+        )
+        policy.flush()
+        flags = ["--audit-policy-file", policy.name]
+        with clusters.up([RUTTER], *flags, nodes=0, port=PORT, below=".") as cluster:
+            yield functools.partial(bench, "api", "--kubeconfig", cluster.kubeconfig)
 
 
 # The operations measured with 64 clients, and the target for all members' CPU microseconds per
@@ -151,12 +126,12 @@ LOADS = [
 ]
 
 
-def api_rows(cluster):
+def api_rows(measure):
     rows = []
     for clients in (1, 256):
-        found = cluster.bench("--operation", "create", "--clients", str(clients))["create"]
+        found = measure("--operation", "create", "--clients", str(clients))["create"]
         rows.append([f"create 1 KiB, {clients} clients", *cells(found)])
-    loads = cluster.bench("--operation", ",".join(name for name, _, _ in LOADS), "--clients", "64")
+    loads = measure("--operation", ",".join(name for name, _, _ in LOADS), "--clients", "64")
     for name, label, most in LOADS:
         cpu = loads[name]["cpu_us_per_op"]
         rows.append(
@@ -167,7 +142,7 @@ def api_rows(cluster):
                 ),
             ]
         )
-    found = cluster.bench("--operation", "list", "--clients", "1", "--objects", "10000")["list"]
+    found = measure("--operation", "list", "--clients", "1", "--objects", "10000")["list"]
     cpu = found["cpu_us_per_op"]
     rows.append(
         [
@@ -178,9 +153,7 @@ def api_rows(cluster):
     pages = [
         (
             objects,
-            cluster.bench("--operation", "page", "--clients", "1", "--objects", str(objects))[
-                "page"
-            ],
+            measure("--operation", "page", "--clients", "1", "--objects", str(objects))["page"],
         )
         for objects in (1_000, 10_000, 100_000)
     ]
@@ -194,7 +167,7 @@ def api_rows(cluster):
                 *cells(found, aim("flat", found["cpu_us_per_op"], flat)),
             ]
         )
-    shared = cluster.bench("--operation", "create,get", "--clients", "64", "--http", "2")
+    shared = measure("--operation", "create,get", "--clients", "64", "--http", "2")
     rows += [
         [f"{name} 1 KiB, 64 clients on 8 HTTP/2 connections", *cells(found)]
         for name, found in shared.items()
@@ -202,11 +175,11 @@ def api_rows(cluster):
     return rows
 
 
-def watch_rows(cluster):
+def watch_rows(measure):
     """Must run first: later the members reuse freed memory, and an idle watcher would appear to
     need none."""
     own, shared = (
-        cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)[
+        measure("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)[
             "watch"
         ]
         for http in "12"
@@ -313,9 +286,9 @@ def history_rows():
 def index_share_rows(index_us):
     """What the indexes of three members add to the CPU time of a write over HTTPS."""
     writes = [load for load in LOADS if load[0] in ("create", "update", "patch", "status-patch")]
-    with Cluster() as cluster:
+    with audited_cluster() as measure:
         names = ",".join(name for name, _, _ in writes)
-        loads = cluster.bench("--operation", names, "--clients", "64")
+        loads = measure("--operation", names, "--clients", "64")
     rows = []
     for name, label, _ in writes:
         rest = loads[name]["cpu_us_per_op"] - 3 * index_us
@@ -428,8 +401,8 @@ def api():
         "is audited at level Metadata. Each client has its own HTTP/1.1 connection unless the "
         "row says otherwise.\n\n"
     )
-    with Cluster() as cluster:
-        return text + table(["load", *COLUMNS], watch_rows(cluster) + api_rows(cluster))
+    with audited_cluster() as measure:
+        return text + table(["load", *COLUMNS], watch_rows(measure) + api_rows(measure))
 
 
 def failover():

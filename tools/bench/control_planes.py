@@ -4,7 +4,6 @@ authorization."""
 import contextlib
 import json
 import os
-import signal
 import subprocess
 import sys
 import tempfile
@@ -12,7 +11,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from measured import Measured, servers
+from measured import Measured, clusters, servers
 
 REPLICAS = 3
 RUTTER_PORT = 8643
@@ -24,15 +23,8 @@ IDLE_CORES = 0.25
 
 
 def wait_until(what, condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while True:
-        # A server that is starting refuses connections.
-        with contextlib.suppress(OSError):
-            if result := condition():
-                return result
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting for {what}")
-        time.sleep(POLL_SECONDS)
+    # A server that is starting refuses connections.
+    return clusters.eventually(what, condition, WAIT_SECONDS, POLL_SECONDS, retry_on=OSError)
 
 
 class ControlPlane(Measured):
@@ -66,37 +58,14 @@ class ControlPlane(Measured):
         wait_until("the control plane to be idle", is_idle)
 
 
-def scratch_directory():
-    """Not under /tmp, which may be a file system without a disk."""
-    return tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-")
-
-
 @contextlib.contextmanager
 def rutter(program):
-    with scratch_directory() as home:
-        kubeconfig = f"{home}/kubeconfig"
-        line = [program, "up", "--dir", home, "--nodes", "0"]
-        line += ["--members", str(REPLICAS), "--api-port", str(RUTTER_PORT)]
-
-        def members():
-            status = [program, "status", "--kubeconfig", kubeconfig, "--output", "json"]
-            return json.loads(subprocess.run(status, stdout=subprocess.PIPE).stdout)["members"]
-
-        def leader():
-            return next((f"https://{m['api']}" for m in members() if m["role"] == "leader"), None)
-
-        began = time.monotonic()
-        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True) as up:
-            try:
-                if not any("The cluster is up" in line for line in up.stdout):
-                    sys.exit("rutter up failed")
-                processes = {member["name"]: member["pid"] for member in members()}
-                yield ControlPlane(
-                    kubeconfig, processes, lambda: wait_until("a leader", leader), began
-                )
-            finally:
-                up.send_signal(signal.SIGINT)
-                up.communicate()
+    began = time.monotonic()
+    with clusters.up([program], members=REPLICAS, nodes=0, port=RUTTER_PORT, below=".") as cluster:
+        processes = {member["name"]: member["pid"] for member in cluster.members()}
+        yield ControlPlane(
+            cluster.kubeconfig, processes, lambda: f"https://{cluster.leader()['api']}", began
+        )
 
 
 class Replica:
@@ -204,7 +173,9 @@ def kubernetes():
     """Raises servers.Unavailable if the programs cannot be installed."""
     path = os.pathsep.join(str(servers.install(package)) for package in servers.PACKAGES)
     with contextlib.ExitStack() as stack:
-        home = Path(stack.enter_context(scratch_directory()))
+        # On the same disk as Rutter's directory.
+        scratch = tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-")
+        home = Path(stack.enter_context(scratch))
         write_credentials(home)
         ports = servers.free_ports(3 * REPLICAS)
         replicas = [Replica(home, number, ports[number::REPLICAS]) for number in range(REPLICAS)]

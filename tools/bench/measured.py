@@ -3,14 +3,13 @@
 import contextlib
 import json
 import os
-import signal
-import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "testing"))
+import clusters  # noqa: E402
 import servers  # noqa: E402
 
 
@@ -32,11 +31,7 @@ class Measured:
 
     def wait_for(self, path):
         """Waits until a GET succeeds."""
-        for _ in range(300):
-            if self.server.send("GET", path)["code"] == 200:
-                return
-            time.sleep(0.2)
-        sys.exit(f"{path} is not served")
+        clusters.eventually(path, lambda: self.server.send("GET", path)["code"] == 200, 60)
 
     def cpu(self):
         """CPU seconds, from each process's CPU clock (clock_getcpuclockid)."""
@@ -69,19 +64,9 @@ class Measured:
 @contextlib.contextmanager
 def rutter():
     """One member of the program that the first argument of the script names."""
-    with tempfile.TemporaryDirectory(prefix="rutter-bench-") as home:
-        line = [os.path.abspath(sys.argv[1]), "up", "--members", "1", "--nodes", "0", "--dir", home]
-        line += ["--api-port", str(servers.free_ports(1)[0])]
-        with subprocess.Popen(line, stdout=subprocess.PIPE, text=True) as up:
-            try:
-                if not any("The cluster is up" in line for line in up.stdout):
-                    sys.exit("rutter up failed")
-                tasks = Path(f"/proc/{up.pid}/task").glob("*/children")
-                (member,) = (int(pid) for task in tasks for pid in task.read_text().split())
-                yield Measured(servers.cluster(f"{home}/kubeconfig"), {"Rutter": member})
-            finally:
-                up.send_signal(signal.SIGINT)
-                up.communicate()
+    (port,) = servers.free_ports(1)
+    with clusters.up([os.path.abspath(sys.argv[1])], members=1, nodes=0, port=port) as cluster:
+        yield Measured(servers.cluster(cluster.kubeconfig), {"Rutter": cluster.leader()["pid"]})
 
 
 @contextlib.contextmanager

@@ -5,14 +5,16 @@ it passes. A suite that cannot run prints `SKIPPED REASON`, which is a failure i
 Standard library only."""
 
 import argparse
+import contextlib
 import json
 import os
-import signal
 import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "testing"))
+import clusters  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 WORK = Path(os.environ["COMPAT_WORK"])
@@ -38,53 +40,6 @@ SUITES = {
 SUITE_TIMEOUT = 300 + int(os.environ.get("OUTAGE_SECONDS", "0"))
 # The browser needs much CPU time, and may share two cores with the Rust tests.
 CONSOLE_TIMEOUT = 1200
-START_TIMEOUT = 60
-
-
-class Cluster:
-    """A temporary cluster with one member and one node, or the existing cluster of --kubeconfig."""
-
-    def __init__(self, arguments):
-        self.up = None
-        self.kubeconfig = arguments.kubeconfig
-        if self.kubeconfig:
-            return
-        self.rutter = os.environ["RUTTER"]
-        self.home = tempfile.TemporaryDirectory(prefix="rutter-compat-")
-        self.dir = Path(self.home.name) / "cluster"
-        self.output = Path(self.home.name) / "output"
-        line = [
-            self.rutter,
-            "up",
-            "--dir",
-            str(self.dir),
-            "--members",
-            "1",
-            "--api-port",
-            str(arguments.port),
-        ]
-        with self.output.open("w") as out:
-            self.up = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
-        self.kubeconfig = str(self.dir / "kubeconfig")
-        end = time.monotonic() + START_TIMEOUT
-        while "The cluster is up" not in self.output.read_text():
-            if self.up.poll() is not None or time.monotonic() > end:
-                output = self.output.read_text()
-                self.stop()
-                sys.exit(f"the cluster does not start: {output}")
-            time.sleep(0.2)
-
-    def stop(self):
-        """Stops the temporary cluster and removes its pods and data."""
-        if self.up:
-            self.up.send_signal(signal.SIGINT)
-            self.up.wait()
-            subprocess.run(
-                [self.rutter, "purge", "--dir", str(self.dir)],
-                check=False,
-                stdout=subprocess.DEVNULL,
-            )
-            self.home.cleanup()
 
 
 def expected():
@@ -158,18 +113,21 @@ def main():
     unknown = set(arguments.suites) - set(SUITES)
     if unknown:
         parser.error(f"no suite {', '.join(sorted(unknown))}")
-    cluster, known, results = Cluster(arguments), expected(), {}
-    try:
+    known = expected()
+    results = {}
+    with contextlib.ExitStack() as stack:
+        kubeconfig = arguments.kubeconfig
+        if not kubeconfig:
+            up = clusters.up([os.environ["RUTTER"]], members=1, port=arguments.port)
+            kubeconfig = stack.enter_context(up).kubeconfig
         for name in arguments.suites or SUITES:
             print(f"== {name}", flush=True)
             began = time.monotonic()
-            steps = run(name, cluster.kubeconfig, known)
+            steps = run(name, kubeconfig, known)
             results[name] = {
                 "seconds": round(time.monotonic() - began, 1),
                 "steps": [{"step": step, "outcome": outcome} for step, outcome in steps],
             }
-    finally:
-        cluster.stop()
     print("== summary")
     bad = 0
     for name, result in results.items():

@@ -5,8 +5,11 @@ import contextlib
 import os
 import sys
 import threading
-import time
 import traceback
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "testing"))
+from clusters import eventually  # noqa: E402, F401 (the suites import it from here)
 
 HERE = os.path.dirname(os.path.abspath(__file__)) + "/"
 FAILED = []
@@ -48,18 +51,6 @@ def equal(got, wanted):
     """Fails with both values if they differ."""
     if got != wanted:
         raise AssertionError(f"got {got!r}, wanted {wanted!r}")
-
-
-def eventually(what, check, seconds=30.0):
-    """Polls until `check` returns a true value, and returns it."""
-    end = time.monotonic() + seconds
-    while True:
-        found = check()
-        if found:
-            return found
-        if time.monotonic() > end:
-            raise AssertionError(f"{what}: not within {seconds:.0f} s")
-        time.sleep(0.2)
 
 
 def done():

@@ -24,6 +24,9 @@ import threading
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "tools/testing"))
+import clusters  # noqa: E402
+
 MEMBERS, CLIENT = (1, 2, 3), 254
 MAPS = "/api/v1/namespaces/default/configmaps"
 devices, hosts, processes = {}, {}, {}
@@ -41,11 +44,7 @@ def background(work):
 
 
 def within(condition):
-    end = time.monotonic() + 90
-    while not (result := condition()) and time.monotonic() < end:
-        time.sleep(0.05)
-    assert result, "no success within 90 s"
-    return result
+    return clusters.eventually("success", condition, seconds=90, pause=0.05)
 
 
 def add_host(n):
@@ -82,8 +81,8 @@ def switch():
 
 def start(n, flags):
     addresses = f"--api 10.77.0.{n}:6443 --link 10.77.0.{n}:6543"
-    command = f"exec {hosts[n]} rutter control --name m{n} --dir m{n} {addresses} {flags}"
-    processes[n] = subprocess.Popen(f"{command} >>m{n}.log 2>&1", shell=True)
+    words = f"control --name m{n} --dir m{n} {addresses} {flags}".split()
+    processes[n] = clusters.start([*hosts[n].split(), "rutter"], *words, log=f"m{n}.log")
 
 
 def credentials():

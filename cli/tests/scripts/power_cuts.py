@@ -19,6 +19,9 @@ import sys
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "tools/testing"))
+import clusters  # noqa: E402
+
 EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 KUBECTL = "kubectl --cache-dir cache --request-timeout 5s"
 services, running = {}, {}
@@ -28,27 +31,31 @@ def shell(command):
     subprocess.run(command, shell=True, check=True)
 
 
-def eventually(command):
-    end = time.monotonic() + 90
-    while True:
+def retry(command):
+    def attempt():
         result = subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
         if result.returncode == 0:
-            return
-        assert time.monotonic() < end, f"{command}: {result.stdout}{result.stderr}"
-        time.sleep(0.3)
+            return True
         # As a service manager does: the first start of a process fails while no member answers.
-        for name, service in services.items():
+        for name in services:
             if running[name].poll() == 1:
-                start(name, service)
+                start_service(name)
+        raise ChildProcessError(result.stdout + result.stderr)
+
+    clusters.eventually(command, attempt, seconds=90, pause=0.3, retry_on=ChildProcessError)
 
 
-def start(name, command):
-    running[name] = subprocess.Popen(f"exec {command} >>{name}.log 2>&1", shell=True)
+def background(name, command):
+    running[name] = clusters.Process(command.split(), ready="", log=f"{name}.log")
+
+
+def start_service(name):
+    running[name] = clusters.start(["rutter"], *services[name].split(), log=f"{name}.log")
 
 
 def serve(name, command):
-    services[name] = f"rutter {command} --name {name} --dir disk/{name}"
-    start(name, services[name])
+    services[name] = f"{command} --name {name} --dir disk/{name}"
+    start_service(name)
 
 
 def unmount():
@@ -72,14 +79,14 @@ def cut_power(seconds_max):
         fcntl.ioctl(other, EXT4_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
     unmount()
     shell("cp image copy && mv copy image && mount -o loop image disk")
-    for name, command in services.items():
-        start(name, command)
+    for name in services:
+        start_service(name)
 
 
 def join():
     serve("m1", "control --api 127.0.0.1:6443 --link 127.0.0.1:6543 --found")
     for role in ("member", "node"):
-        eventually(f"rutter token --role {role} >{role}.token")
+        retry(f"rutter token --role {role} >{role}.token")
     flags = "--join 127.0.0.1:6543 --token-file"
     serve("m2", f"control --api 127.0.0.1:6444 --link 127.0.0.1:6544 {flags} member.token")
     serve("n1", f"node --runtime process {flags} node.token")
@@ -101,34 +108,34 @@ def load_image():
     shell("tar cf archive layer config manifest.json")
 
     load = "rutter image load archive --dir disk/n1"
-    start("load", load)
+    background("load", load)
     cut_power(0.5)
     assert is_intact() or not any(Path("disk/n1/images/names").iterdir()), "the image is damaged"
-    eventually(load)
+    retry(load)
     cut_power(0)
     assert is_intact(), "a loaded image is damaged"
 
 
 def rotate():
     for what in ("secrets", "authority"):
-        start(what, f"rutter {what} rotate")
+        background(what, f"rutter {what} rotate")
     cut_power(1)
     for what in ("secrets", "authority"):
-        eventually(f"rutter {what} rotate")
-    eventually("rutter authority finish")
+        retry(f"rutter {what} rotate")
+    retry("rutter authority finish")
     cut_power(0.2)
 
 
 def check(name):
     """Both members vote, a new pod runs, and all Secrets can be read."""
-    eventually(f"{KUBECTL} -s https://127.0.0.1:6444 get secrets")
+    retry(f"{KUBECTL} -s https://127.0.0.1:6444 get secrets")
     for create in (
         f"create secret generic {name} --from-literal=a=b",
         f"run {name} --image=rutter.dev/hello",
     ):
-        eventually(f"{KUBECTL} {create} --dry-run=client -o json | {KUBECTL} apply -f -")
-    eventually(f"{KUBECTL} wait --timeout=2s --for=condition=Ready pods --all")
-    eventually("rutter status")
+        retry(f"{KUBECTL} {create} --dry-run=client -o json | {KUBECTL} apply -f -")
+    retry(f"{KUBECTL} wait --timeout=2s --for=condition=Ready pods --all")
+    retry("rutter status")
 
 
 os.chdir(sys.argv[1])

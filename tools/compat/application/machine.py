@@ -4,7 +4,11 @@ a power loss, this loses no unsynced write."""
 
 import contextlib
 import subprocess
+import sys
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "testing"))
+import clusters  # noqa: E402
 
 ADDRESS = "192.0.2.2"
 # The first process reaps orphans. It ends with its standard input, so the machine never outlives
@@ -53,10 +57,9 @@ class Machine:
         self.power_off()
         self.boot()
 
-    def run(self, script, check=True):
-        """Returns the script's output. If it fails, raises an error with `check`, and otherwise
-        returns None."""
-        enter = [
+    def enter(self):
+        """The prefix of a command that runs on the machine."""
+        return [
             "nsenter",
             f"--target={self.unshare.pid}",
             f"--pid=/proc/{self.unshare.pid}/ns/pid_for_children",
@@ -64,8 +67,21 @@ class Machine:
             "--net",
             "--wd",
         ]
+
+    def run(self, script, check=True):
+        """Returns the script's output. If it fails, raises an error with `check`, and otherwise
+        returns None."""
         process = subprocess.run(
-            [*enter, "timeout", str(COMMAND_TIMEOUT), "bash", "-eo", "pipefail", "-c", script],
+            [
+                *self.enter(),
+                "timeout",
+                str(COMMAND_TIMEOUT),
+                "bash",
+                "-eo",
+                "pipefail",
+                "-c",
+                script,
+            ],
             env=self.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -78,9 +94,11 @@ class Machine:
             )
         return None if process.returncode else process.stdout
 
-    def start(self, command, log):
-        """Starts a command in the background."""
-        self.run(f"setsid --fork {command} >{log} 2>&1")
+    def start(self, line, log):
+        """Starts a command line of `rutter` in the background, and returns its Process."""
+        # nsenter would stop together with a stopped child, and then block the reboot.
+        rutter = [*self.enter(), "setsid", "--fork", "--wait", line[0]]
+        return clusters.start(rutter, *line[1:], log=self.home / log, env=self.environment)
 
     def processes(self, program, argument):
         """Returns {process id on the machine: command line} for this program and first argument, in

@@ -65,12 +65,7 @@ class Guestbook:
 
     def up(self):
         """Does what `make up` does after the build."""
-        self.machine.start("rutter up", "up.log")
-        eventually(
-            "the cluster is up",
-            lambda: "The cluster is up" in (self.machine.home / "up.log").read_text(),
-            PATIENCE,
-        )
+        self.machine.start(["rutter", "up"], "up.log").wait_until_ready()
 
     def add(self, row):
         """One request needs the ingress proxy, its certificate, the name server, the database's
@@ -159,7 +154,7 @@ def without_members(book):
 
 def standalone(line):
     """The command line of a child of `rutter up`, for a start without it."""
-    return shlex.join(word for word in line if word != "--with-parent")
+    return [word for word in line if word != "--with-parent"]
 
 
 def main(home):

@@ -8,12 +8,15 @@ import json
 import socket
 import ssl
 import subprocess
+import sys
 import tempfile
-import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import yaml
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "testing"))
+from clusters import eventually  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGES = ["kubernetes-server=1.34.3", "etcd=3.4.16"]
@@ -151,16 +154,15 @@ def kube_apiserver(production=False, flags=()):
             processes.append(stack.enter_context(subprocess.Popen(line, stdout=log, stderr=log)))
             stack.callback(processes[-1].kill)
 
-        deadline = time.monotonic() + START_SECONDS
-        while time.monotonic() < deadline and all(child.poll() is None for child in processes):
+        def ready_server():
+            assert all(child.poll() is None for child in processes), "a server has exited"
             server = Server(f"https://127.0.0.1:{port}", unverified(), TOKEN)
-            try:
-                ready = server.send("GET", "/readyz")["code"] == 200
-            except OSError:
-                ready = False
-            if ready:
-                server.pids = [child.pid for child in processes]
-                yield server
-                return
-            time.sleep(0.5)
-        raise RuntimeError(f"kube-apiserver does not start: {(home / 'log').read_text()[-2000:]}")
+            return server if server.send("GET", "/readyz")["code"] == 200 else None
+
+        try:
+            server = eventually("kube-apiserver", ready_server, START_SECONDS, retry_on=OSError)
+        except AssertionError as error:
+            error.add_note((home / "log").read_text()[-2000:])
+            raise
+        server.pids = [child.pid for child in processes]
+        yield server
