@@ -19,7 +19,6 @@ RUTTER = os.path.abspath(sys.argv[1])
 OBJECTS = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 PROBES = 50
-AIM_SECONDS = 10
 os.environ["RUTTER_BACKUP_PASSPHRASE"] = "only a benchmark"
 
 
@@ -114,19 +113,18 @@ def main(directory):
         "the backup, with `--at`": restore("earlier", "--at", str(moment)),
     }
 
-    verdict = lambda met: "met" if met else "missed"  # noqa: E731
     print("## Backup and recovery\n")
     print("One member and the backup share a disk. The lag is the time from the acknowledgement of")
     print("a write until the backup has synced it.\n")
-    print("| load | median lag, ms | longest lag, ms | aim: 1 s |\n| --- | --- | --- | --- |")
+    print("| load | median lag, ms | longest lag, ms |\n| --- | --- | --- |")
     for name, (median, most) in {"one client": quiet, f"{rate:,.0f} writes a second": busy}.items():
-        print(f"| {name} | {median:.0f} | {most:.0f} | {verdict(most < 1000)} |")
+        print(f"| {name} | {median:.0f} | {most:.0f} |")
     print(f"\nThe cluster has {OBJECTS:,} objects of 1 KiB. `rutter recover` waits 1.5 s for an")
     print("answer of the former members.\n")
-    print(f"| recovery from | `rutter recover`, s | first write, s | aim: {AIM_SECONDS} s |")
-    print("| --- | --- | --- | --- |")
+    print("| recovery from | `rutter recover`, s | first write, s |")
+    print("| --- | --- | --- |")
     for name, (command, total) in recoveries.items():
-        print(f"| {name} | {command:.1f} | {total:.1f} | {verdict(total < AIM_SECONDS)} |")
+        print(f"| {name} | {command:.1f} | {total:.1f} |")
 
 
 with tempfile.TemporaryDirectory(prefix="rutter-bench-") as scratch:

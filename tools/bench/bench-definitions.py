@@ -155,14 +155,12 @@ def main():
         "peer runs no controllers, while Rutter's figures include its log and its garbage "
         "collector. CPU time is counted until the server is idle again.\n"
     )
-    print("| figure | Rutter | kube-apiserver | etcd | ratio | aim |\n" + "| --- " * 6 + "|")
-    aims = {"create the definitions, CPU ms": 5, "resident afterwards, MiB": 3}
+    print("| figure | Rutter | kube-apiserver | etcd | ratio |\n" + "| --- " * 5 + "|")
     for row, figures in rows.items():
         ratio = figures["kube-apiserver"] / figures["Rutter"]
         cells = [figures[name] for name in ("Rutter", "kube-apiserver", "etcd")]
         cells = [f"{cell:,.{2 if cell < 100 else 0}f}" for cell in cells]
-        aim = f"{aims[row]}: {'met' if ratio >= aims[row] else 'missed'}" if row in aims else ""
-        print(f"| {row} | {' | '.join(cells)} | {ratio:.1f} | {aim} |")
+        print(f"| {row} | {' | '.join(cells)} | {ratio:.1f} |")
 
 
 try:

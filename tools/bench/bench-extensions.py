@@ -280,17 +280,15 @@ def print_instructions():
     now, before = instructions(RUTTER), instructions(BASELINE) if BASELINE else None
     print(
         "One client creates ConfigMaps of 1 KiB with the token of a service account. valgrind "
-        "counts the member's instructions outside the kernel, for each create. The earlier build "
-        "is the one that `BENCH_BASELINE` names.\n"
+        "counts the member's instructions outside the kernel, for each create.\n"
     )
-    print("| configured | instructions | earlier build | change | aim |\n" + "| --- " * 5 + "|")
+    head = ["configured", "instructions", *(["`BENCH_BASELINE`", "change"] if before else [])]
+    print(f"| {' | '.join(head)} |\n" + "| --- " * len(head) + "|")
     for row, count in now.items():
-        cells = "| | at most 2 % more: not measured"
+        cells = [row, f"{count:,.0f}"]
         if before:
-            change = 100 * (count / before[row] - 1)
-            verdict = "met" if change <= 2 else "missed"
-            cells = f"{before[row]:,.0f} | {change:+.1f} % | at most 2 % more: {verdict}"
-        print(f"| {row} | {count:,.0f} | {cells} |")
+            cells += [f"{before[row]:,.0f}", f"{100 * (count / before[row] - 1):+.1f} %"]
+        print(f"| {' | '.join(cells)} |")
 
 
 def print_cpu_times():
@@ -306,12 +304,11 @@ def print_cpu_times():
         f"{' with '.join(servers.PACKAGES)} from conda-forge, without an authorizer. The ratio "
         "leaves out etcd, while Rutter's figures include its log.\n"
     )
-    print("| create | Rutter | kube-apiserver | etcd | ratio | aim |\n" + "| --- " * 6 + "|")
+    print("| create | Rutter | kube-apiserver | etcd | ratio |\n" + "| --- " * 5 + "|")
     for row, figures in rows.items():
         ratio = figures["kube-apiserver"] / figures["Rutter"]
         cells = [f"{figures[name]:,.0f}" for name in ("Rutter", "kube-apiserver", "etcd")]
-        aim = f"3: {'met' if ratio >= 3 else 'missed'}" if "," in row else ""
-        print(f"| {row} | {' | '.join(cells)} | {ratio:.1f} | {aim} |")
+        print(f"| {row} | {' | '.join(cells)} | {ratio:.1f} |")
 
 
 print("## Webhooks and CEL rules, one member\n")

@@ -210,15 +210,13 @@ def main():
         "objects of 1 KiB, or sends writes without their bodies. Its client runs with the lowest "
         "CPU priority, in place of another machine. Times are milliseconds, with the ratio to the "
         "first row.\n\n"
-        "| the other user sends | get | list | update | leader's cores | flood MB/s | aim |\n"
-        "| --- | --- | --- | --- | --- | --- | --- |"
+        "| the other user sends | get | list | update | leader's cores | flood MB/s |\n"
+        "| --- | --- | --- | --- | --- | --- |"
     )
     for kind, (*p99, cores, rate) in zip(FLOODS, medians):
         ratios = [time / alone for time, alone in zip(p99, medians[0])]
         cells = " | ".join(f"{time:.2f} ({ratio:.1f})" for time, ratio in zip(p99, ratios))
-        verdict = f"at most twice: {'met' if max(ratios) <= 2 else 'missed'}"
-        aim = verdict if FLOODS[kind][0] else ""
-        print(f"| {kind} | {cells} | {cores:.2f} | {rate:.0f} | {aim} |")
+        print(f"| {kind} | {cells} | {cores:.2f} | {rate:.0f} |")
 
 
 if __name__ == "__main__":

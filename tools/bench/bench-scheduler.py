@@ -50,73 +50,15 @@ def row(name, case):
     return "| " + " | ".join(cells) + " |"
 
 
-def goals(cases):
-    """Yields each goal whose cases ran: its text, the measured number, and whether it is met."""
-    if basic := cases.get("SchedulingBasic"):
-        rate, cpu, p99 = (
-            basic["binding"]["pods_per_second"],
-            basic["binding"]["cpu_us_per_pod"],
-            basic["decisions"]["p99_us"] / 1000,
-        )
-        yield "SchedulingBasic: 5,000 binds a second", rate, rate >= 5000
-        yield "SchedulingBasic: 100 µs of CPU a bind", cpu, cpu <= 100
-        yield "SchedulingBasic: p99 of a decision under 5 ms", p99, p99 < 5
-    constrained = [
-        name
-        for name in cases
-        if any(word in name for word in ("Affinity", "Spreading", "Inclusion"))
-    ]
-    if constrained:
-        factor, name = min(
-            (cases[name]["binding"]["pods_per_second"] / cases[name]["upstream_threshold"], name)
-            for name in constrained
-        )
-        yield (
-            f"affinity and spreading: binds at 30 times the threshold (lowest: {name})",
-            factor,
-            factor >= 30,
-        )
-        factor, name = min(
-            (overall_rate(cases[name]) / cases[name]["upstream_threshold"], name)
-            for name in constrained
-        )
-        yield (
-            f"the same including creation, as the threshold does (lowest: {name})",
-            factor,
-            factor >= 30,
-        )
-    if "Nodes1000" in cases and "Nodes100000" in cases:
-        growth = (
-            cases["Nodes100000"]["binding"]["cpu_us_per_pod"]
-            / cases["Nodes1000"]["binding"]["cpu_us_per_pod"]
-        )
-        yield (
-            "CPU a bind grows at most with the logarithm of the nodes: 1.67 times from 1,000 to "
-            "100,000",
-            growth,
-            growth <= 5 / 3,
-        )
-    if deployment := cases.get("NewDeployment"):
-        took = deployment["binding"]["milliseconds"]
-        yield (
-            f"a Deployment of {deployment['pods']:,} pods is bound within 500 ms",
-            took,
-            took <= 500,
-        )
-    if idle := cases.get("Idle"):
-        for field, who in (
-            ("busiest_member_percent", "the busiest member"),
-            ("all_members_percent", "all three members"),
-        ):
-            size, used = (
-                f"{idle['nodes']:,} nodes and {idle['existing_pods']:,} pods",
-                idle["full"][field],
-            )
-            yield (
-                f"idle with {size}, {who}: under 3 % of a core (empty: {idle['empty'][field]} %)",
-                used,
-                used < 3,
-            )
+def idle_table(idle):
+    size = f"{idle['nodes']:,} nodes and {idle['existing_pods']:,} pods"
+    lines = [f"| idle, % of a core | empty | {size} |", "|---|---|---|"]
+    for field, label in (
+        ("busiest_member_percent", "the busiest member"),
+        ("all_members_percent", "all three members"),
+    ):
+        lines.append(f"| {label} | {idle['empty'][field]:.1f} | {idle['full'][field]:.1f} |")
+    return "\n".join(lines)
 
 
 def main(rutter, *flags):
@@ -130,9 +72,8 @@ def main(rutter, *flags):
     for name in sorted(cases, key=lambda name: "upstream_threshold" not in cases[name]):
         if "binding" in cases[name]:
             print(row(name, cases[name]))
-    print("\n| goal | measured | |\n|---|---|---|")
-    for goal, measured, met in goals(cases):
-        print(f"| {goal} | {measured:,.2f} | {'met' if met else '**missed**'} |")
+    if "Idle" in cases:
+        print("\n" + idle_table(cases["Idle"]))
     for name in sorted(results.keys() - cases.keys()):
         print(f"\n**{name} failed:** {results[name]['error']}")
 

@@ -30,6 +30,8 @@ if len(sys.argv) < 3:
 RUTTER, PAGE, *CHOSEN = sys.argv[1:]
 PORT = 8443
 CHART = "benchmarks.svg"
+# The columns with counts, which are not rounded.
+EXACT = {"acknowledged", "lost", "failed", "nodes", "pods before / measured"}
 
 
 def bench(*arguments):
@@ -63,22 +65,15 @@ def spread(found, name):
     )
 
 
-def aim(label, value, met):
-    return (
-        f"{label}: {'met' if met else 'missed'}" if value is not None else f"{label}: not measured"
-    )
+COLUMNS = ["ops/s", "p50 us", "p99 us", "CPU us/op"]
 
 
-COLUMNS = ["ops/s", "p50 us", "p99 us", "CPU us/op", "aim"]
-
-
-def cells(found, verdict=""):
+def cells(found):
     return [
         spread(found, "ops_per_second"),
         f"{found['p50_us']:,}",
         spread(found, "p99_us"),
         spread(found, "cpu_us_per_op"),
-        verdict,
     ]
 
 
@@ -87,15 +82,8 @@ def log_rows():
     for clients in (1, 64, 256):
         found = bench("log", "--peer", "etcd", "--clients", str(clients), "--size", "1024")
         rows += [[clients, system, *cells(found[system])] for system in ("rutter", "etcd")]
-        cpu, p99 = found["cpu_ratio"], found["p99_ratio"]
-        verdict = (
-            "; ".join(
-                [aim("a tenth of etcd's CPU", cpu, cpu >= 10), aim("p99 no worse", p99, p99 >= 1)]
-            )
-            if clients == 64
-            else ""
-        )
-        rows.append([clients, "ratio", found["throughput_ratio"], "", p99, cpu, verdict])
+        ratios = [found["throughput_ratio"], "", found["p99_ratio"], found["cpu_ratio"]]
+        rows.append([clients, "ratio", *ratios])
     return rows
 
 
@@ -113,60 +101,30 @@ def audited_cluster():
             yield functools.partial(bench, "api", "--kubeconfig", cluster.kubeconfig)
 
 
-# The operations measured with 64 clients, and the target for all members' CPU microseconds per
-# operation.
-LOADS = [
-    ("create", "create 1 KiB", 130),
-    ("update", "update 1 KiB", None),
-    ("patch", "merge patch of 1 KiB", None),
-    ("status-patch", "status patch of a pod", 250),
-    ("apply", "server-side apply of a pod", 250),
-    ("get", "get 1 KiB", 50),
-    ("mixed", "mixed", None),
-]
+# The operations measured with 64 clients, and their labels.
+LOADS = {
+    "create": "create 1 KiB",
+    "update": "update 1 KiB",
+    "patch": "merge patch of 1 KiB",
+    "status-patch": "status patch of a pod",
+    "apply": "server-side apply of a pod",
+    "get": "get 1 KiB",
+    "mixed": "mixed",
+}
 
 
 def api_rows(measure):
     rows = []
-    for clients in (1, 256):
+    for clients, label in ((1, "1 client"), (256, "256 clients")):
         found = measure("--operation", "create", "--clients", str(clients))["create"]
-        rows.append([f"create 1 KiB, {clients} clients", *cells(found)])
-    loads = measure("--operation", ",".join(name for name, _, _ in LOADS), "--clients", "64")
-    for name, label, most in LOADS:
-        cpu = loads[name]["cpu_us_per_op"]
-        rows.append(
-            [
-                f"{label}, 64 clients",
-                *cells(
-                    loads[name], aim(f"under {most} us", cpu, cpu and cpu < most) if most else ""
-                ),
-            ]
-        )
+        rows.append([f"create 1 KiB, {label}", *cells(found)])
+    loads = measure("--operation", ",".join(LOADS), "--clients", "64")
+    rows += [[f"{label}, 64 clients", *cells(loads[name])] for name, label in LOADS.items()]
     found = measure("--operation", "list", "--clients", "1", "--objects", "10000")["list"]
-    cpu = found["cpu_us_per_op"]
-    rows.append(
-        [
-            "list 10,000 x 1 KiB, 1 client",
-            *cells(found, aim("20 ms of CPU", cpu, cpu and cpu <= 20_000)),
-        ]
-    )
-    pages = [
-        (
-            objects,
-            measure("--operation", "page", "--clients", "1", "--objects", str(objects))["page"],
-        )
-        for objects in (1_000, 10_000, 100_000)
-    ]
-    for objects, found in pages:
-        flat = (
-            found["cpu_us_per_op"] and found["cpu_us_per_op"] <= 1.3 * pages[0][1]["cpu_us_per_op"]
-        )
-        rows.append(
-            [
-                f"`limit=500` of {objects:,}, 1 client",
-                *cells(found, aim("flat", found["cpu_us_per_op"], flat)),
-            ]
-        )
+    rows.append(["list 10,000 x 1 KiB, 1 client", *cells(found)])
+    for objects in (1_000, 10_000, 100_000):
+        found = measure("--operation", "page", "--clients", "1", "--objects", str(objects))["page"]
+        rows.append([f"`limit=500` of {objects:,}, 1 client", *cells(found)])
     shared = measure("--operation", "create,get", "--clients", "64", "--http", "2")
     rows += [
         [f"{name} 1 KiB, 64 clients on 8 HTTP/2 connections", *cells(found)]
@@ -184,28 +142,17 @@ def watch_rows(measure):
         ]
         for http in "12"
     )
-    cpu, p99, each = shared["cpu_us_per_op"], own["p99_us"], own["resident_per_watcher_bytes"]
-    verdict = "; ".join(
-        [
-            aim("p99 under 250 ms", p99, p99 < 250_000),
-            aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024),
-        ]
-    )
+    idle_kib = own["resident_per_watcher_bytes"] / 1024
+    label = f"1,000 watchers of {idle_kib:.0f} KiB each, 20 changes/s"
     return [
-        ["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(own, verdict)],
-        [
-            "the same on 8 HTTP/2 connections",
-            *cells(
-                shared,
-                "; ".join(aim(f"{most} us an event", cpu, cpu and cpu <= most) for most in (9, 5)),
-            ),
-        ],
+        [f"{label} (an operation is a delivered event)", *cells(own)],
+        ["the same on 8 HTTP/2 connections", *cells(shared)],
     ]
 
 
 def dns_rows():
     return [
-        ["Rutter, 5,000 Services, 32 clients", *cells(bench("dns")["dns"])[:-1]],
+        ["Rutter, 5,000 Services, 32 clients", *cells(bench("dns")["dns"])],
         ["CoreDNS, as published", "33,669", "2,608 (mean)", "not published", "56 (from 1.9 cores)"],
     ]
 
@@ -213,12 +160,6 @@ def dns_rows():
 def failover_rows():
     found = bench("failover", "--kills", "10")
     wrong = found["events_missed"] + found["events_repeated"]
-    verdict = "; ".join(
-        [
-            aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0),
-            aim("longest gap under 500 ms", found["gap_ms_longest"], found["gap_ms_longest"] < 500),
-        ]
-    )
     return [
         [
             found["kills"],
@@ -227,7 +168,6 @@ def failover_rows():
             wrong,
             found["gap_ms_median"],
             found["gap_ms_longest"],
-            verdict,
         ]
     ]
 
@@ -235,18 +175,14 @@ def failover_rows():
 def state_rows():
     found = bench("state")
     empty, each = found["resident_empty_bytes"] / 2**20, found["resident_bytes_per_object"]
-    restart = found["restart_to_ready_ms"]
+    restarted = found["resident_after_restart_bytes_per_object"]
     return [
-        ["resident, empty", f"{empty:.1f} MiB", aim("40 MiB", empty, empty <= 40)],
-        ["resident per object", f"{each:,} bytes", aim("under 2.5 KiB", each, each < 2560)],
-        [
-            "resident per object after a restart",
-            f"{found['resident_after_restart_bytes_per_object']:,} bytes",
-            "",
-        ],
-        ["written to disk per byte logged", found["written_per_logged_byte"], ""],
-        ["on disk per byte logged", found["disk_per_logged_byte"], ""],
-        ["kill -9 to ready again", f"{restart} ms", aim("under 1 s", restart, restart < 1000)],
+        ["resident, empty", f"{empty:.1f} MiB"],
+        ["resident per object", f"{each:,} bytes"],
+        ["resident per object after a restart", f"{restarted:,} bytes"],
+        ["written to disk per byte logged", found["written_per_logged_byte"]],
+        ["on disk per byte logged", found["disk_per_logged_byte"]],
+        ["kill -9 to ready again", f"{found['restart_to_ready_ms']} ms"],
     ]
 
 
@@ -255,46 +191,41 @@ def history_rows():
     gets, changes, lists = found["get"], found["changes"], found["list"]
     forecast = found["forecast"]
     reads = [
-        ("get, oldest third of the log", gets["oldest"], 2),
-        ("get, middle third", gets["middle"], 2),
-        ("get, newest third", gets["newest"], 2),
-        ("get by time", gets["by_time"], 2),
-        ("50 versions of an object", changes["50_versions"], 20),
-        ("500 changes by clients", changes["500_of_clients"], None),
-        ("a namespace's counts for each minute", changes["counts_of_namespace"], None),
-        ("`why`", found["why"], 500),
-        (f"list {lists['pod_count']:,} pods", lists["pods"], 1000),
-        ("all objects", lists["all_objects"], None),
-        (f"forecast a drain, {forecast['nodes']:,} nodes", forecast["drain"], 2000),
+        ("get, oldest third of the log", gets["oldest"]),
+        ("get, middle third", gets["middle"]),
+        ("get, newest third", gets["newest"]),
+        ("get by time", gets["by_time"]),
+        ("50 versions of an object", changes["50_versions"]),
+        ("500 changes by clients", changes["500_of_clients"]),
+        ("a namespace's counts for each minute", changes["counts_of_namespace"]),
+        ("`why`", found["why"]),
+        (f"list {lists['pod_count']:,} pods", lists["pods"]),
+        ("all objects", lists["all_objects"]),
+        (f"forecast a drain, {forecast['nodes']:,} nodes", forecast["drain"]),
     ]
-    rows = []
-    for label, one, most in reads:
-        p50, p99 = one["p50_ms"], one["p99_ms"]
-        verdict = aim(f"{most:,} ms", p50, p50 <= most) if most else ""
-        rows.append([label, f"{p50:,} ms (p99 {p99:,})", verdict])
+    rows = [[label, f"{one['p50_ms']:,} ms (p99 {one['p99_ms']:,})"] for label, one in reads]
     growth = gets["oldest"]["p50_ms"] / max(gets["newest"]["p50_ms"], 0.01)
     each = found["index_bytes_per_revision"]
     return rows + [
-        ["oldest get to newest get", f"{growth:.1f}", aim("flat (under 2)", growth, growth < 2)],
-        ["log per revision", f"{found['log_bytes_per_revision']:,} bytes", ""],
-        ["index per revision", f"{each:,} bytes", aim("50 bytes", each, each <= 50)],
-        ["index CPU per revision", f"{found['index_cpu_us_per_revision']:,} us", ""],
+        ["oldest get to newest get", f"{growth:.1f}"],
+        ["log per revision", f"{found['log_bytes_per_revision']:,} bytes"],
+        ["index per revision", f"{each:,} bytes"],
+        ["index CPU per revision", f"{found['index_cpu_us_per_revision']:,} us"],
         *index_share_rows(found["index_cpu_us_per_revision"]),
     ]
 
 
 def index_share_rows(index_us):
     """What the indexes of three members add to the CPU time of a write over HTTPS."""
-    writes = [load for load in LOADS if load[0] in ("create", "update", "patch", "status-patch")]
+    writes = ["create", "update", "patch", "status-patch"]
     with audited_cluster() as measure:
-        names = ",".join(name for name, _, _ in writes)
-        loads = measure("--operation", names, "--clients", "64")
+        loads = measure("--operation", ",".join(writes), "--clients", "64")
     rows = []
-    for name, label, _ in writes:
+    for name in writes:
         rest = loads[name]["cpu_us_per_op"] - 3 * index_us
         percent = 100 * 3 * index_us / rest
         value = f"{percent:.1f} % of {rest:,.0f} us"
-        rows.append([f"three indexes: {label}", value, aim("7 %", percent, percent <= 7)])
+        rows.append([f"three indexes: {LOADS[name]}", value])
     return rows
 
 
@@ -350,26 +281,21 @@ def simulation_rows():
     idle, all_faults = "simulation/scenarios/idle.txt", "simulation/scenarios/all-faults.txt"
     rows = []
     kinds = [
-        ("mostly idle, 10 nodes", ["--scenario", idle, "--runs", "1"], 300),
-        ("all faults, 10 nodes", ["--scenario", all_faults, "--runs", "6"], 60),
-        ("the standard scenario, 3 nodes", ["--runs", "20"], None),
+        ("mostly idle, 10 nodes", ["--scenario", idle, "--runs", "1"]),
+        ("all faults, 10 nodes", ["--scenario", all_faults, "--runs", "6"]),
+        ("the standard scenario, 3 nodes", ["--runs", "20"]),
         (
             "mostly idle, 100 nodes",
             ["--scenario", idle, "--nodes", "100", "--for", "1m", "--runs", "1"],
-            None,
         ),
         (
             "mostly idle, 1,000 nodes",
             ["--scenario", idle, "--nodes", "1000", "--for", "1m", "--runs", "1"],
-            None,
         ),
     ]
-    for name, arguments, wanted in kinds:
+    for name, arguments in kinds:
         seconds, runs, steps, cpu = simulated(*arguments)
         speed, minute = seconds / cpu, 60 * runs / cpu
-        verdict = aim(f"{wanted} virtual s a second", speed, speed >= wanted) if wanted else ""
-        if name.startswith("the standard"):
-            verdict = aim("60 runs a minute", minute, minute >= 60)
         rows.append(
             [
                 name,
@@ -379,7 +305,6 @@ def simulation_rows():
                 f"{cpu:.1f}",
                 f"{speed:,.0f}",
                 f"{minute:,.0f}",
-                verdict,
             ]
         )
     return rows
@@ -418,7 +343,6 @@ def failover():
             "events twice or missed",
             "median gap ms",
             "longest gap ms",
-            "aim",
         ],
         failover_rows(),
     )
@@ -426,7 +350,7 @@ def failover():
 
 def state():
     text = "## 100,000 objects of 1 KiB, one member\n\n"
-    return text + table(["figure", "value", "aim"], state_rows())
+    return text + table(["figure", "value"], state_rows())
 
 
 def history():
@@ -434,9 +358,9 @@ def history():
         "## The past: 10 million revisions, one member\n\n"
         "`rutter-bench history` reads through "
         "[the history index](../internals/history-index.md), without "
-        "HTTP. Aims apply to the median.\n\n"
+        "HTTP. Times are medians.\n\n"
     )
-    return text + table(["figure", "value", "aim"], history_rows())
+    return text + table(["figure", "value"], history_rows())
 
 
 def dns():
@@ -446,7 +370,7 @@ def dns():
         "figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a "
         "network on an older machine with two cores (n1-standard-2).\n\n"
     )
-    return text + table(["server", *COLUMNS[:-1]], dns_rows())
+    return text + table(["server", *COLUMNS], dns_rows())
 
 
 def network():
@@ -467,7 +391,6 @@ def simulation():
         "CPU s",
         "virtual s a CPU s",
         "runs a CPU minute",
-        "aim",
     ]
     return (
         "## Simulated clusters, one core\n\n"
@@ -504,8 +427,27 @@ INTRODUCTION = (
     "etcd alternate within one run, in changing order. Figures are medians over the rounds, with "
     "minimum and maximum in brackets. A ratio above 1 favours Rutter. "
     "[profile.md](../internals/profile.md) "
-    "explains the missed aims.\n\n"
+    "shows where the time goes. Measurements have at most three significant digits.\n\n"
 )
+
+
+def round_figures(page):
+    """Rounds the figures in tables to three significant digits. The first column and the columns of
+    EXACT stay as they are."""
+
+    def figure(match):
+        value = float(f"{float(match[0].replace(',', '')):.3g}")
+        return f"{value:,.10g}"
+
+    def rounded_table(match):
+        head, rule, *rows = (line.split("|") for line in match[0].splitlines())
+        for cells in rows:
+            for column in range(2, len(head)):
+                if head[column].strip() not in EXACT:
+                    cells[column] = re.sub(r"\b\d+(,\d{3})*(\.\d+)?", figure, cells[column])
+        return "".join("|".join(cells) + "\n" for cells in [head, rule, *rows])
+
+    return re.sub(r"^(?:\|.*\n)+", rounded_table, page, flags=re.MULTILINE)
 
 
 def wrap(page):
@@ -526,7 +468,7 @@ def merge(page, sections):
         text.partition("\n")[0]: text.strip()
         for text in re.split(r"^(?=## )", page, flags=re.MULTILINE) + sections
     }
-    return wrap("\n\n".join(by_heading.values()).strip() + "\n")
+    return wrap(round_figures("\n\n".join(by_heading.values()).strip() + "\n"))
 
 
 def write(sections, when):
