@@ -1,6 +1,6 @@
 //! Turns a DNS query into a response, or decides to forward it. Pure, and takes bounded time for
-//! any input. Codes, flags and records are those of CoreDNS; docs/guides/parts/dns.md lists the
-//! exceptions.
+//! any input. Codes, flags and records are those of CoreDNS; docs/reference/differences.md lists
+//! the exceptions.
 use node::dns::zone::{Lookup, RecordData, Zone};
 use simple_dns::rdata::{A, AAAA, CNAME, NS, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{
