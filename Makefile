@@ -11,7 +11,7 @@ CASES ?= 100000
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help build release up quick test-build test test-all compat check bench simulate
+.PHONY: help build release up quick test-build test test-all compat check docs bench simulate
 .PHONY: scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
 
 help:          ## list the targets
@@ -58,6 +58,11 @@ compat: test-build ## test stock clients and compare with real peers; select wit
 check:         ## check formatting, lints, the rules of the codebase, documentation and licences
 	@tools/scripts/install check
 	@tools/scripts/check
+
+docs: $(if $(RUTTER),,build) ## build the documents as a searchable site, with all commands
+	@tools/scripts/install docs
+	@PATH="$(TARGET)/tools/bin:$$PATH" \
+	  tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
 
 bench: release ## run the benchmarks and write their page; select with SECTIONS="dns parts"
 	@tools/scripts/install bench
