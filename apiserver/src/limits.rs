@@ -100,8 +100,6 @@ pub const SIGNATURE_CACHE_TTL: Duration = Duration::from_secs(10 * 60);
 /// Allowed clock skew, and how long a token outlives the deletion time of its bound object, as in
 /// Kubernetes.
 pub const TOKEN_LEEWAY: Duration = Duration::from_secs(60);
-/// How much older than its Node a node's certificate of an earlier version may seem.
-pub(crate) const CERTIFICATE_CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// Default lifetime of a requested token, as in Kubernetes.
 pub const TOKEN_SECONDS: i64 = 3_600;
 /// Timeout of a request to a token webhook or OIDC issuer.

@@ -63,7 +63,7 @@ pub struct Tuning {
     pub snapshot_part_bytes: usize,
     /// How much of the log is kept as history.
     pub keep: RetentionPolicy,
-    /// The highest format that the member reads. A lower one stands for an earlier version.
+    /// The highest format that the member reads. Tests of upgrades raise it.
     pub format_max: Format,
     /// How much the cluster may store.
     pub limits: WriteLimits,

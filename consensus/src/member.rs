@@ -84,6 +84,12 @@ impl Member {
         self.shared.is_stopped || self.view().cluster_object(model::cluster::FORK).is_some()
     }
 
+    /// Whether it has no Raft, and writes only to memory.
+    #[must_use]
+    pub fn is_standalone(&self) -> bool {
+        matches!(self.kind, Backend::Standalone(_))
+    }
+
     /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an
     /// existing cluster.
     ///

@@ -18,7 +18,6 @@ use crate::state::sizes::StateSizes;
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
 use futures::FutureExt as _;
-use model::cluster::Format;
 use model::revision::Millis;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use std::collections::BTreeSet;
@@ -187,11 +186,6 @@ impl MemberState {
         state.revision.raise(view.revision().0);
         state.published.publish(view);
         state
-    }
-
-    /// Returns the format in which this member may write records.
-    pub(crate) fn format(&self) -> Format {
-        self.published.view().cluster().format
     }
 
     pub(crate) fn clock(&self) -> MutexGuard<'_, Clock> {

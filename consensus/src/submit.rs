@@ -175,8 +175,7 @@ impl Submitter {
     ) -> Result<Outcome, SubmitError> {
         let commands = || earlier.iter().chain([command]);
         let bytes = commands().map(checked_size).sum::<Result<usize, _>>()?;
-        let stored = as_stored(commands(), &self.shared.published.view())
-            .map_err(|error| SubmitError::Unavailable(error.to_string()))?;
+        let stored = as_stored(commands(), &self.shared.published.view());
         let deadline = rt::now().after(SUBMIT_TIMEOUT);
         let mut waiter = self.shared.pending.wait(command.id);
         let mut leaderships = self.shared.leaderships();
@@ -451,7 +450,7 @@ impl Batcher {
         } else if lead.here {
             self.propose(lead.term, commands, callers).await
         } else {
-            self.forward(lead, lead.leader?, commands, callers)
+            Some(self.forward(lead, lead.leader?, commands, callers))
         }
     }
 
@@ -463,14 +462,7 @@ impl Batcher {
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
         let entry = self.timestamps.entry(&self.shared, term, commands);
-        let bytes = match record::encode(&entry, self.shared.format()) {
-            Ok(bytes) => bytes,
-            // A follower may have applied the new format before this member.
-            Err(error) => {
-                notify(callers, &ProposalResult::NotAccepted(error.to_string()));
-                return None;
-            }
-        };
+        let bytes = record::encode(&entry);
         let (responder, receiver) = ProgressResponder::<Types, _>::complete_only();
         let write = self
             .raft
@@ -509,15 +501,9 @@ impl Batcher {
         leader: u64,
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
-    ) -> Option<InFlightBatch> {
+    ) -> InFlightBatch {
         let entry = Entry::new(Millis(0), 0, commands);
-        let record = match record::encode(&entry, self.shared.format()) {
-            Ok(record) => record,
-            Err(error) => {
-                notify(callers, &ProposalResult::NotAccepted(error.to_string()));
-                return None;
-            }
-        };
+        let record = record::encode(&entry);
         let response =
             self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
         let shared = self.shared.clone();
@@ -540,7 +526,7 @@ impl Batcher {
             };
             notify(callers, &result);
         };
-        Some(flight.boxed())
+        flight.boxed()
     }
 }
 

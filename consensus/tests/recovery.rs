@@ -127,7 +127,7 @@ async fn a_recovery_to_a_time_passes_entries_of_a_clock_that_was_ahead() {
     for entry in [creation(86_400, "ahead"), jump, creation(20, "kept"), creation(40, "lost")] {
         let last = log.reader().last().expect("the log has entries");
         let (index, term, time) = (last.index + 1, last.term, entry.time);
-        let payload = model::record::encode(&entry, Format::V2).expect("it is small");
+        let payload = model::record::encode(&entry);
         let frame = Frame { index, term, leader: 0, time, kind: Kind::Normal, flags: 0, payload };
         log.append(&[frame]).expect("appends");
     }

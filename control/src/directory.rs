@@ -309,16 +309,8 @@ impl Directory {
         Ok(identity.filter(Value::is_object))
     }
 
-    /// Programs of format 1 do not know the field `format`. They expect a boolean in `entered`, and
-    /// refuse to start with an error that quotes any text there.
     fn write_identity(&self, mut identity: Value, format: Format) -> Result<(), ControlError> {
-        if format > Format::V1 && identity["entered"] != false {
-            identity["format"] = json!(format);
-            identity["entered"] = json!(format!(
-                "the cluster has format {format}, which this version of Rutter cannot read: start \
-                 the newer version"
-            ));
-        }
+        identity["format"] = json!(format);
         self.write(IDENTITY, &format!("{identity:#}"))
     }
 
@@ -490,12 +482,8 @@ mod tests {
         );
         let stored = || directory.identity_json().expect("reads").expect("exists");
         directory.save(&entered, &authority).expect("writes");
-        directory.require_format(Format::V1).expect("writes");
-        assert_eq!(stored()["entered"], true, "the previous version can return");
-
-        directory.require_format(Format::V2).expect("writes");
-        directory.save(&entered, &authority).expect("writes");
-        assert!(stored()["entered"].as_str().is_some_and(|text| text.contains("has format 2")));
+        assert_eq!(stored()["entered"], true);
+        assert_eq!(stored()["format"], 2);
         assert_eq!(directory.identity("m1").expect("reads").map(|read| read.0), Some(entered));
 
         directory.require_format(Format(99)).expect("writes");

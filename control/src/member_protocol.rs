@@ -14,17 +14,15 @@ pub enum MemberRequest {
     Status,
     /// Adds the sender as a learner, then promotes it. Answered by `MemberResponse::Joined` when it
     /// is a voter.
-    #[serde(rename = "enter", rename_all = "camelCase")]
+    #[serde(rename_all = "camelCase")]
     Join {
         id: u64,
         name: String,
         link: String,
         api: String,
         /// The ID of the member that the sender replaces.
-        #[serde(default)]
         replaces: Option<u64>,
         /// The highest format that the sender reads.
-        #[serde(default)]
         format_max: Format,
         /// The sender's `NetworkChoice`, which must agree with the cluster.
         #[serde(default)]
@@ -76,7 +74,7 @@ pub enum MemberResponse {
     /// One item for each subject; `None` if the member is not the leader.
     Usage(Option<Vec<Option<TimedSample>>>),
     /// The sender is now a voter, and receives the CA certificate and key (PEM).
-    #[serde(rename = "taken", rename_all = "camelCase")]
+    #[serde(rename_all = "camelCase")]
     Joined {
         authority: String,
         authority_key: String,
@@ -86,13 +84,12 @@ pub enum MemberResponse {
         why: String,
     },
     /// A temporary failure: retry.
-    #[serde(rename = "later")]
     Retry {
         why: String,
     },
 }
 
-/// Gives keys to another member, and asks for keys. Members send it only in format 2.
+/// Gives keys to another member, and asks for keys.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct KeyRequest {
     /// The keys that the receiver saves before it answers.
@@ -130,11 +127,9 @@ pub struct MemberStatus {
     pub last_index: u64,
     pub applied_index: u64,
     pub revision: u64,
-    #[serde(serialize_with = "serialize_for_members")]
     pub health: MemberHealth,
     pub version: String,
     /// The highest format that it reads.
-    #[serde(default)]
     pub format_max: Format,
     pub pid: u32,
     /// How many nodes have a session with it.
@@ -165,7 +160,6 @@ impl ProblemLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberHealth {
-    #[serde(alias = "well")]
     Healthy,
     /// The member has failed or does not answer, for this reason.
     #[serde(untagged)]
@@ -179,18 +173,6 @@ impl fmt::Display for MemberHealth {
             Self::Unhealthy(reason) => reason,
         })
     }
-}
-
-/// Members send each other `well` instead of `healthy`. Earlier versions take any other text for a
-/// failure, and would refuse membership changes during a rolling upgrade.
-fn serialize_for_members<S: Serializer>(
-    health: &MemberHealth,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(match health {
-        MemberHealth::Healthy => "well",
-        MemberHealth::Unhealthy(reason) => reason,
-    })
 }
 
 /// A member's state hash after one entry.
@@ -215,21 +197,16 @@ pub struct ClusterStatus {
     /// The newest entry's timestamp (RFC 3339).
     pub time: String,
     pub objects: u64,
-    #[serde(default)]
     pub format: Format,
     pub members: Vec<MemberLine>,
     pub nodes: Vec<NodeLine>,
     /// The implementation of each part: `builtin`, `off` or another name.
-    #[serde(default)]
     pub parts: std::collections::BTreeMap<String, String>,
     /// When a backup was last known to be complete (RFC 3339).
-    #[serde(default)]
     pub backup: Option<String>,
     /// The cluster is degraded if there is one.
-    #[serde(default)]
     pub problems: Vec<ProblemLine>,
     /// What an operator should know, but need not act on.
-    #[serde(default)]
     pub notices: Vec<String>,
 }
 
@@ -279,41 +256,15 @@ pub struct NodeSession {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
-
-    fn status_response(health: &str) -> Value {
-        json!({"status": {
-                "id": 1, "name": "m1", "role": "leader", "term": 2, "leader": 1,
-                "lastIndex": 9, "appliedIndex": 9, "revision": 5, "health": health,
-                "version": "0.1.0", "formatMax": 1, "pid": 7, "nodes": 0,
-        }})
-    }
+    use serde_json::json;
 
     #[test]
-    fn members_exchange_health_in_the_words_of_earlier_versions() {
-        for (received, health, sent) in [
-            ("well", MemberHealth::Healthy, "well"),
-            ("healthy", MemberHealth::Healthy, "well"),
-            ("it was removed", MemberHealth::Unhealthy("it was removed".into()), "it was removed"),
-        ] {
-            let response = serde_json::from_value(status_response(received)).expect("decodes");
-            assert!(matches!(&response, MemberResponse::Status(status) if status.health == health));
-            assert_eq!(json!(response), status_response(sent));
-        }
-    }
-
-    #[test]
-    fn the_api_reports_healthy_and_the_cli_also_reads_the_old_word() {
-        for (received, shown) in
-            [("well", "healthy"), ("healthy", "healthy"), ("no answer", "no answer")]
-        {
-            let line = json!({
-                "id": 1, "name": "m1", "link": "l", "api": "a", "voter": true, "role": "leader",
-                "health": received,
-            });
-            let line: MemberLine = serde_json::from_value(line).expect("decodes");
-            assert_eq!(line.health.to_string(), shown);
-            assert_eq!(json!(line)["health"], shown);
+    fn health_is_the_word_healthy_or_a_reason() {
+        let removed = MemberHealth::Unhealthy("it was removed".into());
+        for (text, health) in [("healthy", MemberHealth::Healthy), ("it was removed", removed)] {
+            assert_eq!(json!(health), text);
+            assert_eq!(health.to_string(), text);
+            assert_eq!(serde_json::from_value(json!(text)).ok(), Some(health));
         }
     }
 }

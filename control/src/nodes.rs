@@ -10,7 +10,6 @@ mod leases;
 mod liveness;
 mod members;
 mod metrics_source;
-mod outdated_agent;
 mod policies;
 mod report;
 mod requests;
@@ -214,7 +213,7 @@ impl Nodes {
         if !leader.is_current() {
             return Ok(closed("leadership has changed"));
         }
-        let generation = self.table.insert(node, session.clone(), &version, &features);
+        let generation = self.table.insert(node, session.clone(), &version);
         tracing::info!(
             node,
             remote = session.remote(),

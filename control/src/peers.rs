@@ -151,7 +151,7 @@ impl Peers {
         let (mut sender, mut receiver) = session.open().await?;
         sender.frame(&self.shared.first_frame(CONSENSUS_STANDING, purpose.to)).await?;
         if receiver.frame().await?.is_none() {
-            // The member has an earlier version, and a restart ends the session.
+            // The member has refused the stream. Calls use single streams until the session ends.
             return Err(session.closed().await);
         }
 
@@ -250,7 +250,7 @@ impl SessionPool {
         let (all, address, session) =
             (self.announcements.clone(), address.to_owned(), session.clone());
         rt::spawn("announce", async move {
-            // A member of an earlier version does not answer. The next session repeats a lost call.
+            // The next session repeats a lost call.
             if let Ok(response) = session.call(&request).await
                 && let Ok(MemberResponse::Announced { id }) = serde_json::from_slice(&response)
             {

@@ -88,7 +88,7 @@ impl Plan {
         let predecessor = predecessor.cloned().unwrap_or_default();
         let founder = MemberInfo { id: generation, name: name.to_owned(), ..predecessor };
 
-        let format = newest.cluster().format.max(Format::V2);
+        let format = newest.cluster().format;
         let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
         let links = members.into_iter().map(|member| member.link);
         let mut former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);

@@ -35,7 +35,7 @@ fn der(pem: &str) -> Vec<u8> {
 
 async fn renew(agent: &Agent) -> RenewalResponse {
     let public_key = Some(Key::generate().expect("a key").public_pem);
-    let request = serde_json::to_vec(&RenewalRequest { public_key, trust: None }).expect("JSON");
+    let request = serde_json::to_vec(&RenewalRequest { public_key, trust: Default::default() }).expect("JSON");
     serde_json::from_slice(&agent.session.call(&request).await.expect("answers")).expect("JSON")
 }
 
@@ -77,7 +77,8 @@ impl Cluster {
         while self.member.view().get_key(&token).expect("the token").value()["data"] == json!({}) {
             rt::sleep(Duration::from_millis(5)).await;
         }
-        let RenewalResponse::Renewed { certificate } = renew(&agent).await else {
+        let RenewalResponse::Checked { certificate: Some(certificate), .. } = renew(&agent).await
+        else {
             panic!("not renewed")
         };
         put(&self.member, "pods", pod("mine", "n1")).await;
@@ -168,7 +169,7 @@ async fn a_machine_is_shut_out_when_another_takes_its_name() {
 }
 
 #[tokio::test]
-async fn expired_and_unbound_certificates_are_renewed_while_their_node_exists() {
+async fn an_expired_certificate_is_renewed_if_it_is_bound_to_its_node() {
     let cluster = Cluster::new();
     let (_, renewed) = cluster.join().await;
     let bound = AgentCertificate::read(&renewed).expect("an agent's");
@@ -177,7 +178,7 @@ async fn expired_and_unbound_certificates_are_renewed_while_their_node_exists() 
     for (binding, issued, counts) in [
         (&bound, now.0 - 400 * DAY, true),
         (&bound, now.0 + 400 * DAY, true),
-        (&unbound, now.0, true),
+        (&unbound, now.0, false),
         (&unbound, now.0 - DAY, false),
     ] {
         let mut agent = cluster.connect(&cluster.sign(&subject, binding, Millis(issued))).await;
@@ -185,7 +186,7 @@ async fn expired_and_unbound_certificates_are_renewed_while_their_node_exists() 
             while agent.receive().await != "set pods mine" {}
         }
         match renew(&agent).await {
-            RenewalResponse::Renewed { certificate } if counts => {
+            RenewalResponse::Checked { certificate: Some(certificate), .. } if counts => {
                 let new = AgentCertificate::read(&der(&certificate)).expect("an agent's");
                 assert_eq!((new.uris(), new.expires > now), (bound.uris(), true));
             }

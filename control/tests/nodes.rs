@@ -197,34 +197,20 @@ async fn a_node_receives_its_objects_and_reports_status() {
 }
 
 #[tokio::test]
-async fn an_older_agent_or_one_that_gains_a_feature_gets_a_full_resync() {
+async fn a_feature_of_a_newer_agent_causes_no_full_resync() {
     let member = Member::standalone();
     let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "pods", pod("mine", "n1")).await;
-    let older = json!({"node": "n1", "seen": member.view().revision().0, "version": "test"});
-    let with = |features: Value, seen_features: Value| {
-        let mut hello = older.clone();
-        hello["features"] = features;
-        hello["seen_features"] = seen_features;
-        hello
-    };
-
-    let all = json!(["networkPolicies", "sharedFeed"]);
-    for (hello, expected) in [
-        (older.clone(), "welcome full=true"),
-        (
-            with(json!(["networkPolicies", "sharedFeed", "later"]), all.clone()),
-            "welcome full=false",
-        ),
-        (with(all, json!(["sharedFeed"])), "welcome full=true"),
-    ] {
-        let mut agent = Agent::connect_with(&nodes, "n1", &json!({"hello": hello})).await;
-        agent.receive_all(&[expected, "set pods mine"]).await;
-    }
+    let hello = json!({"hello": {
+        "node": "n1", "seen": member.view().revision().0, "version": "test", "generation": 0,
+        "features": ["later"], "seen_features": [],
+    }});
+    let mut agent = Agent::connect_with(&nodes, "n1", &hello).await;
+    agent.receive_all(&["welcome full=false"]).await;
 }
 
 #[tokio::test]
-async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
+async fn a_node_receives_its_policies_and_their_peers() {
     const POLICIES: &str = "networkpolicies.networking.k8s.io";
     let member = Member::standalone();
     let nodes = running(Nodes::new(member.clone(), "m1", None));
@@ -247,10 +233,6 @@ async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
     put(&member, "pods", peer("unrelated", "unrelated", "Running")).await;
     let mine = put(&member, "pods", pod("mine", "n1")).await;
 
-    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "test"}});
-    let mut older = Agent::connect_with(&nodes, "n1", &hello).await;
-    older.receive_all(&["welcome full=true", "set pods mine", "through"]).await;
-
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     let (set, gone) = (format!("set {POLICIES} ns"), format!("gone {POLICIES} ns"));
     let expected = ["welcome full=true", "set peerpods client", &set, "set pods mine", "through"];
@@ -259,35 +241,6 @@ async fn only_a_node_with_the_feature_receives_its_policies_and_their_peers() {
     agent.receive_all(&["gone peerpods client", "through"]).await;
     write(&member, Write { key: mine, condition: Condition::Exists, change: Change::Delete }).await;
     agent.receive_all(&["gone pods mine", &gone, "through"]).await;
-}
-
-#[tokio::test]
-async fn the_node_of_an_older_agent_says_whether_policies_are_not_enforced() {
-    let member = Member::standalone();
-    let nodes = running(Nodes::new(member.clone(), "m1", None));
-    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
-    let node = put(&member, "nodes", node).await;
-    put(&member, "pods", pod("mine", "n1")).await;
-    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "test"}});
-    let mut older = Agent::connect_with(&nodes, "n1", &hello).await;
-    let mut await_status = async |status: &str| loop {
-        let node = member.view().get_key(&node).expect("the Node").value();
-        let condition = &node["status"]["conditions"][0];
-        if condition["type"] == "NetworkPolicyUnavailable" && condition["status"] == status {
-            return;
-        }
-        while older.receive().await != "set nodes n1" {}
-    };
-    await_status("False").await;
-
-    let policy = json!({
-        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
-        "metadata": {"namespace": "ns", "name": "deny"}, "spec": {"policyTypes": ["Ingress"]},
-    });
-    let key = put(&member, "networkpolicies.networking.k8s.io", policy).await;
-    await_status("True").await;
-    write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
-    await_status("False").await;
 }
 
 #[tokio::test]
@@ -539,16 +492,6 @@ async fn a_node_becomes_unknown_without_its_session_or_when_its_lease_expires() 
     assert_eq!(member.view().revision(), quiet.next(), "the condition is written once");
     stop.stop();
     watching.await.expect("no panic");
-}
-
-#[tokio::test]
-async fn an_older_agent_is_not_asked_for_metrics() {
-    let nodes = running(Nodes::new(Member::standalone(), "m1", None));
-    let hello = json!({"hello": {"node": "n1", "seen": 0, "version": "old"}});
-    let mut agent = Agent::connect_with(&nodes, "n1", &hello).await;
-    agent.receive_all(&["welcome full=true", "through"]).await;
-    let refusal = nodes.metrics("n1", "/metrics").await.expect_err("no metrics");
-    assert!(refusal.message.contains("too old"), "{}", refusal.message);
 }
 
 #[tokio::test]

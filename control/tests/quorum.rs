@@ -464,8 +464,10 @@ async fn a_new_cluster_has_format_2_and_refuses_a_program_of_format_1() {
     assert_eq!(view.cluster_object("self").map(|object| object.revision.0), Some(1));
     assert_eq!(view.cluster().format, model::cluster::Format::V2);
 
-    // The request as the previous version sends it, on a session that the member opens to itself.
-    let request = json!({"enter": {"id": 2, "name": "m1", "link": "127.0.0.1:1", "api": ""}});
+    // The request arrives on a session that the member opens to itself.
+    let request = json!({"join": {
+        "id": 2, "name": "m1", "link": "127.0.0.1:1", "api": "", "formatMax": 1,
+    }});
     let request = serde_json::from_value(request).expect("a request");
     let link = first.link().to_string();
     let response = first.operator().peers.ask(&link, &request, Duration::from_secs(60)).await;

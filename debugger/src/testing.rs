@@ -228,7 +228,7 @@ impl TestCluster {
         let mut has_new_kinds = false;
         for Written { entry, state, events } in self.model.take_written() {
             let commands = store::splicing::as_stored(&entry.commands, &self.logged);
-            let entry = Entry { commands: commands.expect("the format is the newest"), ..entry };
+            let entry = Entry { commands, ..entry };
             self.logged = state.view();
             let frame = frame(self.logged.index(), Some(&entry));
             self.log.append(&[frame]).expect("memory takes each entry");
@@ -250,7 +250,7 @@ fn node_user(pod: &Object) -> String {
 
 /// The frame of an entry, or Raft's blank one.
 fn frame(index: u64, entry: Option<&Entry>) -> Frame {
-    let encode = |entry| record::encode(entry, Format::MAX).expect("the entry is not too large");
+    let encode = |entry| record::encode(entry);
     Frame {
         index,
         term: 1,

@@ -81,7 +81,7 @@ use crate::volume::plugin_volumes::PluginVolumes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{Feature, Features, FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::sessions::Sessions;
 use loop_event::LoopEvent;
 use machine::Machine;
@@ -141,8 +141,6 @@ pub struct Agent {
     generation_file: Option<GenerationFile>,
     /// `None`: the node serves no metrics.
     kubelet_port: Option<Arc<dyn KubeletPort>>,
-    /// The features that the agent announces. The simulator removes some, to act as an older agent.
-    pub features: Features,
     /// The name of the container runtime, for display.
     pub runtime: String,
     interfaces: Arc<PodInterfaces>,
@@ -197,7 +195,6 @@ impl Agent {
             renewal: None,
             generation_file: None,
             kubelet_port: None,
-            features: Features::supported(),
             runtime,
             interfaces: Arc::new(interfaces),
             network,
@@ -318,19 +315,6 @@ impl Agent {
         rt::spawn("certificate", renewal.run(session.clone(), members.to_vec(), on_trust));
     }
 
-    fn set_leader(&self, session: &link::session::Session, features: &Features) {
-        match &self.kubelet_port {
-            Some(port) if features.contains(Feature::NodeMetrics) => {
-                port.set_leader(session.clone())
-            }
-            Some(_) => tracing::warn!(
-                "the leader is too old to check the clients of the kubelet port, so the port \
-                 refuses them; upgrade the members"
-            ),
-            None => {}
-        }
-    }
-
     /// Keeps a session with the leader, and reconnects whenever the session ends.
     async fn connect(
         &self,
@@ -359,15 +343,15 @@ impl Agent {
                     self.renew_certificate(&session, &addresses, events);
                     let mut connected = false;
                     let revision = revision.load(Ordering::SeqCst);
-                    let seen =
-                        Seen { revision, supported: &self.features, features: &mut features, log };
-                    let ended =
-                        run_session(&session, self.name(), seen, inbox, outgoing, |shared| {
-                            self.set_leader(&session, shared);
-                            tracing::info!(member = address, "connected to the leader");
-                            connected = true;
-                            let _ = events.send(LoopEvent::Connected);
-                        });
+                    let seen = Seen { revision, features: &mut features, log };
+                    let ended = run_session(&session, self.name(), seen, inbox, outgoing, || {
+                        if let Some(port) = &self.kubelet_port {
+                            port.set_leader(session.clone());
+                        }
+                        tracing::info!(member = address, "connected to the leader");
+                        connected = true;
+                        let _ = events.send(LoopEvent::Connected);
+                    });
                     let ended = ended.await;
                     session.close("the agent is reconnecting");
                     drop(streams);

@@ -16,7 +16,6 @@ mod recovery;
 mod versions;
 mod webhook;
 
-use super::scenario::old_names;
 use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
@@ -114,19 +113,15 @@ const SAMPLE_DRAWS: u64 = 64;
 /// Looks up a kind by its current or its old name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Fault> {
-    let name = old_names::FAULTS.current(name);
     ALL.into_iter().find(|fault| fault.name == name)
 }
 
 /// Draws a plan from a random subset of `kinds`. Some seeds get an empty plan.
 #[must_use]
 pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> Plan {
-    // Each kind has its own stream, so a new kind changes only the seeds that select it. A renamed
-    // kind keeps the stream of its old name, so that existing seeds keep their plans.
+    // Each kind has its own stream, so a new kind changes only the seeds that select it.
     let base = random.bits();
-    let has = |fault: &&'static Fault| {
-        RandomStream::new(base, old_names::FAULTS.original(fault.name)).chance(fault.rate)
-    };
+    let has = |fault: &&'static Fault| RandomStream::new(base, fault.name).chance(fault.rate);
     let kinds: Vec<&'static Fault> = kinds.iter().copied().filter(has).collect();
     if kinds.is_empty() || random.chance(50) {
         return Plan::new();

@@ -717,7 +717,7 @@ impl Harness {
         let next = self.lock().observed_records.last().map(|last| last.index + 1);
         let next = next.unwrap_or_else(|| self.first_index());
         if next <= index {
-            self.observe_versions(&member, next, index);
+            self.observe_versions(&member);
             let records = between(&member, next, index);
             self.lock().observed_records.extend(records);
         }

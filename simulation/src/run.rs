@@ -315,7 +315,7 @@ async fn await_log_time(harness: &Harness) {
         Some(leader) if leader.view().time() > rt::wall() + CLOCK_ERROR_MAX => Err(String::new()),
         _ => Ok(()),
     };
-    // Format 1 has no such entry.
+    // The invariants report a time that stays ahead.
     let _ = until(MEMBERS_RECOVERY_MAX, is_on_time).await;
 }
 

@@ -3,7 +3,6 @@
 pub(crate) mod draw;
 pub(crate) mod expectations;
 pub(crate) mod file;
-pub(crate) mod old_names;
 pub(crate) mod size;
 pub mod units;
 

@@ -35,7 +35,6 @@ pub(crate) mod volumes;
 pub(crate) mod webhooks;
 mod worker;
 
-use crate::scenario::old_names;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -89,7 +88,6 @@ pub(crate) const NEVER_DRAWN: [&str; 3] =
 /// # Errors
 /// If the name is unknown. The error lists the valid names.
 pub fn find(name: &str) -> Result<&'static Workload, String> {
-    let name = old_names::WORKLOADS.current(name);
     let names = || ALL.map(|workload| workload.name).join(", ");
     ALL.into_iter()
         .find(|workload| workload.name == name)

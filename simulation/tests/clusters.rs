@@ -34,7 +34,6 @@ mod log_size;
 mod member_equivalence;
 mod random;
 pub(crate) mod scenarios;
-mod secrets;
 pub(crate) mod seeds;
 
 /// Runs the seeds and asserts that all pass.

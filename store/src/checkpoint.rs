@@ -3,16 +3,15 @@
 //! database loses nothing but time.
 //!
 //! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome.
-//! Numbers in keys are big endian, in values little endian.
-use crate::encoding::{self, Decoder, Malformed};
+//! Numbers in keys are big endian, and values are the items of snapshots.
+use crate::encoding::{Decoder, Malformed};
 use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
 use crate::log::frame::ChainHash;
+use crate::snapshot::items::{self, StateSummary};
 use crate::state::State;
 use crate::view::StateHash;
-use model::command::CommandId;
 use model::object::Object;
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch,
     WriteOptions,
@@ -20,7 +19,7 @@ use rocksdb::{
 use std::path::Path;
 use std::sync::Arc;
 
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 const SUMMARY: &[u8] = b"m";
 
 /// The reason why a checkpoint cannot be used. Deleting it is always safe, because the log can
@@ -126,11 +125,7 @@ impl Checkpoint {
         if parts.take(1)? != [1] {
             return Ok(None);
         }
-        let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
-        let wanted = StateHash(parts.u128()?);
-        let chain = ChainHash(parts.u128()?.to_le_bytes());
-        let dropped = parts.u64()?;
-        let note = parts.part()?.to_vec();
+        let (summary, note) = items::take::<(StateSummary, Vec<u8>)>(&mut parts)?;
         let mut state = State::default();
         for item in self.database.iterator(IteratorMode::From(b"o", Direction::Forward)) {
             let (key, value) = item?;
@@ -138,7 +133,7 @@ impl Checkpoint {
                 break;
             }
             let mut parts = Decoder(&value);
-            let object = encoding::object(&mut parts)?;
+            let object = items::object(&mut parts)?;
             parts.end()?;
             let key = state.shared(&object.key);
             state.insert(Arc::new(Object { key, ..object }), None);
@@ -148,12 +143,9 @@ impl Checkpoint {
             if !key.starts_with(b"k") {
                 break;
             }
-            let mut parts = Decoder(&value);
-            let (id, time) = (CommandId(parts.u128()?), Millis(parts.u64()?));
-            state.outcomes.restore(id, encoding::outcome(&mut parts)?, time);
+            items::restore_outcome(&mut Decoder(&value), &mut state)?;
         }
-        state.outcomes.dropped = dropped;
-        state.view.restored(index, revision, time);
+        let (wanted, chain) = summary.restore(&mut state);
         let found = state.view.hash;
         if found != wanted {
             return Err(CheckpointError::Hash { wanted, found });
@@ -179,7 +171,7 @@ impl Checkpoint {
             match (before, after) {
                 (_, Some(after)) => {
                     let mut value = Vec::with_capacity(after.bytes.len() + 256);
-                    encoding::put_object(&mut value, after);
+                    items::put_object(&mut value, after);
                     writer.batch.put(object_key(&after.key), value);
                 }
                 (Some(before), None) => writer.batch.delete(object_key(&before.key)),
@@ -197,9 +189,8 @@ impl Checkpoint {
             let entry = usize::try_from(number - new.dropped).ok().and_then(|at| new.order.get(at));
             let Some((id, time)) = entry else { continue };
             let Some(kept) = new.by_id.get(id) else { continue };
-            let mut value = id.0.to_le_bytes().to_vec();
-            value.extend_from_slice(&time.0.to_le_bytes());
-            encoding::put_outcome(&mut value, kept);
+            let mut value = Vec::new();
+            items::put_outcome(&mut value, *id, *time, kept);
             writer.batch.put(outcome_key(number), value);
             writer.write_if_full()?;
         }
@@ -276,16 +267,9 @@ fn unlogged() -> WriteOptions {
 }
 
 fn summary(state: &State, chain: ChainHash, note: &[u8]) -> Vec<u8> {
-    let view = &state.view;
     let mut value = VERSION.to_le_bytes().to_vec();
     value.push(1);
-    for number in [view.index, view.revision.0, view.time.0] {
-        value.extend_from_slice(&number.to_le_bytes());
-    }
-    value.extend_from_slice(&view.hash.0.to_le_bytes());
-    value.extend_from_slice(&chain.0);
-    value.extend_from_slice(&state.outcomes.dropped.to_le_bytes());
-    encoding::put(&mut value, note);
+    items::put(&mut value, &(StateSummary::of(state, chain), note.to_vec()));
     value
 }
 

@@ -1,24 +1,26 @@
 //! The versioned and checksummed format of a whole state. Transfers to new members and base
 //! snapshots use it.
 //!
-//! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first
-//! block is the summary (index, revision, time, state hash, chain, and the numbers of objects,
-//! outcomes and expired outcomes). Blocks of objects follow, then blocks of outcomes.
+//! `RUTTERSN`, version u32, its complement u32, then blocks: length u32, crc32c u32, items. The
+//! first block has the summary. Blocks of objects follow, then blocks of outcomes.
+pub(crate) mod items;
+mod v2;
+
 use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use crate::log::frame::ChainHash;
 use crate::state::State;
 use crate::view::{StateHash, View};
+use items::StateSummary;
 use model::command::CommandId;
+use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::io::{self, BufRead, Read, Write};
 use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"RUTTERSN";
-/// Version 1 has no timestamps for outcomes. They get the snapshot's time.
-const VERSION: u32 = 2;
-const FIRST_VERSION: u32 = 1;
+const VERSION: u32 = 3;
 const LEAD_BYTES: usize = 16;
 const BLOCK_HEAD_BYTES: usize = 8;
 /// Bytes after which a block is closed.
@@ -31,7 +33,7 @@ pub enum SnapshotError {
     #[error("the snapshot cannot be read: {0}; ask for it again")]
     Io(io::Error),
     /// A later version of Rutter wrote the data.
-    #[error("the snapshot's format is later than version 2: use a later Rutter")]
+    #[error("the snapshot's format is later than version 3: use a later Rutter")]
     Version,
     /// The bytes are truncated, fail a checksum or cannot be decoded.
     #[error("the snapshot is damaged ({0}): ask for it again")]
@@ -71,30 +73,19 @@ impl From<Malformed> for SnapshotError {
 pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     out.write_all(&VERSION.to_le_bytes())?;
-    out.write_all(&[0; 4])?;
-    let view = &state.view;
-    let objects: usize = view.kinds.values().map(|kind| kind.objects.len()).sum();
+    out.write_all(&(!VERSION).to_le_bytes())?;
     let mut summary = Vec::new();
-    for number in [view.index, view.revision.0, view.time.0] {
-        summary.extend_from_slice(&number.to_le_bytes());
-    }
-    summary.extend_from_slice(&view.hash.0.to_le_bytes());
-    summary.extend_from_slice(&chain.0);
-    for number in [objects as u64, state.outcomes.order.len() as u64, state.outcomes.dropped] {
-        summary.extend_from_slice(&number.to_le_bytes());
-    }
+    items::put(&mut summary, &StateSummary::of(state, chain));
     write_block(out, &summary)?;
     let mut block = Vec::with_capacity(BLOCK_BYTES * 2);
-    for object in view.all() {
-        encoding::put_object(&mut block, object);
+    for object in state.view.all() {
+        items::put_object(&mut block, object);
         flush_block(out, &mut block, BLOCK_BYTES)?;
     }
     flush_block(out, &mut block, 1)?;
     for (id, time) in &state.outcomes.order {
-        block.extend_from_slice(&id.0.to_le_bytes());
-        block.extend_from_slice(&time.0.to_le_bytes());
         let kept = state.outcomes.by_id.get(id).expect("each id in order has its outcome");
-        encoding::put_outcome(&mut block, kept);
+        items::put_outcome(&mut block, *id, *time, kept);
         flush_block(out, &mut block, BLOCK_BYTES)?;
     }
     flush_block(out, &mut block, 1)
@@ -120,32 +111,30 @@ fn write_block(out: &mut dyn Write, block: &[u8]) -> io::Result<()> {
 /// # Errors
 /// If the snapshot is damaged.
 pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
-    let timed = read_lead(input)?;
-    let summary = read_block(input)?;
-    let mut parts = Decoder(&summary);
-    let (index, revision, time) = (parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
-    let wanted = StateHash(parts.u128()?);
-    let chain = ChainHash(parts.u128()?.to_le_bytes());
-    let (objects, outcomes, dropped) = (parts.u64()?, parts.u64()?, parts.u64()?);
-    parts.end()?;
+    let version = read_lead(input)?;
+    let summary = decode_summary(&read_block(input)?, version)?;
     let mut state = State::default();
-    read_items(input, objects, &mut |parts| {
-        let object = encoding::object(parts)?;
+    read_items(input, summary.objects, &mut |parts| {
+        let object = read_object(parts)?;
         let key = state.shared(&object.key);
-        state.insert(Arc::new(model::object::Object { key, ..object }), None);
+        state.insert(Arc::new(Object { key, ..object }), None);
         Ok(())
     })?;
-    if state.view.all().count() as u64 != objects {
+    if state.view.all().count() as u64 != summary.objects {
         return Err(SnapshotError::Damaged("an object appears twice"));
     }
-    read_items(input, outcomes, &mut |parts| {
+    read_items(input, summary.outcomes, &mut |parts| {
+        if version == VERSION {
+            return items::restore_outcome(parts, &mut state);
+        }
         let id = CommandId(parts.u128()?);
-        let kept_at = if timed { Millis(parts.u64()?) } else { time };
-        state.outcomes.restore(id, encoding::outcome(parts)?, kept_at);
+        // Version 1 has no timestamps for outcomes.
+        let time = if version == 1 { summary.time } else { parts.u64()? };
+        state.outcomes.restore(id, v2::outcome(parts)?, Millis(time));
         Ok(())
     })?;
-    state.outcomes.dropped = dropped;
-    state.view.restored(index, revision, time);
+
+    let (wanted, chain) = summary.restore(&mut state);
     let found = state.view.hash;
     if found != wanted {
         return Err(SnapshotError::Hash { wanted, found });
@@ -155,11 +144,10 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
 
 /// Reads only the summary. The view has the snapshot's index, revision and time, but no objects.
 pub(crate) fn read_position(input: &mut dyn Read) -> Result<View, SnapshotError> {
-    read_lead(input)?;
-    let summary = read_block(input)?;
-    let mut parts = Decoder(&summary);
+    let version = read_lead(input)?;
+    let summary = decode_summary(&read_block(input)?, version)?;
     let mut view = View::default();
-    view.restored(parts.u64()?, Revision(parts.u64()?), Millis(parts.u64()?));
+    view.restored(summary.index, Revision(summary.revision), Millis(summary.time));
     Ok(view)
 }
 
@@ -168,12 +156,9 @@ pub(crate) fn locate_objects(
     input: &mut dyn Read,
     visit: &mut dyn FnMut(&Key, u64, &[u8]),
 ) -> Result<(), SnapshotError> {
-    read_lead(input)?;
+    let version = read_lead(input)?;
     let summary = read_block(input)?;
-    let mut parts = Decoder(&summary);
-    // The position and two hashes precede the number of objects.
-    parts.take(3 * size_of::<u64>() + 2 * size_of::<u128>())?;
-    let mut left = parts.u64()?;
+    let mut left = decode_summary(&summary, version)?.objects;
 
     let mut end = LEAD_BYTES + BLOCK_HEAD_BYTES + summary.len();
     while left > 0 {
@@ -182,7 +167,7 @@ pub(crate) fn locate_objects(
         let mut parts = Decoder(&block);
         while !parts.0.is_empty() {
             let rest = parts.0;
-            let object = encoding::object(&mut parts)?;
+            let object = read_object(&mut parts)?;
             visit(&object.key, (end - rest.len()) as u64, &rest[..rest.len() - parts.0.len()]);
             left = left.checked_sub(1).ok_or(Malformed)?;
         }
@@ -199,23 +184,31 @@ pub(crate) fn verify(input: &mut dyn BufRead) -> Result<(), SnapshotError> {
     Ok(())
 }
 
-/// Checks the magic number and the version. Returns whether outcomes have timestamps.
-fn read_lead(input: &mut dyn Read) -> Result<bool, SnapshotError> {
+/// Reads an object of any version.
+pub(crate) fn read_object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
+    if items::is_next(parts) { items::object(parts) } else { v2::object(parts) }
+}
+
+fn decode_summary(block: &[u8], version: u32) -> Result<StateSummary, Malformed> {
+    let parts = &mut Decoder(block);
+    let summary = if version == VERSION { items::take(parts)? } else { v2::summary(parts)? };
+    parts.end()?;
+    Ok(summary)
+}
+
+/// Checks the magic number, and returns the version.
+fn read_lead(input: &mut dyn Read) -> Result<u32, SnapshotError> {
     let mut lead = [0; LEAD_BYTES];
     input.read_exact(&mut lead)?;
-    let timed = lead[8..12] == VERSION.to_le_bytes();
-    if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
-        return Err(SnapshotError::Version);
+    let damaged =
+        SnapshotError::Damaged("it does not begin with a snapshot's magic number and version");
+    let Some(numbers) = lead.strip_prefix(&MAGIC) else { return Err(damaged) };
+    match Decoder(numbers).u32()? {
+        version @ (1 | 2) if numbers[4..] == [0; 4] => Ok(version),
+        _ if !encoding::is_confirmed_version(numbers) => Err(damaged),
+        VERSION => Ok(VERSION),
+        _ => Err(SnapshotError::Version),
     }
-    if lead[..8] != MAGIC
-        || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes()
-        || lead[12..] != [0; 4]
-    {
-        return Err(SnapshotError::Damaged(
-            "it does not begin with a snapshot's magic number and version",
-        ));
-    }
-    Ok(timed)
 }
 
 fn read_items(
@@ -271,7 +264,7 @@ mod tests {
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert!(matches!(read(&mut &flipped[..]), Err(SnapshotError::Damaged(_))), "bit {bit}");
         }
-        bytes[8..16].copy_from_slice(&[3u32, !3].map(u32::to_le_bytes).concat());
+        bytes[8..16].copy_from_slice(&[4u32, !4].map(u32::to_le_bytes).concat());
         assert!(matches!(read(&mut &bytes[..]), Err(SnapshotError::Version)));
     }
 
@@ -289,11 +282,12 @@ mod tests {
         write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
         let same = |(read, _): (State, ChainHash)| assert_eq!(read.outcomes, state.outcomes);
         same(read(&mut &bytes[..]).expect("reads"));
-        // The last block holds the one outcome: its id, then its time, which is taken out.
-        let item = bytes.len() - (16 + 8 + 1 + 4 + 8 + 8 + 4);
-        let mut old = bytes[..item - 8].to_vec();
-        old[8..12].copy_from_slice(&FIRST_VERSION.to_le_bytes());
-        let outcome = [&bytes[item..item + 16], &bytes[item + 24..]].concat();
+        let mut old = [&MAGIC[..], &1_u64.to_le_bytes()].concat();
+        let summary = [5, 3, 70, 0, 0, 0, 0, 0, 1, 0].map(u64::to_le_bytes);
+        write_block(&mut old, summary.as_flattened()).expect("writes");
+        let revisions = [1, 3].map(u64::to_le_bytes);
+        let outcome =
+            [&9_u128.to_le_bytes()[..], &[0; 5], revisions.as_flattened(), &[0; 4]].concat();
         write_block(&mut old, &outcome).expect("writes");
         same(read(&mut &old[..]).expect("reads"));
     }

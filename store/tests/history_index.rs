@@ -67,10 +67,11 @@ impl Member {
     fn append(&mut self, entry: Option<Entry>) {
         let view = self.state.view();
         let encode = |entry: &Entry| {
-            let commands = as_stored(&entry.commands, &view).expect("has no check");
-            let entry = Entry { commands, ..entry.clone() };
-            let needs_2 = entry.sets_time || entry.floor > Revision(0);
-            record::encode(&entry, if needs_2 { Format::V2 } else { view.cluster().format })
+            let is_old = view.cluster_object(cluster::SELF).is_none();
+            if is_old && let Some(record) = record::encode_version_1(entry) {
+                return record;
+            }
+            record::encode(&Entry { commands: as_stored(&entry.commands, &view), ..entry.clone() })
         };
         let frame = Frame {
             index: self.log.reader().next(),
@@ -79,7 +80,7 @@ impl Member {
             time: entry.as_ref().map_or(Millis(0), |entry| entry.time),
             kind: if entry.is_some() { Kind::Normal } else { Kind::Blank },
             flags: 0,
-            payload: entry.as_ref().map(encode).transpose().expect("encodes").unwrap_or_default(),
+            payload: entry.as_ref().map(encode).unwrap_or_default(),
         };
         self.log.append(std::slice::from_ref(&frame)).expect("appends");
         let (commands, applied) =

@@ -4,7 +4,7 @@ use model::command::{Change, Command, Condition, Entry, Outcome, Refusal, Write}
 use model::object::Body;
 use model::object::facet::Facet;
 use model::object::key::Key;
-use model::record::{self, RecordError};
+use model::record::{self};
 use model::revision::{Millis, Revision};
 use model::splice::Splice;
 use proptest::prelude::*;
@@ -78,15 +78,15 @@ proptest! {
             spec[field] = value;
             let update = put("a", Condition::Revision(revision), &spec);
             let commands = vec![command(index.into(), vec![update])];
-            let stored = as_stored(&commands, read).expect("the format is 2");
+            let stored = as_stored(&commands, read);
             splices += usize::from(stored != commands);
 
-            let fold = |state: &mut State, commands: Vec<Command>, format| {
-                let record = record::encode(&Entry::new(Millis(index), 1, commands), format);
-                apply_entry(state, index, Some(&record.expect("encodes"))).expect("decodes")
+            let fold = |state: &mut State, commands: Vec<Command>| {
+                let record = record::encode(&Entry::new(Millis(index), 1, commands));
+                apply_entry(state, index, Some(&record)).expect("decodes")
             };
-            let (_, expected) = fold(&mut whole, commands.clone(), Format::V1);
-            let (mut decoded, found) = fold(&mut spliced, stored, Format::V2);
+            let (_, expected) = fold(&mut whole, commands.clone());
+            let (mut decoded, found) = fold(&mut spliced, stored);
             prop_assert_eq!(&found.outcomes, &expected.outcomes);
             prop_assert_eq!(spliced.view().hash(), whole.view().hash());
             if matches!(found.outcomes[0], Outcome::Done { .. }) {
@@ -132,18 +132,6 @@ fn a_check_decides_its_command_and_writes_nothing() {
         let revisions: Vec<u64> = view.list("boats", None).map(|boat| boat.revision.0).collect();
         assert_eq!(revisions, if holds { vec![2, 3] } else { vec![2] }, "{name} {condition:?}");
     }
-}
-
-#[test]
-fn format_1_stores_whole_objects_and_has_no_checks() {
-    let (mut state, spec) = (State::default(), json!("ballast ".repeat(300)));
-    submit(&mut state, vec![put("a", Condition::Absent, &spec)]);
-    let update = put("a", Condition::Revision(Revision(1)), &json!([spec]));
-    let check = [command(1, vec![Write { change: Change::Check, ..update.clone() }])];
-    let update = vec![command(1, vec![update])];
-
-    assert_eq!(as_stored(&update, &state.view()), Ok(update));
-    assert_eq!(as_stored(&check, &state.view()), Err(RecordError::NeedsFormat(Format::V2)));
 }
 
 #[test]

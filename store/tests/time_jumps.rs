@@ -1,5 +1,5 @@
 //! Reads by time, and retention by age, in a log whose time has jumped.
-use model::cluster::{self, Format};
+use model::cluster::{self};
 use model::command::Entry;
 use model::record;
 use model::revision::Millis;
@@ -32,7 +32,7 @@ fn history(times: &[(u64, bool)]) -> History {
         writes.extend(sets_time.then(|| TimeJumps::record(&state.view(), jump)));
         let entry = Entry::new(jump.to, 1, vec![command(index.into(), writes)]);
         let entry = Entry { sets_time, ..entry };
-        append(index, Kind::Normal, jump.to, record::encode(&entry, Format::MAX).expect("encodes"));
+        append(index, Kind::Normal, jump.to, record::encode(&entry));
         let applied = apply(&mut state, index, &entry);
         history.note(&state, &applied.events);
     }

@@ -1,7 +1,6 @@
 //! Binds the certificate of a node agent to one Node and one machine. A name is not enough: a Node
 //! can be deleted and created again, and another machine can join under its name.
 use crate::http::request::{Content, Response};
-use crate::limits::CERTIFICATE_CLOCK_SKEW;
 pub use api::kinds::core::node::JOIN_ANNOTATION;
 use api::status::Status;
 use api::typed::core_v1::Node;
@@ -11,7 +10,6 @@ use futures::{FutureExt as _, StreamExt as _};
 use model::object::Object;
 use model::reserved_names::AGENT_PURPOSE;
 use model::revision::Millis;
-use std::time::Duration;
 use store::view::View;
 use store::watch::WatchFilter;
 use x509_parser::extensions::GeneralName;
@@ -21,19 +19,14 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 /// The prefixes of a certificate's alternative names, and of the values of `AGENT`.
 const UID: &str = "rutter:node-uid:";
 const JOIN: &str = "rutter:join:";
-const ISSUED: &str = "rutter:issued:";
 const EXPIRES: &str = "rutter:expires:";
-/// Certificates begin a day before they are issued, and the first one of a node lasts a day.
-const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// What a certificate that link has issued to a node says. One of an earlier version has neither
-/// `uid` nor `join`, and the first one after a join has no `uid`.
+/// What a certificate that link has issued to a node says. The first one after a join has no `uid`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentCertificate {
     pub uid: Option<String>,
     /// The value of `JOIN_ANNOTATION`.
     pub join: Option<String>,
-    pub issued: Millis,
     pub expires: Millis,
 }
 
@@ -72,7 +65,6 @@ impl AgentCertificate {
         Some(Self {
             uid: find(&uris, UID).map(str::to_owned),
             join: find(&uris, JOIN).map(str::to_owned),
-            issued: millis(certificate.validity().not_before.timestamp()) + DAY,
             expires: millis(certificate.validity().not_after.timestamp()),
         })
     }
@@ -92,8 +84,8 @@ impl AgentCertificate {
 
     /// The values of the user's `AGENT`.
     pub(super) fn to_extra(&self) -> Vec<Box<str>> {
-        let times = [format!("{ISSUED}{}", self.issued.0), format!("{EXPIRES}{}", self.expires.0)];
-        self.uris().into_iter().chain(times).map(Into::into).collect()
+        let expires = format!("{EXPIRES}{}", self.expires.0);
+        self.uris().into_iter().chain([expires]).map(Into::into).collect()
     }
 
     fn of_user(user: &UserInfo) -> Option<Self> {
@@ -102,7 +94,6 @@ impl AgentCertificate {
         Some(Self {
             uid: find(&values, UID).map(str::to_owned),
             join: find(&values, JOIN).map(str::to_owned),
-            issued: time(ISSUED)?,
             expires: time(EXPIRES)?,
         })
     }
@@ -115,26 +106,13 @@ impl AgentCertificate {
         let joined = join_of(node);
         match (&self.uid, &self.join, &joined) {
             (Some(uid), ..) if *uid != node.uid.to_string() => return Err(NodeRefusal::Replaced),
-            (None, None, _) if self.is_older_than(node, joined.as_deref(), now) => {
-                return Err(NodeRefusal::Outdated);
-            }
-            (None, None, _) => {}
+            (None, None, _) => return Err(NodeRefusal::Outdated),
             (_, own, Some(_)) if *own != joined => return Err(NodeRefusal::Replaced),
-            // Another program or an earlier version has created the Node since the join.
+            // Another program has created the Node since the join.
             (None, Some(_), None) if now >= self.expires => return Err(NodeRefusal::Outdated),
             _ => {}
         }
         if node.facet.deleting.is_some() { Err(NodeRefusal::Deleting) } else { Ok(()) }
-    }
-
-    /// Only times tell whether a certificate of an earlier version is for this Node.
-    fn is_older_than(&self, node: &Object, joined: Option<&str>, now: Millis) -> bool {
-        let joined = joined.and_then(|join| join.rsplit_once('@')?.1.parse::<u64>().ok());
-        let since = node.created.max(Millis(joined.unwrap_or(0).saturating_mul(1_000)));
-        let is_first = self.expires.since(self.issued) <= DAY;
-        let latest = if is_first { self.expires } else { self.issued + CERTIFICATE_CLOCK_SKEW };
-        // A time in the future comes from a wrong clock, and proves nothing.
-        latest < since && since <= now
     }
 }
 
@@ -227,7 +205,9 @@ mod tests {
         let Content::Upgrade(run) = response.content else { panic!("the upgrade is lost") };
 
         let (client, _peer) = tokio::io::duplex(1);
-        assert!(rt::timeout(Duration::from_secs(5), run(Box::new(client))).await.is_some());
+        assert!(
+            rt::timeout(std::time::Duration::from_secs(5), run(Box::new(client))).await.is_some()
+        );
     }
 
     #[test]
@@ -238,9 +218,8 @@ mod tests {
         let again = node(2, 20, joined("b@1728000"));
         let deleting = node(1, 10, json!({"deletionTimestamp": "2026-01-01T00:00:00Z"}));
         let plain = node(1, 10, json!({}));
-        let future = node(1, 900, json!({}));
 
-        let earlier = AgentCertificate { issued: day(11), expires: day(41), ..Default::default() };
+        let unbound = AgentCertificate { expires: day(41), ..Default::default() };
         let renewed = AgentCertificate::for_node(&own);
         let first = AgentCertificate { uid: None, expires: day(11), ..renewed.clone() };
         for (row, (certificate, node, expected)) in [
@@ -252,11 +231,10 @@ mod tests {
             (&first, &own, Ok(())),
             (&first, &taken, Err(Replaced)),
             (&first, &plain, Err(Outdated)),
-            (&earlier, &own, Ok(())),
-            (&earlier, &future, Ok(())),
-            (&earlier, &taken, Err(Outdated)),
-            (&earlier, &again, Err(Outdated)),
-            (&earlier, &deleting, Err(Deleting)),
+            (&unbound, &own, Err(Outdated)),
+            (&unbound, &taken, Err(Outdated)),
+            (&unbound, &again, Err(Outdated)),
+            (&unbound, &deleting, Err(Outdated)),
         ]
         .into_iter()
         .enumerate()

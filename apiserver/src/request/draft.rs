@@ -1,5 +1,4 @@
 //! The private copy of the state in which a transaction collects its writes.
-use model::cluster::Format;
 use model::command::{Change, Condition, Refusal, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -68,8 +67,7 @@ impl Draft {
     pub(crate) fn writes(&self) -> Vec<Write> {
         let Staged { view, keys } = &*self.staged();
         // Nothing is created in a namespace whose deletion has begun meanwhile.
-        let can_check = self.base.cluster().format >= Format::V2;
-        let namespaces = keys.iter().filter(|key| can_check && !key.namespace.is_empty());
+        let namespaces = keys.iter().filter(|key| !key.namespace.is_empty());
         let namespaces = namespaces.map(|key| Key::new("namespaces", "", &key.namespace));
 
         let mut seen = BTreeSet::new();
@@ -78,7 +76,7 @@ impl Draft {
             let (old, new) = (self.base.get_key(&key), view.get_key(&key));
             let change = match (old, new) {
                 (None, None) => return None,
-                (Some(old), Some(new)) if can_check && old.hash == new.hash => Change::Check,
+                (Some(old), Some(new)) if old.hash == new.hash => Change::Check,
                 (_, Some(new)) => Change::Put(new.body()),
                 (Some(_), None) => Change::Delete,
             };

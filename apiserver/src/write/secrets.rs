@@ -3,9 +3,8 @@ use crate::encryption::key::{EncryptionKey, is_exempt};
 use crate::encryption::state::EncryptionState;
 use crate::encryption::{applies_to, sealed_with};
 use crate::limits::{KEY_POLL, KEY_WAIT_MAX};
-use crate::state::{ServerState, consistency};
+use crate::state::ServerState;
 use api::status::Status;
-use model::cluster::Format;
 use model::command::{Change, Write};
 use model::object::Object;
 use std::sync::Arc;
@@ -49,22 +48,18 @@ fn seal(key: &EncryptionKey, write: &mut Write) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns the active key of `view`, which it renews while there is none. Returns `None` if the
-/// cluster's format allows no encryption.
+/// Returns the active key of `view`, which it renews while there is none. Returns `None` for the
+/// log of a test, which is only in memory and belongs to no cluster.
 async fn active_key(
     state: &ServerState,
     view: &mut Arc<View>,
 ) -> Result<Option<Arc<EncryptionKey>>, Status> {
     let deadline = rt::now().after(KEY_WAIT_MAX);
-    if view.cluster().format < Format::V2 {
-        // Even the view of a leader may lack a raise that has been acknowledged.
-        *view = consistency::newest(state).await?;
-        if view.cluster().format < Format::V2 {
-            return Ok(None);
-        }
+    if state.member().is_standalone() && view.cluster_object(model::cluster::SELF).is_none() {
+        return Ok(None);
     }
 
-    // The leader makes the first key as soon as the format allows it.
+    // The leader makes the first key just after the cluster is founded.
     loop {
         if let Some(active) = EncryptionState::of(view).active() {
             let key =

@@ -22,12 +22,12 @@ const ENCODED: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
 impl Cluster {
     async fn encrypted() -> Self {
         let cluster = Self::new().await;
-        cluster.raise_format().await;
+        cluster.found().await;
         cluster.use_only_a_new_key().await;
         cluster
     }
 
-    async fn raise_format(&self) {
+    async fn found(&self) {
         self.write(cluster::Cluster { format: Format::V2, ..Default::default() }.write(None)).await;
     }
 
@@ -98,12 +98,12 @@ async fn no_verb_stores_a_value_in_plain_text() {
 }
 
 #[tokio::test]
-async fn a_secret_is_plain_only_before_the_format_is_raised() {
+async fn a_secret_is_plain_only_in_a_log_in_memory_that_belongs_to_no_cluster() {
     let cluster = Cluster::new().await;
     cluster.must("POST", SECRETS, secret()).await;
     assert!(cluster.stored_text().contains(ENCODED), "the search for plain text works");
 
-    cluster.raise_format().await;
+    cluster.found().await;
     let change = cluster.must("PATCH", ONE, json!({"stringData": {"new": "later-password"}}));
     futures::future::join(change, cluster.use_only_a_new_key()).await;
     assert!(!cluster.stored_text().contains(&encode(b"later-password")), "it waits for the key");

@@ -92,15 +92,6 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
 
 async fn upgrade(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
     let target = cluster.target()?;
-    // A member of an earlier version does not know the operation, and reports no format.
-    let status = operator::call(&target, Method::GET, "status", None).await?;
-    if status["format"].is_null() {
-        return Err(Failure::new(
-            format!("member {} runs an earlier version", field(&status, "asked")),
-            "restart every member with this version first",
-        ));
-    }
-
     let done = operator::call(&target, Method::POST, "member/upgrade", Some(&json!({}))).await?;
     output::print(output, &done, |done| {
         let (format, previous) = (field(done, "format"), field(done, "previousFormat"));

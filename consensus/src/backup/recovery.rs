@@ -11,7 +11,6 @@ use crate::snapshot::checkpoint::{Checkpoint, Checkpoints};
 use crate::snapshot::rebuild::save_base;
 use crate::snapshot::{LogEnd, StateSnapshot};
 use bytes::Bytes;
-use model::cluster::Format;
 use model::command::Entry;
 use model::revision::{Millis, Revision};
 use std::collections::{BTreeMap, BTreeSet};
@@ -364,8 +363,8 @@ fn found(log: &Log, founder: &MemberInfo, entries: Vec<Entry>) -> Result<(), Rec
     let mut frames = vec![frame(next, Kind::Membership, Millis(0), membership)];
     for (index, entry) in (next + 1..).zip(entries) {
         let time = entry.time;
-        let record = model::record::encode(&Entry { epoch: term, ..entry }, Format::V2);
-        frames.push(frame(index, Kind::Normal, time, record.map_err(io::Error::other)?));
+        let record = model::record::encode(&Entry { epoch: term, ..entry });
+        frames.push(frame(index, Kind::Normal, time, record));
     }
     log.append(&frames)?;
     log.save_vote(&encode_vote(&Vote::new(term, founder.id)))?;

@@ -2,7 +2,6 @@
 use crate::limits::{LOG_LINES_MAX, READ_BYTES_MAX};
 use crate::raft::entry::entry_of;
 use crate::raft::types::{MemberInfo, Payload};
-use model::cluster::Format;
 use model::command::Entry;
 use model::record;
 use store::log::error::LogError;
@@ -18,8 +17,6 @@ pub struct LogLine {
     pub term: u64,
     /// The hash of the log up to and including this entry.
     pub chain: ChainHash,
-    /// The version of its record; 1 for an entry without one.
-    pub format: Format,
     /// The decoded payload.
     pub what: Logged,
 }
@@ -54,7 +51,6 @@ pub(crate) fn lines(reader: &Reader, from: u64, to: u64) -> Result<Vec<LogLine>,
 
 fn line(frame: Frame, chain: ChainHash) -> LogLine {
     let (index, term) = (frame.index, frame.term);
-    let format = frame.record().and_then(|record| record.first()).copied().map(Format);
     let what = match entry_of(frame).map(|entry| entry.payload) {
         Err(error) => Logged::Damaged(error.to_string()),
         Ok(Payload::Blank) => Logged::Blank,
@@ -64,5 +60,5 @@ fn line(frame: Frame, chain: ChainHash) -> LogLine {
         Ok(Payload::Normal(bytes)) => record::decode(&bytes.bytes)
             .map_or_else(|error| Logged::Damaged(error.to_string()), Logged::Entry),
     };
-    LogLine { index, term, chain, format: format.unwrap_or_default(), what }
+    LogLine { index, term, chain, what }
 }

@@ -2,7 +2,7 @@
 //! snapshots from before the snapshot with which this member began.
 //!
 //! Entries are fetched backwards from a hash that this member knows, so the hash chain verifies
-//! each message. A member of an earlier version refuses the requests.
+//! each message.
 use crate::limits::{FETCH_PAUSE_ROUNDS_MAX, SNAPSHOT_BYTES_MAX, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::raft::network::Peers;
 use crate::rpc::codec::{Request, Response};

@@ -77,7 +77,6 @@ impl AlarmTask {
             .collect();
 
         let responses = futures::future::join_all(asked).await.into_iter();
-        // A member of an earlier version refuses the request. It stops when its disk is full.
         let with_space = responses.filter(|(id, response)| {
             let has_space = matches!(
                 response,

@@ -67,10 +67,8 @@ impl StandaloneMember {
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = rt::wall().max(state.view().time());
-        let commands = as_stored([&command], &state.view())
-            .map_err(|error| SubmitError::Unavailable(error.to_string()))?;
-        let payload = record::encode(&Entry::new(time, 1, commands), state.view().cluster().format)
-            .map_err(|error| SubmitError::TooLarge(error.to_string()))?;
+        let commands = as_stored([&command], &state.view());
+        let payload = record::encode(&Entry::new(time, 1, commands));
         let frame = |index, kind, payload| Frame {
             index,
             term: 1,

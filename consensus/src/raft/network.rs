@@ -7,8 +7,7 @@ use crate::raft::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
 use crate::rpc::codec::{
-    AppendRequest, Malformed, READS_SAMPLES, Request, Response, VoteRequest, decode_response,
-    encode_request,
+    AppendRequest, Malformed, Request, Response, VoteRequest, decode_response, encode_request,
 };
 use crate::rpc::commit_notices;
 use crate::rpc::transport::{RequestClass, Transport, TransportError};
@@ -333,7 +332,7 @@ impl RaftNetworkV2<Types> for Peer {
         let (peers, info) = (self.peers.clone(), self.info.clone());
         // A new number keeps late requests of an abandoned stream out of this one.
         self.streams += 1;
-        let stream = append_order::stream_number(self.client, self.streams) | READS_SAMPLES;
+        let stream = append_order::stream_number(self.client, self.streams);
         let (mut sequence, in_flight) = (0, InFlightAppends::default());
         let input = commit_notices::merge(input, {
             let (peers, id) = (peers.clone(), info.id);

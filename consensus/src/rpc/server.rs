@@ -9,7 +9,7 @@ use crate::raft::types::{Snapshot, Vote};
 use crate::read_index::ReadIndexClient;
 use crate::rpc::append_order::AppendOrder;
 use crate::rpc::codec::{
-    AppendRequest, MembershipChange, READS_SAMPLES, Request, Response, VoteRequest, decode_request,
+    AppendRequest, MembershipChange, Request, Response, VoteRequest, decode_request,
     encode_response,
 };
 use crate::rpc::lost_entries::contradicted;
@@ -229,10 +229,9 @@ impl RpcServer {
                 }
                 Response::Appended
             }
-            Ok(Err(AppendError::Conflict { hint, .. })) => Response::Conflict(match hint {
-                Some(hint) if append.stream & READS_SAMPLES != 0 => hint.log_ids,
-                _ => Vec::new(),
-            }),
+            Ok(Err(AppendError::Conflict { hint, .. })) => {
+                Response::Conflict(hint.map(|hint| hint.log_ids).unwrap_or_default())
+            }
             Ok(Err(AppendError::HigherVote(vote))) => Response::HigherVote(vote),
             Err(error) => refused(error),
         }

@@ -9,7 +9,19 @@ use store::log::reserve::LogSpace;
 use tokio::sync::Notify;
 
 /// How much space a disk has for the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    rkyv::Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+)]
 pub(crate) enum DiskLevel {
     /// There is space for all writes.
     #[default]

@@ -1,6 +1,5 @@
 //! Chooses the timestamps of the leader's entries, and decides when the log's time jumps.
 use crate::state::MemberState;
-use model::cluster::Format;
 use model::command::{Command, CommandId, Entry};
 use model::revision::Millis;
 use store::time_jumps::{self, CLOCK_TOLERANCE, TimeJump, TimeJumps};
@@ -52,7 +51,7 @@ impl Timestamps {
 /// Whether the step from the log's time to the cluster's time must be written as a jump.
 pub(crate) fn is_due(shared: &MemberState, TimeJump { from, to }: TimeJump) -> bool {
     let (is_back, is_forward) = (to + CLOCK_TOLERANCE < from, from + CLOCK_TOLERANCE < to);
-    if !(is_back || is_forward) || shared.format() < Format::V2 {
+    if !(is_back || is_forward) {
         return false;
     }
     if is_back {

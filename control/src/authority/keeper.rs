@@ -198,10 +198,6 @@ impl Keeper {
             return Ok(Some((record, "extend the certificate of the authority")));
         }
 
-        // Until the format is raised, an earlier version may return, and no rotation can begin.
-        if view.cluster().format < Format::V2 {
-            return Ok(None);
-        }
         let own = MemberRecord { key: public.to_owned(), step: lineage.step };
         let is_new = record.members.insert(self.member.id(), own.clone()) != Some(own);
         let is_member = self.member.members().iter().any(|entry| entry.info.id == self.member.id());

@@ -71,12 +71,6 @@ impl Rotation<'_> {
                 return self.status().await;
             }
             let RotationState { view, mut record, authority, membership, .. } = progress;
-            if view.cluster().format < Format::V2 {
-                return Err(conflict(
-                    "members of an earlier version may still return: run `rutter member upgrade` \
-                     first",
-                ));
-            }
 
             let step = (record.lineage.step.max(authority.lineage().step) + 1) | 1;
             let new = authority.successor(step, rt::wall()).map_err(internal)?;

@@ -58,10 +58,6 @@ pub(crate) async fn write(
 ) -> Result<(), Status> {
     for _ in 0..REPORT_RETRIES {
         let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        // Until the format is raised, an earlier version may return.
-        if view.cluster().format < Format::V2 {
-            return Ok(());
-        }
         let (old, time) = (BackupRecord::read(&view).unwrap_or_default(), member.now().0);
         let record = BackupRecord {
             time,

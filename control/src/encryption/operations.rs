@@ -108,7 +108,7 @@ impl Encryption {
 
         let is_new = state.active().is_none_or(|active| active.id != id);
         if is_new {
-            if state.keys.is_empty() && was_upgraded(view) {
+            if state.keys.is_empty() && began_in_format_1(view) {
                 state.plain_text = Some(PlainText::Current);
             }
             state.keys.retain(|key| key.id != id);
@@ -168,24 +168,18 @@ impl Encryption {
         }
     }
 
-    /// A linearizable view whose format allows encryption.
+    /// A linearizable view.
     async fn newest(&self) -> Result<Arc<View>, Status> {
-        let view =
-            self.member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        if view.cluster().format < Format::V2 {
-            let message =
-                "Secrets are not encrypted until `rutter member upgrade` raises the format";
-            return Err(conflict(message.into()));
-        }
-        Ok(view)
+        self.member.linearizable().await.map_err(|error| Status::unavailable(error.0))
     }
 }
 
-/// Whether the cluster is older than its format, so that it may have stored Secrets in plain text.
-fn was_upgraded(view: &View) -> bool {
+/// Whether the log began in format 1, which stored Secrets in plain text.
+fn began_in_format_1(view: &View) -> bool {
     let namespace = view.get(Namespace::RESOURCE, "", "kube-system");
-    let objects = namespace.zip(view.cluster_object(cluster::SELF));
-    objects.is_some_and(|(namespace, format)| namespace.created < format.created)
+    let format = view.cluster_object(cluster::SELF);
+    namespace
+        .is_some_and(|namespace| format.is_none_or(|format| namespace.created < format.created))
 }
 
 /// The members whose keys `select` accepts. A member that has not answered has `None`.

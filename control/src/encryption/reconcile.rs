@@ -58,9 +58,6 @@ impl Encryption {
     }
 
     async fn reconcile(&self, view: &Arc<View>) -> Result<(), EncryptionError> {
-        if view.cluster().format < Format::V2 {
-            return Ok(());
-        }
         let state = EncryptionState::of(view);
         // A key that only history needs, or a full disk, must not stop the other steps.
         let fetched = self.fetch_keys(&state).await;

@@ -27,9 +27,6 @@ impl Encryption {
         report.declare(&KEY_SINCE);
         match state.active() {
             Some(active) => self.report_key(active, report),
-            None if view.cluster().format < Format::V2 => report.notice(
-                "Secrets are stored in plain text until `rutter member upgrade` raises the format.",
-            ),
             None => report.problem(
                 "no-encryption-key",
                 "the cluster has no encryption key, so Secrets cannot be written",

@@ -1,11 +1,10 @@
 //! Sends one node its own objects as soon as they change, and the shared feed once in each round.
 use super::frames::{self, enqueue};
 use super::guard::{self, NodeGuard};
-use super::outdated_agent::OutdatedAgent;
 use super::policies::PolicyFeed;
 use super::secrets::SecretFeed;
 use super::sessions::SessionTable;
-use super::shared::{self, Recipient, SharedFeed, SharedPosition, SharedStart};
+use super::shared::{self, SharedFeed, SharedPosition, SharedStart};
 use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate, PODS};
 use super::watches::{self, Watches};
 use super::{members, resume};
@@ -17,7 +16,7 @@ use apiserver::encryption::Keys;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
-use link::message::{Feature, Features, PodVersion, ToNode};
+use link::message::{Features, PodVersion, ToNode};
 use model::object::key::Key;
 use model::revision::Revision;
 use std::collections::BTreeSet;
@@ -107,7 +106,7 @@ impl Delivery<'_> {
                 }
             }
         };
-        let members = members::send(self.member, self.features, &welcomed, &self.outbox);
+        let members = members::send(self.member, &welcomed, &self.outbox);
         rt::race(objects, rt::when_woken(members)).await
     }
 
@@ -118,11 +117,7 @@ impl Delivery<'_> {
             Err(FeedError::Behind(revision)) => return Err(FeedError::Behind(revision.min(seen))),
             begun => begun?,
         };
-        let mut outdated = OutdatedAgent::detect(self.node, self.features);
         loop {
-            if let Some(agent) = &mut outdated {
-                Box::pin(agent.update(self.member, state.policies.has_policies())).await;
-            }
             let event = rt::timeout(THROUGH_EVERY, self.next_event(&mut state)).await;
             if state.secrets.has_new_key() {
                 return Err(FeedError::Behind(state.shared.through));
@@ -157,10 +152,9 @@ impl Delivery<'_> {
         self.shared.reached(newest).await;
         self.guard.check(&self.member.view()).map_err(guard::refused)?;
 
-        // An older agent would keep those of its own objects that were deleted meanwhile.
-        let resumes = seen > Revision(0) && seen <= newest && self.is_current();
+        let resumes = seen > Revision(0) && seen <= newest;
         let start = if resumes { SharedStart::Revision(seen) } else { SharedStart::Nothing };
-        let read = self.shared.read(start, self.recipient()).await;
+        let read = self.shared.read(start).await;
         let (shared_frames, shared) = read.ok_or(FeedError::Behind(Revision(0)))?;
         let welcome = welcome(self.member, self.member_name, !resumes, self.features);
         enqueue(&self.outbox, frames::json(&welcome)).await?;
@@ -189,8 +183,6 @@ impl Delivery<'_> {
         self.send_frames(shared_frames).await?;
         if resumes {
             updates.extend(state.own.missing_slice(&self.member.view()));
-        }
-        if resumes && self.features.contains(Feature::UnchangedPods) {
             let pods = take_unchanged_pods(&mut updates, self.seen);
             enqueue(&self.outbox, frames::json(&ToNode::Unchanged { pods })).await?;
         }
@@ -282,7 +274,6 @@ impl Delivery<'_> {
 
         let has_updates = !updates.is_empty();
         state.secrets.open(&mut updates).await;
-        updates.retain(|update| self.features.allow_resource(update.resource()));
         for update in updates {
             let frame = match update {
                 NodeUpdate::Set(object) => frames::set(&object.key.resource, &object.bytes),
@@ -297,7 +288,7 @@ impl Delivery<'_> {
     /// Returns whether there was anything to send.
     async fn send_shared(&self, state: &mut Delivered<'_>) -> Result<bool, FeedError> {
         let start = SharedStart::Position(state.shared);
-        let read = self.shared.read(start, self.recipient()).await;
+        let read = self.shared.read(start).await;
         let (frames, position) = read.ok_or(FeedError::Behind(Revision(0)))?;
         state.shared = position;
 
@@ -336,14 +327,6 @@ impl Delivery<'_> {
         let through =
             ToNode::Through { revision: state.secrets.resumable(state.through), position };
         enqueue(&self.outbox, frames::json(&through)).await
-    }
-
-    fn is_current(&self) -> bool {
-        self.features.contains(Feature::SharedFeed)
-    }
-
-    fn recipient(&self) -> Recipient<'_> {
-        if self.is_current() { Recipient::Current } else { Recipient::Older(self.node) }
     }
 }
 

@@ -14,7 +14,11 @@ use model::command::Outcome;
 use model::object::{Object, Uid};
 use model::revision::Revision;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use store::view::View;
+
+const FIRST_CERTIFICATE_LIFETIME: Duration =
+    Duration::from_secs(link::limits::NEW_NODE_DAYS * 24 * 3_600);
 
 pub(super) struct NodeGuard {
     member: Member,
@@ -70,7 +74,7 @@ impl NodeGuard {
         let now = self.member.now();
         let is_unused = match self.token().map(|token| join_tokens::is_registered(view, token)) {
             Some(Some(is_registered)) => !is_registered,
-            Some(None) => now < certificate.issued + REGISTRATION_MAX,
+            Some(None) => now + FIRST_CERTIFICATE_LIFETIME < certificate.expires + REGISTRATION_MAX,
             None => true,
         };
         self.is_first && is_unused && now < certificate.expires

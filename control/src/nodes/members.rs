@@ -4,19 +4,15 @@ use super::frames;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
-use link::message::{Feature, Features, ToNode};
+use link::message::{Features, ToNode};
 use tokio::sync::{Notify, mpsc};
 
 /// Sends each membership after the session's `Welcome`, until the session fails.
 pub(super) async fn send(
     member: &Member,
-    features: &Features,
     welcomed: &Notify,
     outbox: &mpsc::Sender<Bytes>,
 ) -> LinkError {
-    if !features.contains(Feature::Members) {
-        return std::future::pending().await;
-    }
     welcomed.notified().await;
     let mut members = Vec::new();
     loop {

@@ -40,10 +40,6 @@ impl PolicyFeed {
         Self { node: node.to_owned(), ..Self::default() }
     }
 
-    /// Whether the namespace of one of the node's pods has a policy.
-    pub(super) fn has_policies(&self) -> bool {
-        self.sent_keys(POLICIES).next().is_some()
-    }
 
     /// The resources whose changes need a call of [`Self::extend`].
     pub(super) fn resources(&self) -> &'static [&'static str] {

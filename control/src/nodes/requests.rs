@@ -98,10 +98,7 @@ impl NodeRequests {
         let renew =
             |key: String| certificate::renew(&self.authority, node, &key, self.leader.now());
         let certificate = request.public_key.map(renew).transpose()?;
-        let Some(trust) = request.trust else {
-            let renewed = |certificate| RenewalResponse::Renewed { certificate };
-            return Ok(certificate.map_or(RenewalResponse::Current, renewed));
-        };
+        let trust = request.trust;
 
         let token_header = self.signer.header().to_owned();
         if self.authority.previous().is_some()

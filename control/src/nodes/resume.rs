@@ -20,7 +20,7 @@ pub(super) async fn revision(
     if !is_leader || seen <= view.cluster().floor.0 {
         return 0;
     }
-    // An older agent or member names no position.
+    // A member names no position for an entry that a snapshot has replaced.
     let Some(LogPosition { index, chain }) = position else { return seen };
     if index <= view.index() {
         let member = member.clone();

@@ -1,6 +1,5 @@
 //! Tracks which nodes have a session with this member, and when the others disconnected.
 use crate::limits::POD_STREAMS_MAX;
-use link::message::Features;
 use link::session::Session;
 use model::revision::Millis;
 use rt::fair::Slots;
@@ -29,7 +28,6 @@ pub(crate) struct ConnectedNode {
     pub(crate) session: Session,
     pub(crate) since: Millis,
     pub(crate) version: String,
-    pub(crate) features: Features,
     /// The streams to its pods, by namespace.
     pub(crate) streams: Slots<String>,
     generation: u64,
@@ -42,13 +40,7 @@ impl SessionTable {
 
     /// Registers the node's session and closes its previous one. Returns the generation for
     /// `remove`.
-    pub(crate) fn insert(
-        &self,
-        node: &str,
-        session: Session,
-        version: &str,
-        features: &Features,
-    ) -> u64 {
+    pub(crate) fn insert(&self, node: &str, session: Session, version: &str) -> u64 {
         let mut inner = self.lock();
         inner.generations += 1;
         let generation = inner.generations;
@@ -57,7 +49,6 @@ impl SessionTable {
             session,
             since: rt::wall(),
             version: version.to_owned(),
-            features: features.clone(),
             streams,
             generation,
         };

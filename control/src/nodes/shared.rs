@@ -60,14 +60,6 @@ pub(super) enum SharedStart {
     Position(SharedPosition),
 }
 
-/// Who reads the frames.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Recipient<'a> {
-    Current,
-    /// The agent of this node lacks `Feature::SharedFeed`.
-    Older(&'a str),
-}
-
 #[derive(Default)]
 struct RecentSteps {
     position: SharedPosition,
@@ -177,26 +169,20 @@ impl SharedFeed {
 
     /// The frames that bring a node from `start` to the returned position. `None` if the node needs
     /// all objects, because `start` is too old.
-    pub(super) async fn read(
-        &self,
-        start: SharedStart,
-        recipient: Recipient<'_>,
-    ) -> Option<(Vec<Bytes>, SharedPosition)> {
-        if let (SharedStart::Position(position), Recipient::Current) = (start, recipient)
+    pub(super) async fn read(&self, start: SharedStart) -> Option<(Vec<Bytes>, SharedPosition)> {
+        if let SharedStart::Position(position) = start
             && let Some(read) = self.recent().after(position.step)
         {
             return Some(read);
         }
 
         let mut state = self.state.lock().await;
-        let frames = match (recipient, start) {
-            (Recipient::Older(node), _) => state.plain(start, node)?,
-            (Recipient::Current, SharedStart::Nothing) => self.everything(&mut state).await,
-            (
-                Recipient::Current,
-                SharedStart::Revision(through)
-                | SharedStart::Position(SharedPosition { through, .. }),
-            ) => state.catch_up(through).await?,
+        let frames = match start {
+            SharedStart::Nothing => self.everything(&mut state).await,
+            SharedStart::Revision(through)
+            | SharedStart::Position(SharedPosition { through, .. }) => {
+                state.catch_up(through).await?
+            }
         };
         Some((frames, self.head()))
     }
@@ -253,22 +239,6 @@ impl SharedState {
             self.catch_ups.insert(count, encode(newest, |one| Some(one.message())).await);
         }
         self.catch_ups.get(&count).cloned()
-    }
-
-    /// An older agent gets each changed object whole, and no route to its own node.
-    fn plain(&self, start: SharedStart, node: &str) -> Option<Vec<Bytes>> {
-        let versions = match start {
-            SharedStart::Nothing => {
-                self.objects.all().into_iter().filter(|one| one.is_present()).collect()
-            }
-            SharedStart::Revision(through)
-            | SharedStart::Position(SharedPosition { through, .. }) => {
-                self.objects.newest(self.objects.count_after(through)?)
-            }
-        };
-        let is_own =
-            |one: &SharedVersion| (&*one.key.resource, &*one.key.name) == (Node::RESOURCE, node);
-        Some(versions.iter().filter(|one| !is_own(one)).map(|one| one.message()).collect())
     }
 }
 

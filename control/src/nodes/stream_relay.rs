@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{Feature, NodeStream, StreamReply};
+use link::message::{NodeStream, StreamReply};
 use link::session::{Receiver, Sender};
 use rt::fair::{Slot, Slots};
 
@@ -106,12 +106,6 @@ impl Nodes {
     async fn open_direct(&self, node: &str, head: &NodeStream) -> Result<OpenedStream, Status> {
         let unavailable = |error| unavailable(node, &error);
         let connected = self.table.get(node).ok_or_else(|| self.no_session(node))?;
-        if matches!(head, NodeStream::Metrics { .. })
-            && !connected.features.contains(Feature::NodeMetrics)
-        {
-            let message = format!("the agent of node {node} is too old to serve metrics");
-            return Err(refused(404, message + "; upgrade it"));
-        }
         let slot = acquire(&connected.streams, node, head)?;
         let (mut sender, receiver) = connected.session.open().await.map_err(unavailable)?;
         sender.json(head).await.map_err(unavailable)?;

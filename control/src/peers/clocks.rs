@@ -72,7 +72,7 @@ async fn follow(member: Member, peers: Peers) {
     }
 }
 
-/// Returns `None` if the member is down, slow, or of a version that does not tell its time.
+/// Returns `None` if the member is down or slow.
 async fn read(peers: &Peers, peer: &MemberInfo) -> Option<ClockReading> {
     let asked = rt::now();
     let response = peers.ask(&peer.link, &MemberRequest::Clock, CLOCK_READ_TIMEOUT).await;
@@ -102,11 +102,7 @@ fn problems(member: &Member) -> Vec<(&'static str, String, &'static str)> {
         problems.push((
             "log-time-ahead",
             format!("a wrong clock left the log's time at {time}, so controllers' timers wait"),
-            if view.cluster().format < Format::V2 {
-                "check the clocks, and run `rutter member upgrade` so that it can be set back"
-            } else {
-                "check the clocks; the leader sets the log's time back within a minute"
-            },
+            "check the clocks; the leader sets the log's time back within a minute",
         ));
     }
     problems

@@ -28,7 +28,7 @@ pub(crate) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, Stri
 /// If the write fails. The next start repeats it.
 pub(crate) async fn found(member: &Member) -> Result<(), ControlError> {
     let is_new = |view: &View| view.revision() == Revision(0) && member.members().len() <= 1;
-    if member.format_max() == Format::V1 || !is_new(&member.view()) {
+    if !is_new(&member.view()) {
         return Ok(());
     }
     // On a slow disk, the first election may take longer than a read waits.
@@ -62,7 +62,7 @@ pub(crate) fn mark(
     let mut marked = member.view().cluster().format;
     directory.require_format(marked)?;
     Ok(rt::spawn("format", async move {
-        while marked < Format::MAX && !stop.stopping() {
+        while marked < member.format_max() && !stop.stopping() {
             stop.unless(rt::sleep(HEALTH_POLL)).await;
             let format = member.view().cluster().format;
             if format == marked {

@@ -1,7 +1,7 @@
 //! A stream that stays open and carries many of Raft's requests, which saves a stream and a task
 //! for each.
 //!
-//! The server accepts it with an empty frame; an earlier version ends it instead. Each request is a
+//! The server accepts it with an empty frame. Each request is a
 //! frame, and requests are numbered from 0. A response is a frame that ends with its request's
 //! number (u64, big endian), because responses may overtake each other.
 use crate::limits::{STANDING_QUEUE_MAX, STANDING_REQUESTS_MAX};

@@ -154,7 +154,7 @@ fn cluster_state(
     report: &ForkReport,
     encryption: Option<EncryptionState>,
 ) -> Vec<Write> {
-    let own = Cluster { format: view.cluster().format.max(Format::V2), ..view.cluster() };
+    let own = view.cluster();
     let mark = json!({"revision": view.revision(), HOLLOW_NODES: report.hollow_nodes});
     let mark = cluster::write(cluster::FORK, mark, view.cluster_object(cluster::FORK));
     let mut writes =

@@ -1,14 +1,12 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
 //! of JSON, except for a compressed batch; objects are embedded unchanged.
 mod batch;
-mod error_field;
 mod features;
 mod kubelet_port;
 mod text_difference;
 
 pub use batch::pack;
-pub use error_field::IssuedToken;
-pub use features::{Feature, Features};
+pub use features::Features;
 pub use kubelet_port::{Access, Credential, PortRequest, PortResponse, Subresource};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -27,18 +25,15 @@ pub enum FromNode {
         node: String,
         seen: u64,
         version: String,
-        #[serde(default)]
         features: Features,
         /// The features whose objects the node has, as of `seen`. If the session has another one,
         /// the member sends all objects.
-        #[serde(default)]
         seen_features: Features,
         /// The position of the `Through` that named `seen`, or of a later one. If the member's log
         /// does not have it, the member sends all objects.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         position: Option<LogPosition>,
         /// The newest generation that the node has followed. It refuses members of an earlier one.
-        #[serde(default)]
         generation: u64,
     },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
@@ -58,12 +53,7 @@ pub enum FromNode {
     /// The node has applied the reclaim policy of a released PersistentVolume as it was at
     /// `revision`. There is no answer: the node repeats the work while
     /// the volume asks for it.
-    Reclaimed {
-        name: String,
-        revision: u64,
-        #[serde(rename = "error", with = "error_field")]
-        result: Result<(), String>,
-    },
+    Reclaimed { name: String, revision: u64, result: Result<(), String> },
     /// All CSI drivers that have registered with the node, for its CSINode. It is not answered.
     CsiDrivers { drivers: Vec<CsiNodeDriver> },
     /// The node has grown the volume of the claim `uid` to `capacity`. There is no answer: the node
@@ -83,24 +73,11 @@ pub enum FromNode {
     Resync,
 }
 
-impl FromNode {
-    /// The feature that a member needs to understand this message.
-    #[must_use]
-    pub fn feature(&self) -> Option<Feature> {
-        match self {
-            Self::Hello { .. }
-            | Self::Register { .. }
-            | Self::Status { .. }
-            | Self::Removed { .. }
-            | Self::Reclaimed { .. }
-            | Self::Event { .. }
-            | Self::Token { .. }
-            | Self::Usage(_)
-            | Self::Ping { .. } => None,
-            Self::CsiDrivers { .. } | Self::Expanded { .. } => Some(Feature::VolumePlugins),
-            Self::Resync => Some(Feature::SharedFeed),
-        }
-    }
+/// A service account token for a pod's volume.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuedToken {
+    pub token: String,
+    pub expires: model::revision::Millis,
 }
 
 /// An entry of the log, and the hash of the log up to it.
@@ -136,13 +113,11 @@ pub struct CsiNodeDriver {
 pub struct RenewalRequest {
     /// A new public key (PEM), to request renewal.
     pub public_key: Option<String>,
-    /// An agent that sends this is answered with `Checked`, in place of `Current` and `Renewed`.
-    #[serde(default)]
-    pub trust: Option<NodeTrust>,
+    pub trust: NodeTrust,
 }
 
 /// Which CA a node uses.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeTrust {
     /// The fingerprint of the CA of the node's saved certificate.
@@ -154,10 +129,6 @@ pub struct NodeTrust {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RenewalResponse {
-    /// The current certificate is accepted, and no renewal was requested.
-    Current,
-    /// PEM.
-    Renewed { certificate: String },
     /// The renewed certificate if one was requested, the trusted CAs (both PEM), and the text with
     /// which new service account tokens begin.
     #[serde(rename_all = "camelCase")]
@@ -173,27 +144,23 @@ pub enum RenewalResponse {
 #[serde(rename_all = "camelCase")]
 pub enum ToNode {
     /// The session is established, and the changes after `seen` follow. With `full`, all objects
-    /// follow, and the node drops any others. With `Feature::SharedFeed`, this is always so for the
+    /// follow, and the node drops any others. This is always so for the
     /// objects other than Services, EndpointSlices and routes.
     Welcome {
         member: String,
         full: bool,
         cluster_domain: String,
         /// The features that both the member and the node have.
-        #[serde(default)]
         features: Features,
         /// The cluster's generation, which grows with each recovery.
-        #[serde(default)]
         generation: u64,
     },
     /// This member is not the leader. The node should try `leader` first.
     Elsewhere {
         leader: Option<String>,
-        #[serde(default)]
         generation: u64,
     },
-    /// The link addresses of all members, after `Welcome` and after each change. It needs
-    /// `Feature::Members`.
+    /// The link addresses of all members, after `Welcome` and after each change.
     Members {
         links: Vec<String>,
     },
@@ -202,19 +169,17 @@ pub enum ToNode {
         resource: String,
         object: Box<RawValue>,
     },
-    /// The new state of an object, as its difference from the text that the node has. It needs
-    /// `Feature::SharedFeed`.
+    /// The new state of an object, as its difference from the text that the node has.
     Edit {
         resource: String,
         namespace: String,
         name: String,
         difference: TextDifference,
     },
-    /// The messages of a frame that [`pack`] has compressed. It needs `Feature::SharedFeed`.
+    /// The messages of a frame that [`pack`] has compressed.
     #[serde(skip)]
     Batch(Vec<ToNode>),
-    /// These pods are as the node has them, so a session that resumes does not send them again. It
-    /// needs `Feature::UnchangedPods`.
+    /// These pods are as the node has them, so a session that resumes does not send them again.
     Unchanged {
         pods: Vec<PodVersion>,
     },
@@ -235,13 +200,11 @@ pub enum ToNode {
     Reported {
         id: u64,
         revision: u64,
-        #[serde(rename = "error", with = "error_field")]
         result: Result<(), String>,
     },
     /// The requested token, or why it was refused.
     Token {
         id: u64,
-        #[serde(flatten, with = "error_field::token")]
         result: Result<IssuedToken, String>,
     },
     Pong {
@@ -315,11 +278,10 @@ pub enum NodeStream {
         uid: String,
         port: u16,
         /// Connect to the pod's address, as a proxy does, and not to its loopback address.
-        #[serde(default)]
         pod_address: bool,
     },
     /// Answered by a `StreamReply`, then one frame with the page that the node's kubelet port has
-    /// at `path`. It needs `Feature::NodeMetrics`.
+    /// at `path`.
     Metrics { path: String },
 }
 
@@ -337,4 +299,4 @@ pub enum StreamReply {
 
 /// How an exec ended: the command's exit code, or why it could not run at all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExecExit(#[serde(with = "error_field::exit")] pub Result<i32, String>);
+pub struct ExecExit(pub Result<i32, String>);

@@ -25,17 +25,19 @@ pub const FORK: &str = "fork";
 pub struct Format(pub u8);
 
 impl Format {
-    /// Records hold whole objects. A cluster or a program that names no format has this one.
+    /// Records hold whole objects. It is read, and no longer written.
     pub const V1: Self = Self(1);
-    /// Record version 2, and encrypted Secrets.
+    /// Record version 2, and encrypted Secrets. A log that names no format continues in this one.
     pub const V2: Self = Self(2);
     /// The highest format that this program reads.
     pub const MAX: Self = Self::V2;
+    /// The format of a later program, for tests of upgrades. It changes nothing in the log.
+    pub const NEXT: Self = Self(Self::MAX.0 + 1);
 }
 
 impl Default for Format {
     fn default() -> Self {
-        Self::V1
+        Self::V2
     }
 }
 
@@ -120,7 +122,7 @@ mod tests {
     use crate::revision::Millis;
 
     #[test]
-    fn the_object_reads_back_and_a_missing_one_has_format_1() {
+    fn the_object_reads_back_and_a_missing_one_has_format_2() {
         let cluster = Cluster { format: Format::V2, generation: 7, floor: Revision(9) };
         let write = cluster.write(None);
         let body = write.change.body().expect("a whole object");
@@ -128,6 +130,6 @@ mod tests {
 
         assert_eq!(Cluster::of(Some(&object)), cluster);
         assert_eq!(cluster.write(Some(&object)).condition, Condition::Revision(Revision(3)));
-        assert_eq!(Cluster::of(None).format, Format::V1);
+        assert_eq!(Cluster::of(None).format, Format::V2);
     }
 }

@@ -10,20 +10,17 @@ use crate::command::Entry;
 use bytes::Bytes;
 pub use error::RecordError;
 pub use lazy::LazyEntry;
+#[cfg(any(test, feature = "testing"))]
+pub use v1::testing::encode_version_1;
 pub use v1::{command_size, decode_facet, encode_facet, facet_size, write_size};
 pub use v2::{Outline, decode_write};
 
-/// Encodes an entry for a cluster that has `format`. Format 1 drops `Command::read_index`.
-///
-/// # Errors
-/// If the format is 1, and the entry has a splice, a check, a floor or `sets_time`.
-pub fn encode(entry: &Entry, format: Format) -> Result<Bytes, RecordError> {
+/// Encodes an entry as a record of version 2.
+#[must_use]
+pub fn encode(entry: &Entry) -> Bytes {
     let capacity = v1::ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>();
-    if format < Format::V2 {
-        return v1::encode(entry, capacity).map(Bytes::from);
-    }
     // The log's cache counts a record's length, so the record must not hold more memory.
-    Ok(v2::encode(entry, capacity).into_boxed_slice().into())
+    v2::encode(entry, capacity).into_boxed_slice().into()
 }
 
 /// Decodes an entry. The texts of its bodies share the memory of `bytes`.
@@ -114,11 +111,12 @@ mod tests {
     #[test]
     fn a_record_reads_back_and_has_at_most_the_computed_size() {
         let size = v1::ENTRY_HEAD_BYTES + command_size(&entry().commands[0]);
-        let [v1, v2] = [Format::V1, Format::V2].map(|v| encode(&entry(), v).expect("encodes"));
+        let v1 = encode_version_1(&entry()).expect("encodes");
+        let v2 = encode(&entry());
         assert_eq!((decode(&v1), v1.len()), (Ok(entry()), size));
         assert_eq!(decode(&v2), Ok(entry()));
         assert!(v2.len() < size);
-        assert_eq!(encode(&entry_v2(), Format::V2).and_then(|v2| decode(&v2)), Ok(entry_v2()));
+        assert_eq!(decode(&encode(&entry_v2())), Ok(entry_v2()));
     }
 
     #[test]
@@ -129,7 +127,7 @@ mod tests {
             Entry { commands: entry_v2().commands, ..entry() },
         ];
         for entry in entries {
-            assert_eq!(encode(&entry, Format::V1), Err(RecordError::NeedsFormat(Format::V2)));
+            assert_eq!(encode_version_1(&entry), None);
         }
     }
 
@@ -142,14 +140,13 @@ mod tests {
     #[test]
     fn damage_is_an_error_and_never_a_panic() {
         assert_eq!(decode(&Bytes::new()), Err(RecordError::Empty));
-        for (entry, format) in [(entry(), Format::V1), (entry_v2(), Format::V2)] {
-            let bytes = encode(&entry, format).expect("encodes");
+        for bytes in [encode_version_1(&entry()).expect("encodes"), encode(&entry_v2())] {
             for at in 0..bytes.len() {
                 let mut bad = bytes.to_vec();
                 bad[at] ^= 0x81;
                 let _ = decode(&bad.into());
                 let shortened = decode(&bytes.slice(..at));
-                assert!(format == Format::V1 || shortened.is_err(), "{at} bytes");
+                assert!(Format(bytes[0]) == Format::V1 || shortened.is_err(), "{at} bytes");
             }
         }
     }

@@ -34,7 +34,7 @@ pub struct Image {
     /// Unpacked layers, top first.
     pub lowers: Vec<PathBuf>,
     pub builtin: bool,
-    /// A registry has the image. False if it was imported, or stored by an earlier version.
+    /// A registry has the image. False if it was imported.
     #[serde(default)]
     pub pulled: bool,
 }

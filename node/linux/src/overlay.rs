@@ -36,9 +36,7 @@ pub(crate) fn mount_volume(mount_point: &Path, lowers: &[PathBuf]) -> io::Result
 
 /// Whether a volume in the mount table `mounts` may use the layer.
 pub(crate) fn is_in_volume(mounts: &str, layer: &Path) -> bool {
-    // The volumes of earlier versions do not name their layers.
-    let is_unnamed = |line: &str| line.contains("/volumes/") && line.contains("=/proc/self/fd/");
-    mounts.contains(&short_name(layer)) || mounts.lines().any(is_unnamed)
+    mounts.contains(&short_name(layer))
 }
 
 /// How the source of a volume's mount names a layer. 500 such names fit into one page.

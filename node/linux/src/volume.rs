@@ -69,11 +69,7 @@ impl Directory {
             return Ok(());
         }
         mount::directory(&home.dir, 0o755).map_err(|error| VolumeError::disk(&home.dir, error))?;
-        if home.is_earlier {
-            mount::share(&self.layout.earlier_volumes())?;
-        } else {
-            self.layout.share()?;
-        }
+        self.layout.share()?;
         for volume in &pod.spec.volumes {
             make_one(pod, volume, sources, &home).map_err(|error| VolumeError::SetUp {
                 volume: volume.name.clone(),
@@ -81,11 +77,6 @@ impl Directory {
             })?;
         }
         Ok(())
-    }
-
-    /// Where an earlier version has written the logs that are now in `logs`.
-    fn earlier_logs(&self, logs: &Path) -> Option<PathBuf> {
-        Some(self.layout.earlier_logs().join(logs.file_name()?)).filter(|earlier| earlier != logs)
     }
 }
 
@@ -192,8 +183,7 @@ impl Volumes for Directory {
     }
 
     fn uids(&self) -> Vec<String> {
-        let dirs = [self.layout.pods(), self.layout.earlier_volumes()];
-        let entries = dirs.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
+        let entries = std::fs::read_dir(self.layout.pods()).into_iter().flatten().flatten();
         let mut uids: Vec<String> = entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
             .filter_map(|entry| entry.file_name().into_string().ok())
@@ -215,8 +205,7 @@ impl Volumes for Directory {
         }
 
         // With a CRI runtime, the files that containers can write are beside their logs.
-        let dirs = self.earlier_logs(logs).into_iter().chain([logs.into()]);
-        for entry in dirs.flat_map(std::fs::read_dir).flatten().flatten() {
+        for entry in std::fs::read_dir(logs).into_iter().flatten().flatten() {
             let (name, files) = (entry.file_name(), disk_usage::of(&entry.path()));
             match name.to_str().and_then(|name| pod.container(name)) {
                 Some(container) => usage.add_container(&container.name, files),
@@ -233,7 +222,6 @@ impl Volumes for Directory {
         id: &str,
         log: &Path,
     ) -> Result<(), VolumeError> {
-        // The sandbox of an earlier version writes elsewhere.
         let in_layout = log.strip_prefix(self.layout.pod_logs()).ok();
         let Some(log) = in_layout.filter(|_| log.parent().is_some_and(Path::exists)) else {
             return Ok(());
@@ -247,9 +235,7 @@ impl Volumes for Directory {
             let links = self.layout.log_links();
             log_links::remove(&links, name, |_| true).at(&links)?;
         }
-        for dir in self.earlier_logs(logs).into_iter().chain([logs.into()]) {
-            tree::remove(&dir).cannot_on("remove", &dir)?;
-        }
+        tree::remove(logs).cannot_on("remove", logs)?;
         Ok(())
     }
 }

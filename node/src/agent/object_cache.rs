@@ -13,7 +13,6 @@ use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::NetworkPolicy;
 use api::typed::node_v1::RuntimeClass;
-use link::message::{Feature, Features};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,14 +92,9 @@ struct RouteMetadata {
 
 impl ObjectCache {
     /// With `full`, the leader sends all objects again. Otherwise it sends the changes of the
-    /// shared feed, and all other objects; an older leader sends changes, and all that policies
-    /// need. Under a leader that knows no policies, the node keeps those that it has.
-    pub(crate) fn begin_session(&mut self, full: bool, features: &Features) {
-        let is_sent_again = |key: &&ObjectKey| match POLICY_RESOURCES.contains(&&*key.resource) {
-            true => features.contains(Feature::NetworkPolicies),
-            false => full || features.contains(Feature::SharedFeed),
-        };
-        self.unconfirmed = self.texts.keys().filter(is_sent_again).cloned().collect();
+    /// shared feed, and all other objects.
+    pub(crate) fn begin_session(&mut self, full: bool) {
+        self.unconfirmed = self.texts.keys().cloned().collect();
         if full {
             self.needs_resync = false;
             let key = ObjectKey::from_service_key;
@@ -315,7 +309,7 @@ mod tests {
         let pod =
             |name: &str, from: &str| json!({"metadata": {"name": name}, "from": from}).to_string();
         let mut cache = ObjectCache::default();
-        cache.begin_session(true, &Features::supported());
+        cache.begin_session(true);
         let sent = cache.insert("pods".into(), &pod("a", "leader")).expect("the object is valid");
         let restored =
             cache.restore(["a", "b"].map(|name| ("pods".into(), pod(name, "file").into())).into());
@@ -326,12 +320,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leader_that_knows_policies_can_remove_them() {
+    fn a_policy_that_a_resumed_session_does_not_send_is_removed() {
         let mut cache = ObjectCache::default();
         let key = cache.insert(NetworkPolicy::RESOURCE.into(), "{}").expect("the object is valid");
-        cache.begin_session(true, &Features::default());
-        assert_eq!(cache.advance(1), []);
-        cache.begin_session(false, &Features::supported());
+        cache.begin_session(false);
         assert_eq!(cache.advance(2), [key]);
     }
 
@@ -344,7 +336,7 @@ mod tests {
             cache.insert(resource.into(), &object.to_string()).expect("the object is valid")
         };
         let mut cache = ObjectCache::default();
-        cache.begin_session(true, &Features::supported());
+        cache.begin_session(true);
         let old = [("configmaps", "m"), ("pods", "a"), (ROUTES, "n2")]
             .map(|(of, name)| insert(&mut cache, of, name));
         assert_eq!(old[1..], [ObjectKey::new("pods", "d", "a"), ObjectKey::new(ROUTES, "", "n2")]);
@@ -352,9 +344,7 @@ mod tests {
         assert!(cache.advance(5).is_empty());
         assert_eq!(cache.sources("d").config_maps.keys().collect::<Vec<_>>(), ["m"]);
         assert!(cache.sources("e").config_maps.is_empty());
-        cache.begin_session(false, &Features::supported().without(Feature::SharedFeed));
-        assert!(cache.advance(6).is_empty(), "only changes were sent");
-        cache.begin_session(true, &Features::supported());
+        cache.begin_session(true);
         let new = insert(&mut cache, "pods", "b");
         insert(&mut cache, ROUTES, "n3");
         assert_eq!(cache.advance(9), old);

@@ -52,7 +52,7 @@ impl ObjectCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use link::message::{Features, TextDifference};
+    use link::message::TextDifference;
     use serde_json::json;
     use serde_json::value::RawValue;
 
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(cache.apply("n", edit("b")), None);
         cache.advance(7);
         assert_eq!((cache.needs_resync, cache.revision), (true, 0));
-        cache.begin_session(true, &Features::supported());
+        cache.begin_session(true);
         cache.advance(8);
         assert_eq!((cache.needs_resync, cache.revision), (false, 8));
     }
@@ -106,7 +106,7 @@ mod tests {
             cache.apply("n", set("pods", &json!({"metadata": metadata}).to_string()));
         }
         let mut resume = |revision| {
-            cache.begin_session(false, &Features::supported());
+            cache.begin_session(false);
             let pod = PodVersion { namespace: "d".into(), name: "kept".into(), revision };
             cache.apply("n", ToNode::Unchanged { pods: vec![pod] });
             (cache.advance(9), cache.needs_resync)

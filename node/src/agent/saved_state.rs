@@ -16,10 +16,9 @@ pub(crate) struct SavedState {
     /// The pods that should run, by uid.
     pub(crate) pods: BTreeMap<String, SavedPod>,
     /// The uids of the pods that a shutdown has ended for good, until a leader has stored that.
-    /// Earlier versions ignore this field.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) interrupted: BTreeSet<String>,
-    /// The Services, slices and routes are in the second file. Earlier versions ignore this field.
+    /// The Services, slices and routes are in the second file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_split: bool,
     /// The resource and the JSON of each object, as the leader sent them.

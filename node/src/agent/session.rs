@@ -8,7 +8,7 @@ pub(crate) mod renewal;
 use known_log::KnownLog;
 use link::error::LinkError;
 use link::frame::FrameError;
-use link::message::{Feature, Features, FromNode, ToNode};
+use link::message::{Features, FromNode, ToNode};
 use link::session::{Receiver, Sender, Session};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -27,8 +27,6 @@ pub(crate) enum SessionEnd {
 /// What the node has received in earlier sessions.
 pub(crate) struct Seen<'a> {
     pub(crate) revision: u64,
-    /// The features that the node announces.
-    pub(crate) supported: &'a Features,
     /// The features of which the node has all objects. The session updates them.
     pub(crate) features: &'a mut Features,
     pub(crate) log: &'a mut KnownLog,
@@ -42,7 +40,7 @@ pub(crate) async fn run_session(
     seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
-    on_welcome: impl FnOnce(&Features),
+    on_welcome: impl FnOnce(),
 ) -> SessionEnd {
     match exchange_messages(session, node, seen, inbox, outbox, on_welcome).await {
         Ok(ended) => ended,
@@ -56,7 +54,7 @@ async fn exchange_messages(
     seen: Seen<'_>,
     inbox: &mpsc::Sender<ToNode>,
     outbox: &mut mpsc::Receiver<FromNode>,
-    on_welcome: impl FnOnce(&Features),
+    on_welcome: impl FnOnce(),
 ) -> Result<SessionEnd, LinkError> {
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
@@ -64,7 +62,7 @@ async fn exchange_messages(
         node: node.into(),
         seen: if seen.log.is_past_position { 0 } else { seen.revision },
         version: env!("CARGO_PKG_VERSION").into(),
-        features: seen.supported.clone(),
+        features: Features::supported(),
         seen_features: seen.features.clone(),
         position: seen.log.position.clone(),
         generation: seen.log.generation,
@@ -89,24 +87,17 @@ async fn exchange_messages(
         }
     };
 
-    if !features.contains(Feature::NetworkPolicies) {
-        tracing::warn!(
-            "the leader is too old to send NetworkPolicies, so this node enforces only those that \
-             it already has; upgrade the members"
-        );
-    }
-
     // Drop messages that were queued for the previous session. The sync loop sends its reports
     // again.
     while outbox.try_recv().is_ok() {}
-    on_welcome(&features);
+    on_welcome();
     inbox.send(first).await.map_err(|_| closed("the agent is stopping"))?;
 
     // A lost feature counts at once, and a new one when all its objects have arrived.
     *seen.features = seen.features.shared_with(&features);
     let on_bookmark = || seen.features.clone_from(&features);
     let exchanging =
-        rt::race(receive(receiver, inbox, seen.log, on_bookmark), send(sender, outbox, &features));
+        rt::race(receive(receiver, inbox, seen.log, on_bookmark), send(sender, outbox));
     Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
@@ -139,15 +130,9 @@ async fn receive(
 }
 
 /// Drops the messages that the member would not understand.
-async fn send(
-    mut sender: Sender,
-    outbox: &mut mpsc::Receiver<FromNode>,
-    features: &Features,
-) -> LinkError {
+async fn send(mut sender: Sender, outbox: &mut mpsc::Receiver<FromNode>) -> LinkError {
     while let Some(message) = outbox.recv().await {
-        if message.feature().is_none_or(|feature| features.contains(feature))
-            && let Err(error) = sender.json(&message).await
-        {
+        if let Err(error) = sender.json(&message).await {
             return error;
         }
     }
@@ -175,9 +160,8 @@ mod tests {
             }
             theirs.close("done");
         };
-        let supported = &Features::supported();
-        let seen = Seen { revision: 1, supported, features: seen, log: &mut KnownLog::default() };
-        futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()), member)
+        let seen = Seen { revision: 1, features: seen, log: &mut KnownLog::default() };
+        futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()), member)
             .await;
     }
 
@@ -196,9 +180,8 @@ mod tests {
             sender.finish().await.expect("finishes");
             seen
         };
-        let supported = &Features::supported();
-        let seen = Seen { revision: 1, supported, features: &mut Features::default(), log };
-        futures::future::join(member, run_session(&ours, "n", seen, &inbox, &mut outgoing, |_| ()))
+        let seen = Seen { revision: 1, features: &mut Features::default(), log };
+        futures::future::join(member, run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()))
             .await
     }
 
@@ -242,11 +225,11 @@ mod tests {
     #[tokio::test]
     async fn a_feature_is_seen_from_a_bookmark_until_a_member_lacks_it() {
         let mut seen = Features::default();
-        run(&mut seen, Features::supported(), &[]).await;
+        run(&mut seen, Features::of(&["new"]), &[]).await;
         assert_eq!(seen, Features::default(), "the resync was interrupted");
-        run(&mut seen, Features::supported(), &[ToNode::Through { revision: 2, position: None }])
+        run(&mut seen, Features::of(&["new"]), &[ToNode::Through { revision: 2, position: None }])
             .await;
-        assert_eq!(seen, Features::supported());
+        assert_eq!(seen, Features::of(&["new"]));
         run(&mut seen, Features::default(), &[]).await;
         assert_eq!(seen, Features::default());
     }

@@ -273,8 +273,8 @@ impl SyncLoop {
     fn handle_message(&mut self, message: ToNode) {
         let cache = &mut self.context.cache;
         match message {
-            ToNode::Welcome { full, cluster_domain, features, .. } => {
-                cache.begin_session(full, &features);
+            ToNode::Welcome { full, cluster_domain, .. } => {
+                cache.begin_session(full);
                 self.context.defaults.domain = cluster_domain;
                 self.new_session = true;
                 self.statuses.begin_session();

@@ -1,4 +1,4 @@
-//! Which members ran the previous version, and when the log got its first record of version 2.
+//! Which members ran the previous version, and when the format was raised.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use std::collections::BTreeMap;
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 /// Empty if the run has no rolling upgrade.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
-    /// When each member last had a program that reads only format 1; the maximum if it still has.
+    /// When each member last had the older program; the maximum if it still has.
     pub old_until: BTreeMap<Node, Nanos>,
-    /// The record's log index, and when the first member applied it.
-    pub first_version_2: Option<(u64, Nanos)>,
+    /// The log index of the raise, and when the first member applied it.
+    pub raised: Option<(u64, Nanos)>,
     pub stage: UpgradeStage,
 }
 

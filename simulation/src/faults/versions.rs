@@ -1,10 +1,10 @@
 //! Members of two versions.
 use super::fault::{Fault, Process, draw_number};
 
-/// The previous version is this code, limited to format 1.
+/// The next version is this code, which then also reads `Format::NEXT`.
 pub(crate) const ROLLING_UPGRADE: Fault = Fault {
     name: "rolling-upgrade",
-    description: "the previous version founded the cluster; the members restart with this one in \
+    description: "the members restart with the next version in \
         turn, the first returns once if AMOUNT is 1, and an operator raises the format",
     rate: 100,
     lasts: (2_000, 25_000),

@@ -14,7 +14,6 @@ use link::error::LinkError;
 use link::peer::Peer;
 use link::renewal::{is_signed_by, validity};
 use link::sessions::Sessions;
-use model::cluster::Format;
 use node::agent::{NodeIdentity, Renewal};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -244,9 +243,7 @@ impl Harness {
         let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
         let lacks_key =
             |member: &&Node| record["members"][self.member_id(**member).to_string()].is_null();
-        if view.cluster().format >= Format::V2
-            && let Some(member) = members.iter().find(lacks_key)
-        {
+        if let Some(member) = members.iter().find(lacks_key) {
             return Err(format!("member {} has not recorded its key", name(*member)));
         }
 

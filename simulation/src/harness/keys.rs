@@ -7,7 +7,6 @@ use apiserver::encryption::state::{EncryptionState, PlainText};
 use apiserver::encryption::{Keys, sealed_with};
 use control::encryption::key_store::{KEY_FILE, KeyFile, KeyStore};
 use control::error::ControlError;
-use model::cluster::Format;
 use std::sync::Arc;
 use store::disk::{Disk, DiskError};
 use store::view::View;
@@ -74,8 +73,8 @@ impl Harness {
         }
         let active = state.active().map(|key| key.id.as_str());
         let has_begun = active.is_some() && state.plain_text != Some(PlainText::Current);
-        if view.cluster().format >= Format::V2 && !has_begun {
-            return Err(format!("the format is raised, but encryption is at {state:?}"));
+        if !has_begun {
+            return Err(format!("encryption is at {state:?}"));
         }
         for secret in view.list("secrets", None) {
             let is_exempt = apiserver::encryption::key::is_exempt(&secret.key, &secret.bytes);

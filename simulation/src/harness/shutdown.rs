@@ -5,10 +5,7 @@ use node::agent::Agent;
 
 impl Harness {
     /// Runs an agent until it is killed, or has stopped its pods for a shutdown.
-    pub(super) async fn run_until_shutdown(&self, node: Node, mut agent: Agent) {
-        if self.has_older_agent(node) {
-            agent.features = agent.features.without(link::message::Feature::SharedFeed);
-        }
+    pub(super) async fn run_until_shutdown(&self, node: Node, agent: Agent) {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.lock().shutdowns.insert(node, sender);
         agent.with_shutdown(receiver).run().await;

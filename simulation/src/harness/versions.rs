@@ -1,4 +1,4 @@
-//! Acts as an operator who replaces the previous version with this one, member by member.
+//! Acts as an operator who replaces this version with the next one, member by member.
 use super::Harness;
 use crate::evidence::versions::{UpgradeStage, Versions};
 use crate::faults::{FaultTarget, PlannedFault, REPLACEMENT_OFFSET};
@@ -18,12 +18,7 @@ impl Harness {
     /// member that it replaces.
     pub(super) fn format_max(&self, member: Node) -> Format {
         let until = self.lock().versions.old_until.get(&original(member)).copied();
-        if until == Some(Nanos::MAX) { Format::V1 } else { Format::MAX }
-    }
-
-    /// The node `n2` has an agent without the shared feed, in every other of its processes.
-    pub(super) fn has_older_agent(&self, node: Node) -> bool {
-        self.node_name(node) == "n2" && self.world.incarnation(node).is_multiple_of(2)
+        if until.is_none_or(|until| until == Nanos::MAX) { Format::MAX } else { Format::NEXT }
     }
 
     pub(crate) fn is_upgrading(&self) -> bool {
@@ -34,15 +29,16 @@ impl Harness {
         self.lock().versions.clone()
     }
 
-    /// Looks for the first record of version 2 among the entries `from..=to`.
-    pub(super) fn observe_versions(&self, member: &Member, from: u64, to: u64) {
+    /// Records when the first member has applied the raise of the format.
+    pub(super) fn observe_versions(&self, member: &Member) {
         let versions = &mut self.lock().versions;
-        if versions.old_until.is_empty() || versions.first_version_2.is_some() {
+        if versions.old_until.is_empty() || versions.raised.is_some() {
             return;
         }
-        let lines = member.log(from, to).unwrap_or_default();
-        let first = lines.iter().find(|line| line.format >= Format::V2);
-        versions.first_version_2 = first.map(|line| (line.index, self.world.time()));
+        let view = member.view();
+        if view.cluster().format == Format::NEXT {
+            versions.raised = Some((view.index(), self.world.time()));
+        }
     }
 
     /// Begins the upgrade, unless an earlier fault has. It may outlast the fault phase.
@@ -70,7 +66,7 @@ impl Harness {
         let pause = Duration::from_millis(step.lasts / u64::from(count + 2));
         let first = step.nodes().next().unwrap_or(Node(1));
         if step.amount == 1 {
-            for format in [Format::MAX, Format::V1] {
+            for format in [Format::NEXT, Format::MAX] {
                 self.install(first, format);
                 rt::sleep(pause).await;
             }
@@ -78,14 +74,14 @@ impl Harness {
         for number in (first.0..=count).chain(1..first.0) {
             // These attempts must be refused.
             self.raise_format().await;
-            self.install(Node(number), Format::MAX);
+            self.install(Node(number), Format::NEXT);
             rt::sleep(pause).await;
         }
     }
 
     /// Restarts a member, or its replacement, with a program that reads up to `format`.
     fn install(&self, member: Node, format: Format) {
-        let until = if format == Format::V1 { Nanos::MAX } else { self.world.time() };
+        let until = if format == Format::MAX { Nanos::MAX } else { self.world.time() };
         self.lock().versions.old_until.insert(member, until);
         for node in self.members().into_iter().filter(|node| original(*node) == member) {
             self.kill(node, false);
@@ -99,10 +95,10 @@ impl Harness {
         self.lock().running.get(&node)?.operator.clone()
     }
 
-    /// Runs `rutter member upgrade` at a member of this version. Returns whether it succeeded.
+    /// Runs `rutter member upgrade` at a member of the next version. Returns whether it succeeded.
     async fn raise_format(&self) -> bool {
         let mut members = self.members();
-        members.retain(|node| self.format_max(*node) == Format::MAX);
+        members.retain(|node| self.format_max(*node) == Format::NEXT);
         let Some((node, operator)) =
             members.into_iter().find_map(|node| Some((node, self.operator(node)?)))
         else {

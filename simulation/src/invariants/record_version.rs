@@ -1,12 +1,12 @@
-//! No record of version 2 is written while a member reads only format 1 (etcd: the cluster version
+//! The format is not raised while a member cannot read the new format (etcd: the cluster version
 //! is the lowest version of all members).
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let Some((index, time)) = evidence.versions.first_version_2 else { return Ok(()) };
+    let Some((index, time)) = evidence.versions.raised else { return Ok(()) };
     match evidence.versions.old_until.iter().find(|(_, until)| **until > time) {
         Some((member, _)) => Err(format!(
-            "entry {index} has version 2, but member {} read only format 1 at {time} ns",
+            "entry {index} raises the format, but member {} could not read it at {time} ns",
             member.0
         )),
         None => Ok(()),
@@ -22,9 +22,9 @@ mod tests {
     fn violations_are_found() {
         let mut evidence = Evidence::default();
         evidence.versions.old_until = [(Node(1), 10), (Node(2), 20)].into();
-        evidence.versions.first_version_2 = Some((7, 21));
+        evidence.versions.raised = Some((7, 21));
         assert_eq!(check(&evidence), Ok(()));
-        evidence.versions.first_version_2 = Some((7, 19));
+        evidence.versions.raised = Some((7, 19));
         assert!(check(&evidence).is_err_and(|found| found.contains("member 2")));
     }
 }

@@ -1,6 +1,5 @@
 //! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario
 //! about drains tests nothing unless evictions occur.
-use super::old_names;
 use crate::evidence::log::Violation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -81,7 +80,7 @@ impl Expectation {
         let ["at", bound @ ("least" | "most"), count, counter @ ..] = words else {
             return Err(form());
         };
-        let counter = old_names::COUNTERS.current(&counter.join(" ")).to_owned();
+        let counter = counter.join(" ");
         if !COUNTERS.contains(&counter.as_str()) {
             return Err(format!("`{counter}` is not counted: {}", form()));
         }

@@ -3,7 +3,7 @@
 use super::expectations::Expectation;
 use super::size::{MEMBERS_MAX, NODES_MAX, Size};
 use super::units::millis;
-use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind, old_names};
+use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
 use crate::adapters::machine::FailureRates;
 use crate::faults::{self, Fault, Plan, PlannedFault};
 use crate::harness::backup::Backup;
@@ -168,8 +168,7 @@ impl ScenarioFile {
 
     /// Parses a line that fixes one setting.
     fn setting(&mut self, line: &str) -> Result<(), String> {
-        let words: Vec<&str> =
-            line.split_whitespace().map(|word| old_names::KEYWORDS.current(word)).collect();
+        let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["members", count] => self.size.members = number(count, 1, MEMBERS_MAX)?,
             ["nodes", count] => self.size.nodes = number(count, 0, NODES_MAX)?,

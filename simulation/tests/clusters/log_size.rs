@@ -1,6 +1,5 @@
 //! The size of the log of rollouts, in both versions of the record.
-use model::cluster::Format;
-use model::command::{Change, Entry};
+use model::command::Change;
 use model::record;
 use simulation::{Capture, Scenario, ScenarioFile, in_fresh_thread};
 use store::apply::apply;
@@ -16,9 +15,7 @@ fn the_log_of_rollouts_takes_at_most_half_the_bytes_of_version_1() {
     let run = in_fresh_thread(&Scenario::drawn(1, &settings), Capture::default());
     assert!(run.violations.is_empty(), "{:?}", run.violations);
 
-    let size = |entry: &Entry, format| {
-        (HEAD + record::encode(entry, format).expect("encodes").len()).next_multiple_of(ALIGN)
-    };
+    let size = |record: &[u8]| (HEAD + record.len()).next_multiple_of(ALIGN);
     let (mut state, mut spliced, mut whole) = (State::default(), 0, 0);
     for record in &run.evidence.members.logs[0].records {
         let Some(mut entry) = record.entry.clone() else { continue };
@@ -27,7 +24,7 @@ fn the_log_of_rollouts_takes_at_most_half_the_bytes_of_version_1() {
         if !has_begun {
             continue;
         }
-        spliced += size(&entry, Format::V2);
+        spliced += size(&record::encode(&entry));
 
         // A refused splice cannot be expanded. Leaving it out counts against version 2.
         for (command, outcome) in entry.commands.iter_mut().zip(&outcomes) {
@@ -36,7 +33,7 @@ fn the_log_of_rollouts_takes_at_most_half_the_bytes_of_version_1() {
                 .writes
                 .retain(|write| !matches!(write.change, Change::Splice(_) | Change::Check));
         }
-        whole += size(&entry, Format::V1);
+        whole += size(&record::encode_version_1(&entry).expect("encodes"));
     }
     println!("{spliced} bytes in version 2, and {whole} in version 1");
     assert!(whole > 500_000 && spliced * 2 <= whole);

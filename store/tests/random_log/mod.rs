@@ -1,7 +1,6 @@
 //! Generates random logs over a few keys, so that conditions hold and fail, objects are created,
 //! changed and deleted, and commands are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
-use model::cluster::Format;
 use model::command::{Change, Condition, Entry, Write};
 use model::object::Body;
 use model::object::facet::{Facet, Owner};
@@ -90,12 +89,7 @@ pub(crate) fn frames(entries: &[Entry]) -> Vec<Frame> {
     let mut frames =
         vec![frame(0, Kind::Membership, Millis(0), bytes::Bytes::from_static(b"members"))];
     for (index, entry) in (1..).zip(entries) {
-        frames.push(frame(
-            index,
-            Kind::Normal,
-            entry.time,
-            record::encode(entry, Format::MAX).expect("encodes"),
-        ));
+        frames.push(frame(index, Kind::Normal, entry.time, record::encode(entry)));
     }
     frames
 }

@@ -139,7 +139,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("control/src/nodes/updates.rs",
         "CSIDriver Node PersistentVolume PersistentVolumeClaim Pod ServiceCIDR VolumeAttachment",
         "selects the objects that a node receives"),
-    ("control/src/nodes/shared.rs", "Node", "an older agent gets no route to its own node"),
     ("control/src/nodes/shared/objects.rs", "EndpointSlice Node Service",
         "every node receives these kinds"),
     ("control/src/nodes/shared/texts.rs", "Node", "other nodes receive a Node as a route"),

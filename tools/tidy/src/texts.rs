@@ -88,11 +88,6 @@ const JARGON: [(&str, &str); 22] = [
 /// Standard phrases that contain such a word.
 const STANDARD_PHRASES: [&str; 4] = ["as well", "well known", "well formed", "bit rot"];
 
-/// The files that must name old words: old scenario files still run, members of earlier versions
-/// expect the old name of their health, and the changelog tells users what was renamed.
-const WITH_OLD_WORDS: [&str; 3] =
-    ["simulation/src/scenario/old_names.rs", "control/src/member_protocol.rs", "docs/CHANGELOG.md"];
-
 /// Returns the words of a line in lower case, without the standard phrases.
 fn words(line: &str) -> Vec<String> {
     let letters = line.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphabetic(), " ");
@@ -105,8 +100,7 @@ fn code_and_documents_use_standard_words() {
     let mut found = Vec::new();
     let scenarios =
         ["scenarios", "seeds"].map(|folder| files(&root().join("simulation").join(folder)));
-    let mut texts = [all_sources(), web_sources(), documents(), scenarios.concat()].concat();
-    texts.retain(|path| !WITH_OLD_WORDS.iter().any(|exempt| relative(path) == *exempt));
+    let texts = [all_sources(), web_sources(), documents(), scenarios.concat()].concat();
     for path in texts {
         for (number, line) in (1..).zip(read(&path).lines()) {
             for word in words(line) {

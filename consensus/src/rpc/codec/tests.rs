@@ -1,5 +1,8 @@
 //! Every message survives a round trip, and no input makes the decoder panic.
+use super::frame::VERSION;
 use super::*;
+use crate::raft::types::{Membership, Payload, Record, log_id};
+use model::revision::Millis;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -78,6 +81,17 @@ fn every_frame_reads_back() {
     assert_eq!(decode_vote(encode_vote(&Vote::new(1, 2))), Ok(Vote::new(1, 2)));
 }
 
+/// Members of two versions run together, and votes stay in the log.
+#[test]
+fn the_encoding_does_not_change() {
+    let mut frames: Vec<Bytes> = requests().iter().map(encode_request).collect();
+    frames.extend(answers().iter().map(encode_response));
+    assert_eq!(blake3::hash(&frames.concat()).to_hex()[..16], *"HASH");
+
+    let vote = [1, 0, 3, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 1];
+    assert_eq!(encode_vote(&Vote::new_committed(3, 2)), vote[..]);
+}
+
 #[test]
 fn truncated_frames_and_trailing_bytes_are_rejected() {
     for request in requests() {
@@ -97,13 +111,13 @@ proptest! {
     #[test]
     fn decoding_arbitrary_bytes_never_panics(
         bytes in prop::collection::vec(any::<u8>(), 0..300),
-        kind in 0u8..18,
     ) {
         let mut bytes = bytes;
         let _ = (decode_request(bytes.clone().into()), decode_response(bytes.clone().into()));
-        if bytes.len() > 1 {
+        if bytes.len() > 5 {
+            let length = bytes.len() as u32;
             bytes[0] = VERSION;
-            bytes[1] = kind;
+            bytes[1..5].copy_from_slice(&length.to_le_bytes());
         }
         let _ = (decode_request(bytes.clone().into()), decode_response(bytes.into()));
     }

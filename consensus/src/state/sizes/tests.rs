@@ -30,8 +30,7 @@ impl Cluster {
         let view = self.state.view();
         let _admitted = self.sizes.admit(&view, self.disk, &command)?;
         let entry = model::command::Entry::new(rt::wall(), 1, vec![command]);
-        let record =
-            model::record::encode(&entry, model::cluster::Format::V1).expect("it is small");
+        let record = model::record::encode(&entry);
         let applied = apply_entry(&mut self.state, view.index() + 1, Some(&record));
         self.sizes.note(&applied.expect("it decodes").1.events);
         Ok(())

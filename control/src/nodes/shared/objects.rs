@@ -39,10 +39,6 @@ impl SharedVersion {
         self.text.get_or_init(|| texts::text(self.object.as_ref()?)).as_deref()
     }
 
-    pub(super) fn is_present(&self) -> bool {
-        self.text().is_some()
-    }
-
     /// The message for a node that has any version or none.
     pub(super) fn message(&self) -> Bytes {
         let resource = texts::resource(&self.key);

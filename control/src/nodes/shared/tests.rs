@@ -34,17 +34,12 @@ fn receive(copy: &mut NodeCopy, message: ToNode) {
 }
 
 /// Reads as a session does, and returns the bytes too.
-fn read(
-    feed: &SharedFeed,
-    copy: &mut NodeCopy,
-    start: SharedStart,
-    recipient: Recipient<'_>,
-) -> (SharedPosition, usize) {
+fn read(feed: &SharedFeed, copy: &mut NodeCopy, start: SharedStart) -> (SharedPosition, usize) {
     if matches!(start, SharedStart::Nothing) {
         copy.clear();
     }
-    let Some((frames, position)) = finish(feed.read(start, recipient)) else {
-        return read(feed, copy, SharedStart::Nothing, recipient);
+    let Some((frames, position)) = finish(feed.read(start)) else {
+        return read(feed, copy, SharedStart::Nothing);
     };
     for frame in &frames {
         receive(copy, ToNode::decode(frame).expect("decodes"));
@@ -132,9 +127,7 @@ proptest! {
         actions in prop::collection::vec(
             (0..40_u8, 0..4_u8, 0..16_u8, prop::option::weighted(0.8, any::<u32>())), 1..400),
         reads_every in prop::sample::select(vec![1, 7, 150]),
-        is_older in any::<bool>(),
     ) {
-        let recipient = if is_older { Recipient::Older("other") } else { Recipient::Current };
         let (mut log, mut members) = (ViewBuilder::default(), <[Publisher; 2]>::default());
         let (mut copy, mut start, mut leader) = (NodeCopy::new(), SharedStart::Nothing, 0);
         for (number, (action, kind, name, value)) in actions.into_iter().enumerate() {
@@ -157,11 +150,11 @@ proptest! {
             }
 
             members[leader].step(&log, 1);
-            let (position, _) = read(&members[leader].feed, &mut copy, start, recipient);
+            let (position, _) = read(&members[leader].feed, &mut copy, start);
             start = SharedStart::Position(position);
             let (mut fresh, mut expected) = (Publisher::default(), NodeCopy::new());
             fresh.reset(&log);
-            read(&fresh.feed, &mut expected, SharedStart::Nothing, Recipient::Older("other"));
+            read(&fresh.feed, &mut expected, SharedStart::Nothing);
             prop_assert_eq!(&copy, &expected);
         }
     }
@@ -176,7 +169,7 @@ fn a_node_that_keeps_up_does_not_wait_while_frames_are_encoded() {
     member.step(&log, 1);
 
     let _encoding = member.feed.state.try_lock().expect("nothing is encoded now");
-    let read = member.feed.read(start, Recipient::Current).now_or_never().flatten();
+    let read = member.feed.read(start).now_or_never().flatten();
     assert_eq!(read.map(|(frames, _)| frames.len()), Some(1));
 }
 
@@ -188,14 +181,13 @@ fn a_new_leader_sends_differences_to_objects_of_the_former_one() {
     write(&mut log, key.clone(), Some(slice(100, u32::MAX)));
     former.reset(&log);
     finish(new.feed.advance(0, log.view().revision(), |objects| objects.reset(&log.view())));
-    let (position, _) = read(&former.feed, &mut copy, SharedStart::Nothing, Recipient::Current);
+    let (position, _) = read(&former.feed, &mut copy, SharedStart::Nothing);
     let start = SharedStart::Revision(position.through);
-    let (position, _) = read(&new.feed, &mut copy, start, Recipient::Current);
+    let (position, _) = read(&new.feed, &mut copy, start);
 
     new.events = write(&mut log, key, Some(slice(100, u32::MAX - 4)));
     new.step(&log, 1);
-    let (_, bytes) =
-        read(&new.feed, &mut copy, SharedStart::Position(position), Recipient::Current);
+    let (_, bytes) = read(&new.feed, &mut copy, SharedStart::Position(position));
     assert!((1..250).contains(&bytes), "{bytes}");
 }
 
@@ -207,7 +199,7 @@ fn one_endpoints_readiness_costs_few_bytes_and_an_unneeded_change_none() {
     let mut send = |(key, value)| {
         member.events = write(&mut log, key, value);
         member.step(&log, 1);
-        let (position, bytes) = read(&member.feed, &mut copy, start, Recipient::Current);
+        let (position, bytes) = read(&member.feed, &mut copy, start);
         start = SharedStart::Position(position);
         bytes
     };

@@ -1,5 +1,5 @@
 //! What a node asks the leader for the clients of its kubelet port. Each request has its own
-//! stream, and needs `Feature::NodeMetrics`.
+//! stream.
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 

@@ -4,7 +4,6 @@
 //! Decoding validates the archive before use. The structs borrow from the commands, so encoding
 //! copies a text once.
 use super::error::RecordError;
-use crate::cluster::Format;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
@@ -96,19 +95,6 @@ struct OwnerV1<'a> {
     name: &'a str,
 }
 
-pub(super) fn encode(entry: &Entry, capacity: usize) -> Result<Vec<u8>, RecordError> {
-    if entry.sets_time || entry.floor != Revision(0) {
-        return Err(RecordError::NeedsFormat(Format::V2));
-    }
-    let commands = entry.commands.iter().map(command_v1).collect::<Result<_, _>>()?;
-    let v1 = EntryV1 { time: entry.time.0, epoch: entry.epoch, commands };
-
-    let mut bytes = Vec::with_capacity(capacity);
-    bytes.push(Format::V1.0);
-    let bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, bytes);
-    bytes.map_err(|error| RecordError::Damaged(error.to_string()))
-}
-
 pub(super) fn decode(bytes: &Bytes) -> Result<Entry, RecordError> {
     let damaged = |error: rancor::Error| RecordError::Damaged(error.to_string());
     let v1 = rkyv::access::<ArchivedEntryV1<'_>, rancor::Error>(&bytes[1..]).map_err(damaged)?;
@@ -180,38 +166,6 @@ pub fn encode_facet(facet: &Facet) -> Result<Vec<u8>, RecordError> {
 pub fn decode_facet(bytes: &[u8]) -> Result<Facet, RecordError> {
     let v1 = rkyv::access::<ArchivedFacetV1<'_>, rancor::Error>(bytes);
     v1.map(facet).map_err(|error| RecordError::Damaged(error.to_string()))
-}
-
-fn command_v1(command: &Command) -> Result<CommandV1<'_>, RecordError> {
-    Ok(CommandV1 {
-        id: command.id.0,
-        actor: &command.actor,
-        agent: &command.agent,
-        cause: command.cause.0,
-        read: command.read.0,
-        note: &command.note,
-        writes: command.writes.iter().map(write_v1).collect::<Result<_, _>>()?,
-    })
-}
-
-fn write_v1(write: &Write) -> Result<WriteV1<'_>, RecordError> {
-    Ok(WriteV1 {
-        resource: &write.key.resource,
-        namespace: &write.key.namespace,
-        name: &write.key.name,
-        condition: match write.condition {
-            Condition::Absent => ConditionV1::Absent,
-            Condition::Exists => ConditionV1::Exists,
-            Condition::Revision(revision) => ConditionV1::Revision(revision.0),
-        },
-        change: match &write.change {
-            Change::Put(body) => {
-                ChangeV1::Put { text: &body.text, hole: body.hole, facet: facet_v1(&body.facet) }
-            }
-            Change::Delete => ChangeV1::Delete,
-            Change::Check | Change::Splice(_) => return Err(RecordError::NeedsFormat(Format::V2)),
-        },
-    })
 }
 
 fn facet_v1(facet: &Facet) -> FacetV1<'_> {
@@ -292,4 +246,57 @@ fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError>
         },
         change,
     })
+}
+
+/// Tests of the readers need records of this version.
+#[cfg(any(test, feature = "testing"))]
+pub(super) mod testing {
+    use super::*;
+
+    /// Encodes an entry as a record of version 1, which drops `Command::read_index`. Returns `None`
+    /// if it has a splice, a check, a floor or `sets_time`.
+    #[must_use]
+    pub fn encode_version_1(entry: &Entry) -> Option<Bytes> {
+        if entry.sets_time || entry.floor != Revision(0) {
+            return None;
+        }
+        let commands = entry.commands.iter().map(command_v1).collect::<Option<_>>()?;
+        let v1 = EntryV1 { time: entry.time.0, epoch: entry.epoch, commands };
+        let version = vec![crate::cluster::Format::V1.0];
+        rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, version).ok().map(Bytes::from)
+    }
+
+    fn command_v1(command: &Command) -> Option<CommandV1<'_>> {
+        Some(CommandV1 {
+            id: command.id.0,
+            actor: &command.actor,
+            agent: &command.agent,
+            cause: command.cause.0,
+            read: command.read.0,
+            note: &command.note,
+            writes: command.writes.iter().map(write_v1).collect::<Option<_>>()?,
+        })
+    }
+
+    fn write_v1(write: &Write) -> Option<WriteV1<'_>> {
+        Some(WriteV1 {
+            resource: &write.key.resource,
+            namespace: &write.key.namespace,
+            name: &write.key.name,
+            condition: match write.condition {
+                Condition::Absent => ConditionV1::Absent,
+                Condition::Exists => ConditionV1::Exists,
+                Condition::Revision(revision) => ConditionV1::Revision(revision.0),
+            },
+            change: match &write.change {
+                Change::Put(body) => ChangeV1::Put {
+                    text: &body.text,
+                    hole: body.hole,
+                    facet: facet_v1(&body.facet),
+                },
+                Change::Delete => ChangeV1::Delete,
+                Change::Check | Change::Splice(_) => return None,
+            },
+        })
+    }
 }

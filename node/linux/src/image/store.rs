@@ -21,9 +21,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
-/// The version of unpacking. It is part of each layer's name. An image of an earlier version is
-/// unpacked again when it is next used. A process that may not mount writes whiteouts that
-/// overlayfs ignores, so its version is the earlier one.
+/// How layers are unpacked. It is part of each layer's name. A process that may not mount writes
+/// whiteouts that overlayfs ignores, so one that may mount unpacks such an image again.
 fn format() -> u32 {
     if crate::privileges::may_mount() { 2 } else { 1 }
 }
@@ -507,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_of_an_earlier_version_is_unpacked_again_or_keeps_its_layers() {
+    fn an_image_of_a_lower_format_is_unpacked_again_or_keeps_its_layers() {
         let dir = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
         let new = load(&images);

@@ -559,8 +559,6 @@ impl Embedded {
         let cgroups = cgroup::dirs(&oci::cgroup(&record, id));
         if record.is_gvisor() {
             return Err(gvisor::refusal("a resize"));
-        } else if record.has_earlier_shim() {
-            cgroup::limit(&cgroups, limits)?;
         } else if self.engine == Engine::Oci {
             cgroup::check_usage(&cgroups, limits)?;
             match self.call_shim(&sandbox, &ShimRequest::Update { id: id.into(), limits }).await {

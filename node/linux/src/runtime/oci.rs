@@ -255,9 +255,8 @@ fn runtime_spec(
     if spec.no_new_privileges {
         process["noNewPrivileges"] = true.into();
     }
-    // A score below the agent's needs a capability that many hosts do not grant. An earlier shim
-    // sets the score itself.
-    if spec.oom_score > crate::oom::score() && !sandbox.has_earlier_shim() {
+    // A score below the agent's needs a capability that many hosts do not grant.
+    if spec.oom_score > crate::oom::score() {
         process["oomScoreAdj"] = spec.oom_score.into();
     }
     let mut resources = resources(spec.limits());
@@ -272,10 +271,7 @@ fn runtime_spec(
         linux["maskedPaths"] = masked_paths().into();
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
-    if let Some(mut filter) = seccomp::filter(spec, &capabilities)? {
-        if sandbox.has_earlier_shim() {
-            seccomp::swap_masks(&mut filter);
-        }
+    if let Some(filter) = seccomp::filter(spec, &capabilities)? {
         linux["seccomp"] = filter;
     }
     Ok(json!({"ociVersion": VERSION, "process": process,

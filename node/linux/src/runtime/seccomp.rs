@@ -89,19 +89,6 @@ fn architectures() -> &'static [&'static str] {
     }
 }
 
-/// The runtime spec has the mask in `value` and the result in `valueTwo`; the shim of an earlier
-/// version reads them the other way round.
-pub(super) fn swap_masks(filter: &mut Value) {
-    let calls = filter["syscalls"].as_array_mut().into_iter().flatten();
-    for rule in calls.filter_map(|call| call["args"].as_array_mut()).flatten() {
-        if rule["op"] == "SCMP_CMP_MASKED_EQ" {
-            let (mask, result) = (rule["value"].take(), rule["valueTwo"].take());
-            (rule["value"], rule["valueTwo"]) =
-                (if result.is_null() { 0.into() } else { result }, mask);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -40,7 +40,7 @@ impl std::fmt::Display for ProxyChoice {
 }
 
 impl ProxyChoice {
-    /// The last proxy of the agent in `dir`, which has a pod network. Earlier versions saved none.
+    /// The last proxy of the agent in `dir`, which has a pod network.
     pub(crate) fn last(dir: &Path) -> Self {
         protocol::read_file(&dir.join(FILE)).unwrap_or(Self::Nftables)
     }

@@ -39,7 +39,7 @@ pub enum Engine {
 pub struct SandboxRecord {
     pub id: String,
     pub engine: Engine,
-    /// The OCI runtime. It is `None` for plain processes, and for a shim of an earlier version.
+    /// The OCI runtime. It is `None` for plain processes.
     #[serde(default)]
     pub handler: Option<Handler>,
     pub spec: SandboxSpec,
@@ -54,11 +54,6 @@ pub struct SandboxRecord {
 impl SandboxRecord {
     pub(crate) fn is_gvisor(&self) -> bool {
         self.handler.as_ref().is_some_and(|handler| handler.gvisor)
-    }
-
-    /// Whether the shim has outlived an upgrade from a version that had its runtime built in.
-    pub(crate) fn has_earlier_shim(&self) -> bool {
-        self.engine == Engine::Oci && self.handler.is_none()
     }
 }
 

@@ -107,7 +107,6 @@ impl Layout {
     /// # Errors
     /// If a mount remains.
     pub fn release(&self) -> Result<(), VolumeError> {
-        mount::unmount_below(&self.earlier_volumes())?;
         mount::unmount_shared(&self.kubelet)?;
         for pod in fs::read_dir(self.pods()).into_iter().flatten().flatten() {
             crate::tree::remove(&pod.path()).at(&pod.path())?;
@@ -150,15 +149,6 @@ impl Layout {
 
     pub(super) fn registry(&self) -> PathBuf {
         self.kubelet.join("plugins_registry")
-    }
-
-    /// Earlier versions kept volumes and logs here, and their pods still do.
-    pub(super) fn earlier_volumes(&self) -> PathBuf {
-        self.agent.join("volumes")
-    }
-
-    pub(super) fn earlier_logs(&self) -> PathBuf {
-        self.agent.join("logs")
     }
 
     /// Lets mounts propagate between the kubelet directory and containers.

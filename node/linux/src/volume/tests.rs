@@ -528,27 +528,6 @@ fn mount_propagation_requires_a_shared_mount() {
 }
 
 #[test]
-fn a_pod_of_an_earlier_version_keeps_its_paths_until_it_is_removed() {
-    let fixture = Fixture::new();
-    let (data, logs) = (fixture.dir.path().join("volumes/u1/v"), fixture.dir.path().join("logs/p"));
-    for dir in [&data, &logs] {
-        std::fs::create_dir_all(dir)
-            .and_then(|()| std::fs::write(dir.join("c"), "x"))
-            .expect("made");
-    }
-    let mounts = json!([{"name": "v", "mountPath": "/v"}]);
-    let pod = pod(json!([{"name": "v", "emptyDir": {}}]), mounts, json!({}));
-    fixture.volumes.make(&pod, &Sources::default()).expect("made");
-    let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
-    assert_eq!((&mounts[0].source, text(&data.join("c"))), (&data, "x".into()));
-    assert_eq!(fixture.volumes.uids(), ["u1"]);
-
-    fixture.volumes.remove("u1").expect("removed");
-    fixture.volumes.remove_logs(&fixture.dir.path().join("log/pods/p")).expect("removed");
-    assert!(!data.exists() && !logs.exists());
-}
-
-#[test]
 fn the_removal_of_a_pod_leaves_the_volumes_of_plug_ins_alone() {
     let fixture = Fixture::new();
     let pod = pod(json!([{"name": "v", "emptyDir": {}}]), json!([]), json!({}));

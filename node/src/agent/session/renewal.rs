@@ -123,8 +123,6 @@ impl Renewal {
                     self.rejoin(state, session, members).await;
                     return Ok(CERTIFICATE_ASK_EVERY);
                 }
-                RenewalResponse::Current => break (key, None, None),
-                RenewalResponse::Renewed { certificate } => break (key, Some(certificate), None),
                 // New CAs are saved only together with a certificate from the newest.
                 RenewalResponse::Checked { authority, .. }
                     if !due && authority != state.identity.authority =>
@@ -132,25 +130,23 @@ impl Renewal {
                     due = true;
                 }
                 RenewalResponse::Checked { certificate, authority, token_header } => {
-                    break (key, certificate, Some(ClusterTrust { authority, token_header }));
+                    break (key, certificate, ClusterTrust { authority, token_header });
                 }
             }
         };
         if let (Some(key), Some(certificate)) = (key, certificate) {
-            let authority = trust.as_ref().map(|trust| trust.authority.clone());
+            let authority = Some(trust.authority.clone());
             self.replace(&mut state.identity, key, certificate, authority)?;
         }
         state.token = None;
         state.deleted = false;
 
-        if let Some(trust) = trust {
-            let before = state.token_header.replace(trust.token_header.clone());
-            let is_rotating = link::authority::pins(&trust.authority).len() > 1;
-            on_trust(trust);
-            if is_rotating && before != state.token_header {
-                // The next request tells the leader that the node no longer needs the old CA.
-                return Ok(CERTIFICATE_ASK_FIRST);
-            }
+        let before = state.token_header.replace(trust.token_header.clone());
+        let is_rotating = link::authority::pins(&trust.authority).len() > 1;
+        on_trust(trust);
+        if is_rotating && before != state.token_header {
+            // The next request tells the leader that the node no longer needs the old CA.
+            return Ok(CERTIFICATE_ASK_FIRST);
         }
         // A new certificate is due if this machine's clock and the leader's differ.
         let due = node_is_due(&state.identity.certificate, rt::wall());
@@ -219,7 +215,7 @@ async fn request_certificate(
     let garbage =
         |error: serde_json::Error| LinkError::Frame(FrameError::Malformed(error.to_string()));
     let authority = fingerprint(&pin(&state.identity.authority)?);
-    let trust = Some(NodeTrust { authority, token_header: state.token_header.clone() });
+    let trust = NodeTrust { authority, token_header: state.token_header.clone() };
     let request = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()), trust };
     let answer = session.call(&serde_json::to_vec(&request).map_err(garbage)?).await?;
     serde_json::from_slice(&answer).map_err(garbage)

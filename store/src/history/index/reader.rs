@@ -1,6 +1,6 @@
 //! Reads entries, versions and changes through the history index.
 use crate::apply;
-use crate::encoding::{self, Decoder};
+use crate::encoding::Decoder;
 use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
 use crate::history::index::shared::{Coverage, Index};
 use crate::history::index::spans::{Prefetched, Span};
@@ -331,7 +331,7 @@ impl<'a> IndexReader<'a> {
             let error = SnapshotError::Damaged("a checksum does not match");
             return Err(HistoryError::Base { name: base.name(), error }.into());
         }
-        Ok(Some(encoding::object(&mut Decoder(&bytes))?))
+        Ok(Some(crate::snapshot::read_object(&mut Decoder(&bytes))?))
     }
 
     fn record_of(&mut self, revision: Revision) -> Result<(EntryItem, &LazyEntry), IndexError> {

@@ -71,8 +71,8 @@ impl Recording {
     pub(super) fn append(&mut self, commands: Vec<Command>) -> Result<(), Failure> {
         let view = self.view();
         let time = Millis(view.time().0 + COMMAND_INTERVAL_MS * commands.len() as u64);
-        let entry = Entry::new(time, 1, as_stored(&commands, &view).map_err(failure)?);
-        let payload = record::encode(&entry, Format::MAX).map_err(failure)?;
+        let entry = Entry::new(time, 1, as_stored(&commands, &view));
+        let payload = record::encode(&entry);
         let (index, kind) = (view.index() + 1, Kind::Normal);
         self.append_frame(&Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload })
     }

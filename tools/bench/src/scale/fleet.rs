@@ -132,7 +132,18 @@ impl Fleet {
     fn endpoints(&self, nodes: &[PlannedNode]) -> Result<Vec<Endpoint>, LinkError> {
         let issue = |node: &PlannedNode| {
             let subject = CertificateSubject::NewNode { name: node.name.clone() };
-            self.authority.issue(&subject, rt::wall())
+            let key = link::authority::Key::generate()?;
+            let join = ["rutter:join:bench@0".to_owned()];
+            Ok::<_, LinkError>(link::authority::Identity {
+                certificate_pem: self.authority.sign_with(
+                    &subject,
+                    &join,
+                    &key.public_pem,
+                    rt::wall(),
+                )?,
+                authority_pem: self.authority.certificate_pem().to_owned(),
+                key_pem: key.private_pem,
+            })
         };
         let identities = nodes.iter().map(issue).collect::<Result<Vec<_>, _>>()?;
         let [.., third, fourth] = nodes[0].address.octets();

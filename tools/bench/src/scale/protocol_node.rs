@@ -198,7 +198,7 @@ async fn send(mut sender: Sender, mut queue: mpsc::UnboundedReceiver<Vec<FromNod
 
 /// Asks whether the certificate is still accepted, as often as an agent does.
 async fn check_certificate(session: &Session) -> LinkError {
-    let request = RenewalRequest { public_key: None, trust: None };
+    let request = RenewalRequest { public_key: None, trust: Default::default() };
     let request = serde_json::to_vec(&request).expect("a request can be encoded");
     rt::sleep(CERTIFICATE_ASK_FIRST).await;
     loop {

@@ -9,7 +9,7 @@ use super::plan::PlannedNode;
 use super::tally::{Tally, print_first};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, Pod};
-use link::message::{Feature, Features, FromNode, LogPosition, ToNode};
+use link::message::{Features, FromNode, LogPosition, ToNode};
 use model::usage::{Sample, Usage, UsageReport};
 use node::limits::{MAKE_WAIT_FIRST, NODE_STATUS_EVERY};
 use node::network::address::Cidr;
@@ -129,9 +129,9 @@ impl Reporter {
                 self.register_at = rt::now();
                 self.tally.full_syncs.add(full.into());
                 self.unconfirmed.clear();
-                if full || features.contains(Feature::SharedFeed) {
-                    self.unconfirmed.extend(self.pods.keys().cloned());
-                }
+
+                self.unconfirmed.extend(self.pods.keys().cloned());
+
                 self.session_features = features;
             }
             ToNode::Unchanged { pods } => {

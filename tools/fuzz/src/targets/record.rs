@@ -1,6 +1,5 @@
 //! Fuzzes the decoder of log records, the splices in them, and the search for a splice.
 use bytes::Bytes;
-use model::cluster::Format;
 use model::command::Change;
 use model::object::Body;
 use model::record;
@@ -18,7 +17,7 @@ pub fn run(bytes: &[u8]) {
     assert_eq!(Splice::between(&old, &new).apply(&old), Ok(new));
 
     let Ok(entry) = record::decode(&Bytes::copy_from_slice(bytes)) else { return };
-    let again = record::encode(&entry, Format::MAX).expect("the newest format holds every entry");
+    let again = record::encode(&entry);
     assert_eq!(record::sets_time(&again), entry.sets_time);
     assert_eq!(record::decode(&again).as_ref(), Ok(&entry));
     for write in entry.commands.iter().flat_map(|command| &command.writes) {
