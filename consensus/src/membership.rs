@@ -284,7 +284,7 @@ async fn replace(
     Ok(new.id)
 }
 
-async fn transfer_leadership(raft: &Raft, to: Option<u64>) -> Result<u64, ChangeError> {
+pub(crate) async fn transfer_leadership(raft: &Raft, to: Option<u64>) -> Result<u64, ChangeError> {
     let membership = current(raft);
     let me = *raft.node_id();
     let mut others = membership.voter_ids().filter(|id| *id != me);

@@ -35,7 +35,8 @@ fn der(pem: &str) -> Vec<u8> {
 
 async fn renew(agent: &Agent) -> RenewalResponse {
     let public_key = Some(Key::generate().expect("a key").public_pem);
-    let request = serde_json::to_vec(&RenewalRequest { public_key, trust: Default::default() }).expect("JSON");
+    let request = serde_json::to_vec(&RenewalRequest { public_key, trust: Default::default() })
+        .expect("JSON");
     serde_json::from_slice(&agent.session.call(&request).await.expect("answers")).expect("JSON")
 }
 

@@ -1,7 +1,9 @@
 //! Tries a consistent read from time to time, and tells the leader the result. Unlike a heartbeat,
 //! that read needs a majority, both directions of the network, and a current view.
 use crate::limits::{SERVICE_CHECK_INTERVAL, SUBMIT_TIMEOUT};
+use crate::membership::transfer_leadership;
 use crate::raft::network::Peers;
+use crate::raft::state_machine::Raft;
 use crate::read_index::ReadIndexClient;
 use crate::rpc::codec::Request;
 use crate::state::MemberState;
@@ -9,7 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Runs while the member is healthy.
-pub(super) async fn run(shared: Arc<MemberState>, reader: ReadIndexClient, peers: Peers) {
+pub(super) async fn run(
+    shared: Arc<MemberState>,
+    reader: ReadIndexClient,
+    peers: Peers,
+    raft: Raft,
+) {
     let service = &shared.service;
     // The applied index, and since when later entries have waited for it to grow.
     let mut waiting: Option<(u64, rt::Instant)> = None;
@@ -29,6 +36,16 @@ pub(super) async fn run(shared: Arc<MemberState>, reader: ReadIndexClient, peers
         service.cannot_write.store(is_stuck, Relaxed);
 
         let lead = shared.leadership();
+        // Its heartbeats prevent an election, although the others may be able to commit without it.
+        if is_stuck
+            && lead.leader == Some(shared.me)
+            && shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2
+            && let Some(Ok(to)) =
+                rt::timeout(SERVICE_CHECK_INTERVAL, transfer_leadership(&raft, None)).await
+        {
+            tracing::warn!(to, "this leader's disk is stalled; transferring the leadership");
+        }
+
         let report = async {
             if let Some(leader) = lead.leader
                 && leader != shared.me

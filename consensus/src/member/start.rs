@@ -145,7 +145,10 @@ impl RaftNode {
         );
         let elections = Elections::new(raft.clone(), role.clone(), tuning.election_timeout);
         raft_tasks.spawn("elections", elections.clone().run());
-        rt::spawn("service", service_check::run(shared.clone(), reader.clone(), peers.clone()));
+        rt::spawn(
+            "service",
+            service_check::run(shared.clone(), reader.clone(), peers.clone(), raft.clone()),
+        );
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         let comparing = divergence::run(info.id, shared.clone(), raft.clone(), peers.clone());
         rt::spawn("compare states", comparing);

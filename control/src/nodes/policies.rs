@@ -40,7 +40,6 @@ impl PolicyFeed {
         Self { node: node.to_owned(), ..Self::default() }
     }
 
-
     /// The resources whose changes need a call of [`Self::extend`].
     pub(super) fn resources(&self) -> &'static [&'static str] {
         if self.selectors.is_empty() {
