@@ -64,9 +64,10 @@ docs: $(if $(RUTTER),,build) ## build the documents as a searchable site, with a
 	@PATH="$(TARGET)/tools/bin:$$PATH" \
 	  tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
 
-bench: release ## run the benchmarks and write their page; select with SECTIONS="dns parts"
+bench:         ## run the benchmarks and write their page; select with SECTIONS="dns parts"
+	@tools/scripts/install build
 	@tools/scripts/install bench
-	@cargo build --locked --release -p rutter-bench
+	@cargo build --locked --release -p rutter-cli -p rutter-bench
 	@tools/scripts/bench $(SECTIONS)
 
 simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name NODES=3 RELEASE=1

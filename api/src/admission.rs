@@ -17,6 +17,7 @@ pub mod ingress;
 pub mod limit_ranger;
 pub mod match_conditions;
 pub mod matching;
+pub mod node_restriction;
 pub mod persistent_volume_claim_resize;
 pub mod pod_security;
 pub mod pod_topology_labels;

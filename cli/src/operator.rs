@@ -4,23 +4,21 @@ use crate::client::ApiClient;
 use crate::failure::Failure;
 use crate::kubeconfig;
 use control::member_protocol::ClusterStatus;
+use control::operator::request::OperatorRequest;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::path::Path;
 
-/// Calls `/rutter/v1/<verb>`.
-pub async fn call(
-    target: &ApiClient,
-    method: Method,
-    verb: &str,
-    body: Option<&Value>,
-) -> Result<Value, Failure> {
-    target.connect().await?.json(method, &format!("/rutter/v1/{verb}"), body).await
+/// Sends a request whose answer is JSON.
+pub async fn call(target: &ApiClient, request: &OperatorRequest) -> Result<Value, Failure> {
+    let body = request.body();
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    target.connect().await?.json(method, &request.path(), body.as_ref()).await
 }
 
 /// Members, leader, revision, state hashes, nodes.
 pub async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
-    let status = call(target, Method::GET, "status", None).await?;
+    let status = call(target, &OperatorRequest::Status).await?;
     serde_json::from_value(status).map_err(|error| {
         Failure::new(
             format!("cannot parse the member's status ({error})"),
@@ -30,8 +28,9 @@ pub async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
 }
 
 /// A join token for `role`: member or node.
-pub async fn token(target: &ApiClient, role: &str) -> Result<String, Failure> {
-    let response = call(target, Method::POST, "token", Some(&json!({"role": role}))).await?;
+pub async fn token(target: &ApiClient, role: pki::token::Role) -> Result<String, Failure> {
+    let response =
+        call(target, &OperatorRequest::CreateToken { role, valid_seconds: None }).await?;
     let text = response.get("token").and_then(Value::as_str);
     text.map(str::to_owned)
         .ok_or_else(|| Failure::new("the member returned no token", "see its log"))

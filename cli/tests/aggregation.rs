@@ -3,7 +3,7 @@
 
 use crate::cluster::members::Members;
 use crate::cluster::{eventually, text};
-use link::authority::{Authority, CertificateSubject, Identity};
+use pki::authority::{Authority, CertificateSubject, Identity};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};

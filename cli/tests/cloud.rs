@@ -3,10 +3,10 @@ mod cluster;
 mod contract;
 
 use crate::cluster::{TIMEOUT, eventually, rutter};
+use cloud::grpc::{CloudEndpoint, GrpcCloud, TlsFiles};
+use cloud::messages::{LoadBalancerSpec, NewInstance, Port, Target};
+use cloud::provider::{CloudError, CloudProvider};
 use contract::check_contract;
-use control::cloud::grpc::{CloudEndpoint, GrpcCloud, TlsFiles};
-use control::cloud::messages::{LoadBalancerSpec, NewInstance, Port, Target};
-use control::cloud::provider::{CloudError, CloudProvider};
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

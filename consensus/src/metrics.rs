@@ -66,7 +66,7 @@ impl Metrics {
         self.sync_began.store(NO_SYNC, Relaxed);
     }
 
-    fn sync_running(&self) -> Duration {
+    pub(crate) fn sync_running(&self) -> Duration {
         rt::now().since(rt::Instant(self.sync_began.load(Relaxed)))
     }
 }

@@ -1,7 +1,7 @@
 //! Builds the API server's authentication configuration: the CA, the token signing key derived from
 //! it, and the operator's OIDC and webhook files.
 use crate::config::Config;
-use crate::error::ControlError;
+use crate::error::{Cause, ControlError, PathError};
 use apiserver::authentication::authenticator::Authenticator;
 use apiserver::authentication::cluster_keys::ClusterKeys;
 use apiserver::authentication::config;
@@ -9,7 +9,7 @@ use apiserver::authentication::signer::Signer;
 use apiserver::authentication::union::AuthenticationConfig;
 use apiserver::extension::aggregation::identity::{CLIENT_NAME, FrontProxy};
 use apiserver::extension::client::ClientCertificate;
-use link::authority::Authority;
+use pki::authority::Authority;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
 
 /// The client certificate for aggregated API servers, identical on all members.
 pub(crate) fn front_proxy(authority: &Authority) -> Result<FrontProxy, ControlError> {
-    let identity = link::front_proxy::identity(authority, CLIENT_NAME)?;
+    let identity = pki::front_proxy::identity(authority, CLIENT_NAME)?;
     let (certificate, key) = (identity.certificate_pem.into(), identity.key_pem.into());
     let client = ClientCertificate { certificate, key };
     Ok(FrontProxy { client, authority_pem: identity.authority_pem })
@@ -57,24 +57,24 @@ pub(crate) fn of(keys: &ClusterKeys, others: Vec<Arc<dyn Authenticator>>) -> Aut
 /// If a file is unreadable or invalid.
 pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, ControlError> {
     let mut all = Vec::new();
-    let wrong = |path: &Path| {
-        let path = path.display().to_string();
-        move |error: String| ControlError::Trust(format!("{path}: {error}"))
-    };
-    let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let read = |path: &Path| std::fs::read_to_string(path);
     if let Some(path) = &config.issuers {
-        let text = read(path).map_err(wrong(path))?;
-        all.extend(config::issuers(&text, &roots()).map_err(wrong(path))?);
+        let text = read(path).map_err(|error| wrong(path, error))?;
+        all.extend(config::issuers(&text, &roots()).map_err(|error| wrong(path, error))?);
     }
     if let Some(path) = &config.webhook {
-        let text = read(path).map_err(wrong(path))?;
+        let text = read(path).map_err(|error| wrong(path, error))?;
         // Paths in a kubeconfig are relative to its directory.
         let base = path.parent().unwrap_or(Path::new("."));
         let beside =
             |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
-        all.push(config::webhook(&text, &roots(), &beside).map_err(wrong(path))?);
+        all.push(config::webhook(&text, &roots(), &beside).map_err(|error| wrong(path, error))?);
     }
     Ok(all)
+}
+
+fn wrong(path: &Path, cause: impl Into<Cause>) -> ControlError {
+    ControlError::Trust(PathError::new(path, cause))
 }
 
 fn roots() -> Vec<u8> {

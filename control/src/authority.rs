@@ -3,24 +3,26 @@
 //! The log holds the CA's public parts, and the new key encrypted for each member (`record`). The
 //! operator writes each step of a rotation in one command (`rotation`), and each member follows
 //! (`keeper`).
-pub(crate) mod admin_kubeconfig;
 pub(crate) mod csr_signer;
 pub(crate) mod keeper;
 pub(crate) mod record;
-pub(crate) mod rotation;
-pub(crate) mod serving;
 
 use crate::authentication;
 use crate::error::ControlError;
 use crate::limits::OLD_REQUESTS_GRACE;
 use apiserver::authentication::signer::Signer;
-use link::authority::Authority;
-use link::sealing::SealingKey;
+use pki::authority::Authority;
+use pki::sealing::SealingKey;
+use rt::monitor::Metric;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
+pub(crate) const EXPIRATION: Metric = Metric::gauge(
+    "rutter_certificate_expiration_timestamp_seconds",
+    "When a certificate of this member expires: api, admin (admin.kubeconfig) or authority.",
+);
 /// The annotation in which the leader records that a node uses a new CA, by its fingerprint.
 pub(crate) const NODE_AUTHORITY: &str = "rutter.dev/authority";
 
@@ -64,6 +66,11 @@ impl CurrentAuthority {
         let signer = authentication::signer(&authority);
         let held = Held { authority, signer, changed: None, known: BTreeMap::new() };
         Self(Arc::new((Mutex::new(held), Notify::new())))
+    }
+
+    /// The public key that this member first saw for the member `id`.
+    pub(crate) fn known_key(&self, id: u64) -> Option<String> {
+        self.held().known.get(&id).cloned()
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

@@ -14,7 +14,7 @@ pub(crate) mod source;
 
 use crate::directory::Directory;
 use crate::directory::recovery::{KeyFiles, log_options, with_authority_of};
-use crate::error::ControlError;
+use crate::error::{ControlError, PathError};
 use bytes::Bytes;
 use consensus::{AppendError, BackupLog, LogEnd, RecoveryError};
 use futures::FutureExt as _;
@@ -399,6 +399,6 @@ fn malformed(error: serde_json::Error) -> BackupError {
 fn disk_failed(path: &Path, error: DiskError) -> BackupError {
     match error {
         DiskError::Locked(_) => BackupError::InUse(path.to_owned()),
-        error => ControlError::Directory { path: path.to_owned(), why: error.to_string() }.into(),
+        error => ControlError::Directory(PathError::new(path, error)).into(),
     }
 }

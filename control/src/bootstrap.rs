@@ -5,9 +5,7 @@ pub(crate) mod network;
 pub(crate) mod parts;
 
 use crate::authority::CurrentAuthority;
-use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{SERVICE_REPORTS_WAIT, SETUP_RETRY_PAUSE, WITHDRAWAL_TIMEOUT};
-use crate::stop::Stop;
 use api::kinds::core::service::cluster_ips::{
     DEFAULT_NAME, LINK_ADDRESSES, MEMBER_LOOPBACK, MEMBERS_MANAGER,
 };
@@ -18,10 +16,11 @@ use api_addresses::Resolver;
 use apiserver::server::ApiServer;
 use consensus::{Leader, Member};
 use controllers::service_load_balancer::ports::LINK_PORTS;
-use link::authority::Lineage;
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::key::Key;
 use model::revision::Revision;
+use pki::authority::Lineage;
+use reconciler::MEMBER_ACTOR;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -67,38 +66,29 @@ pub(crate) struct ClusterBootstrap {
 }
 
 impl ClusterBootstrap {
-    /// Runs until `stop`, and is active only on the leader.
-    pub(crate) async fn run(self, stop: Stop) {
-        // The term in which the default roles and bindings were last reconciled.
-        let mut completed = None;
+    /// Keeps the initial objects and the Service `kubernetes` during one term.
+    pub(crate) async fn lead(&self, leader: Leader) {
+        let mut has_default_policy = false;
         // The ConfigMaps with authorities, and the lineage, when they were last checked.
         let mut checked = None;
         let mut resolver = Resolver::default();
-        let mut elected = (0, rt::now());
-        while !stop.stopping() {
-            if let Some(leader) = self.member.as_leader() {
-                let term = leader.term();
-                if elected.0 != term {
-                    elected = (term, rt::now());
+        let elected = rt::now();
+        while leader.is_current() {
+            // The next round repeats a failed write.
+            parts::ensure(&self.member, &self.member.view(), &[]).await;
+            if !has_default_policy {
+                match apiserver::bootstrap::ensure_default_policy(&self.api).await {
+                    Ok(()) => has_default_policy = true,
+                    Err(error) => tracing::warn!(
+                        %error,
+                        "cannot reconcile the default RBAC roles and bindings, will retry"
+                    ),
                 }
-                // The next round repeats a failed write.
-                parts::ensure(&self.member, &self.member.view(), &[]).await;
-                if completed != Some(term) {
-                    match apiserver::bootstrap::ensure_default_policy(&self.api).await {
-                        Ok(()) => completed = Some(term),
-                        Err(error) => {
-                            tracing::warn!(
-                                %error,
-                                "cannot reconcile the default RBAC roles and bindings, will retry"
-                            )
-                        }
-                    }
-                }
-                self.create_initial_objects().await;
-                self.restore_authorities(&mut checked).await;
-                self.update_endpoints(&leader, elected.1, &mut resolver).await;
             }
-            stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
+            self.create_initial_objects().await;
+            self.restore_authorities(&mut checked).await;
+            self.update_endpoints(&leader, elected, &mut resolver).await;
+            rt::sleep(SETUP_RETRY_PAUSE).await;
         }
     }
 

@@ -35,7 +35,7 @@ pub struct Config {
     /// An EncryptionConfiguration file. `None`: the members make and share their own keys.
     pub encryption_provider_config: Option<PathBuf>,
     /// The cloud provider.
-    pub cloud: Option<crate::cloud::grpc::CloudEndpoint>,
+    pub cloud: Option<cloud::grpc::CloudEndpoint>,
     /// The parts that the member turns off for the whole cluster when it starts.
     pub disable: Vec<api::parts::Part>,
     /// Serves the benchmarks' load generator at `/rutter/v1/load`.

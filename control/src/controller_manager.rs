@@ -11,15 +11,12 @@ mod slow_lanes;
 pub mod timings;
 mod work_queue;
 
-use crate::limits::{
-    CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE, SLOW_WORK,
-};
+use crate::leader::{panic_message, tick, while_leading};
+use crate::limits::{CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, SLOW_WORK};
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
 use consensus::{Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
-pub use debugger::reconciler::MEMBER_ACTOR;
-use debugger::reconciler::Reconciler;
 use futures::FutureExt;
 use limit_events::Notice;
 use model::answers::Answers;
@@ -31,9 +28,9 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use pacing::Pacing;
 use ready_keys::ControllerKey;
+use reconciler::Reconciler;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Poll;
@@ -79,45 +76,16 @@ async fn run_group(
     timings: SchedulerTimings,
     stop: Stop,
 ) {
-    let mut leadership = member.leadership();
     let metrics = QueueMetrics::new(member.monitor(), name);
-    while !stop.stopping() {
-        if let Some(leader) = member.as_leader() {
-            let term = leader.term();
-            tracing::info!(term, "this member is the leader; starting the {name}");
-            // After any exit, the next iteration starts again with all keys and a new scheduler
-            // cache.
-            match stop
-                .unless(
-                    AssertUnwindSafe(run_term(
-                        &leader,
-                        &api,
-                        reconcilers.clone(),
-                        &timings,
-                        &metrics,
-                    ))
-                    .catch_unwind(),
-                )
-                .await
-            {
-                Some(Err(panic)) => {
-                    tracing::error!(
-                        term,
-                        error = panic_message(&*panic),
-                        "restarting the {name} after a panic"
-                    )
-                }
-                Some(Ok(reason)) => {
-                    tracing::info!(term, reason, "stopped the {name} until this member leads again")
-                }
-                None => tracing::info!(term, "stopped the {name} for shutdown"),
-            }
-            metrics.depth.set(0);
-            stop.unless(rt::sleep(RESTART_PAUSE)).await;
-        } else {
-            stop.unless(leadership.changed()).await;
-        }
-    }
+    let lead = async |leader: Leader| {
+        let term = leader.term();
+        tracing::info!(term, "this member is the leader; starting the {name}");
+        // Each start has all keys, and a new scheduler cache.
+        let reason = run_term(&leader, &api, reconcilers.clone(), &timings, &metrics).await;
+        tracing::info!(term, reason, "stopped the {name} until this member leads again");
+        metrics.depth.set(0);
+    };
+    stop.unless(while_leading(&member, name, &|leader| lead(leader).boxed())).await;
 }
 
 /// What a task of the loop reports back.
@@ -261,13 +229,6 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
         }
     }
     (reconcilers, queue, Reviews::new(view))
-}
-
-/// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
-/// the same time.
-pub(crate) async fn tick(leader: &Leader) {
-    // If this fails, the next iteration of the loop retries.
-    let _ = leader.submit(empty_command(MEMBER_ACTOR.into(), "tick".into())).await;
 }
 
 fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
@@ -552,12 +513,6 @@ fn catch_panic<T>(
         controller, %key, error, "a controller panicked on this key; continuing with the other keys"
     );
     None
-}
-
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("the panic has no message")
 }
 
 /// Submits the independent commands of a decision together. They take their author and cause from

@@ -6,10 +6,10 @@ pub(crate) mod wait_for_release;
 
 use crate::authority::{AuthorityStore, MemberKeys};
 use crate::encryption::key_store::{KEY_FILE, KeyFile};
-use crate::error::ControlError;
+use crate::error::{ControlError, PathError};
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
-use link::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use model::cluster::Format;
+use pki::authority::{Authority, AuthorityPin, Identity, Key, Lineage};
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ impl Credentials {
     pub fn knows(&self, pin: &AuthorityPin) -> bool {
         match self {
             Self::Authority(authority) => authority.knows(pin),
-            Self::Joining(joining) => link::authority::pins(&joining.authority).contains(pin),
+            Self::Joining(joining) => pki::authority::pins(&joining.authority).contains(pin),
         }
     }
 }
@@ -121,12 +121,12 @@ impl Directory {
     /// If it cannot be created.
     pub fn open(path: &Path) -> Result<Self, ControlError> {
         let directory = Self { path: path.to_owned() };
-        durable::create_directory(path).map_err(|error| directory.io_error("", &error))?;
+        durable::create_directory(path).map_err(|error| directory.io_error("", error))?;
         Ok(directory)
     }
 
-    fn io_error(&self, name: &str, why: &std::io::Error) -> ControlError {
-        ControlError::Directory { path: self.path.join(name), why: why.to_string() }
+    fn io_error(&self, name: &str, source: std::io::Error) -> ControlError {
+        ControlError::Directory(PathError::new(self.path.join(name), source))
     }
 
     /// The log's directory.
@@ -183,7 +183,7 @@ impl Directory {
             .as_deref()
             .or(joining.as_ref().map(|joining| &*joining.authority))
             .unwrap_or_default();
-        if !known.is_empty() && link::authority::cluster_of(known)? != identity.cluster {
+        if !known.is_empty() && pki::authority::cluster_of(known)? != identity.cluster {
             return Err(foreign(format!(
                 "its CA certificate does not belong to cluster {}",
                 identity.cluster
@@ -255,7 +255,7 @@ impl Directory {
     }
 
     fn remove(&self, name: &str) -> Result<(), ControlError> {
-        durable::remove(&self.path.join(name)).map_err(|error| self.io_error(name, &error))
+        durable::remove(&self.path.join(name)).map_err(|error| self.io_error(name, error))
     }
 
     /// Resets the directory after a failed join. The join key is kept, because the token is valid
@@ -351,14 +351,14 @@ impl Directory {
                 })
             }
             Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(why) => Err(self.io_error(name, &why)),
+            Err(why) => Err(self.io_error(name, why)),
         }
     }
 
     /// Replaces a file atomically and durably.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
         durable::write(&self.path.join(name), text.as_bytes(), Readers::Owner)
-            .map_err(|error| self.io_error(name, &error))
+            .map_err(|error| self.io_error(name, error))
     }
 }
 
@@ -419,7 +419,10 @@ mod tests {
         );
         directory.mark_removed(&identity()).expect("writes");
         let gone = ControlError::Removed { name: "m1".into(), cluster: "c1".into() };
-        assert_eq!(directory.identity("m1").map(|_| ()), Err(gone));
+        assert_eq!(
+            directory.identity("m1").err().map(|error| error.to_string()),
+            Some(gone.to_string())
+        );
         directory.save(&identity(), &authority).expect("writes");
         let mode =
             std::fs::metadata(path.join(AUTHORITY_KEY)).expect("is there").permissions().mode();
@@ -450,7 +453,7 @@ mod tests {
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
         let authority = Authority::generate("c1", rt::wall()).expect("founds");
         let own = authority
-            .issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, rt::wall());
+            .issue(&pki::authority::CertificateSubject::Member { name: "m1".into() }, rt::wall());
         let joining = JoinCredentials {
             key: key.clone(),
             certificate: own.expect("issues").certificate_pem,
@@ -512,6 +515,6 @@ mod tests {
         let error = Directory::open(&temporary.path().join("m1"))
             .map(|_| ())
             .expect_err("the parent is a file");
-        assert!(matches!(error, ControlError::Directory { .. }));
+        assert!(matches!(error, ControlError::Directory(_)));
     }
 }

@@ -2,11 +2,28 @@
 //! a remedy.
 use std::path::PathBuf;
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// The cause of an error that can have causes of several types.
+pub type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// A file or directory, and what is wrong with it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
+pub struct PathError {
+    pub path: PathBuf,
+    pub source: Cause,
+}
+
+impl PathError {
+    pub(crate) fn new(path: impl Into<PathBuf>, source: impl Into<Cause>) -> Self {
+        Self { path: path.into(), source: source.into() }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// A file of the member's directory cannot be read or written.
-    #[error("{}: {why}", path.display())]
-    Directory { path: PathBuf, why: String },
+    #[error("{0}")]
+    Directory(#[source] PathError),
     /// The directory belongs to another member or has invalid content.
     #[error("{}: {why}", path.display())]
     Foreign { path: PathBuf, why: String },
@@ -16,21 +33,23 @@ pub enum ControlError {
     Nothing { path: PathBuf },
     #[error(transparent)]
     Link(#[from] link::error::LinkError),
+    #[error(transparent)]
+    Pki(#[from] pki::error::PkiError),
     /// The audit policy or the audit log cannot be opened.
-    #[error("audit: {}: {why}", path.display())]
-    Audit { path: PathBuf, why: String },
+    #[error("audit: {0}")]
+    Audit(#[source] PathError),
     /// The member's own file of encryption keys is damaged.
     #[error("encryption.yaml is damaged: {0}")]
-    KeyFile(apiserver::encryption::config::ConfigError),
+    KeyFile(#[source] apiserver::encryption::config::ConfigError),
     /// The operator's file of encryption keys is unreadable or invalid.
-    #[error("--encryption-provider-config {}: {why}", path.display())]
-    ProviderConfig { path: PathBuf, why: String },
+    #[error("--encryption-provider-config {0}")]
+    ProviderConfig(#[source] PathError),
     /// The log cannot be opened or has failed.
     #[error("{0}")]
-    Log(String),
+    Log(#[source] Cause),
     /// Durable data is lost or the state is corrupt: this directory must not serve again.
     #[error("{0}")]
-    Lost(String),
+    Lost(#[source] Cause),
     /// The members' states differ, and no majority agrees on one.
     #[error("{0}")]
     Disputed(String),
@@ -48,13 +67,13 @@ pub enum ControlError {
     Recovering { path: PathBuf, command: String },
     /// The API cannot be served.
     #[error("{0}")]
-    Api(String),
+    Api(#[source] Cause),
     /// An authentication configuration file is unreadable or invalid.
     #[error("{0}")]
-    Trust(String),
+    Trust(#[source] PathError),
     /// The TLS files for the cloud provider are unreadable or invalid.
     #[error("--cloud: {0}")]
-    Cloud(crate::cloud::provider::CloudError),
+    Cloud(#[source] cloud::provider::CloudError),
     /// The cluster has removed this member.
     #[error("member {name} was removed from cluster {cluster}")]
     Removed { name: String, cluster: String },
@@ -66,7 +85,7 @@ pub enum ControlError {
     Superseded { time: String },
     /// The join did not complete.
     #[error("cannot join the cluster: {0}; check `rutter status`, then start this member again")]
-    JoinFailed(String),
+    JoinFailed(#[source] Cause),
     /// The join was rejected for good: another member got this ID or made this replacement.
     #[error("the cluster refused to add this member: {0}")]
     JoinRefused(String),
@@ -110,7 +129,7 @@ impl ControlError {
                 recovered members and run `rutter recover --dir` here; otherwise move it away, and \
                 use `rutter member add`"
                 .to_owned(),
-            Self::Directory { .. } => {
+            Self::Directory(_) => {
                 "check the directory's permissions and free disk space, then start it again"
                     .to_owned()
             }
@@ -140,10 +159,10 @@ impl From<consensus::StartError> for ControlError {
     fn from(error: consensus::StartError) -> Self {
         match error {
             consensus::StartError::Lost(_) | consensus::StartError::Diverged(_) => {
-                Self::Lost(error.to_string())
+                Self::Lost(error.into())
             }
             consensus::StartError::Outdated(error) => Self::Outdated(error),
-            other => Self::Log(other.to_string()),
+            other => Self::Log(other.into()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Writes and reads a kubeconfig with a client certificate. Pure.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use link::authority::Identity;
+use pki::authority::Identity;
 
 /// The extension of a cluster that lists its members. Only `rutter` reads it.
 pub const MEMBERS: &str = "rutter.dev/members";

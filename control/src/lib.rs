@@ -1,16 +1,20 @@
 //! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
 //! is in the other crates.
+mod admin_kubeconfig;
 mod authentication;
 pub mod authority;
 pub mod backup;
 mod bootstrap;
-pub mod cloud;
+pub mod cloud_manager;
 pub mod config;
 pub mod controller_manager;
 pub mod directory;
 pub mod encryption;
 pub mod error;
+mod format;
+mod join_tokens;
 pub mod kubeconfig;
+mod leader;
 pub mod limits;
 pub mod link_server;
 pub mod member;
@@ -21,6 +25,7 @@ pub mod offline;
 pub mod operator;
 pub mod peers;
 pub mod recovery;
+mod serving_certificate;
 pub mod stop;
 mod submit;
 pub mod wiring;

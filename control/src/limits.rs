@@ -126,8 +126,6 @@ pub const ADMINISTRATORS_MAX: Duration = Duration::from_secs(10);
 pub const LOG_LINES_MAX: u64 = 1_000;
 /// How often an idle node is sent the current revision, from which it can resume.
 pub const THROUGH_EVERY: Duration = Duration::from_secs(10);
-/// The delay before reconnecting to a member after a failure.
-pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// How long a member that starts at a new address waits for a copy of itself at the old one.
 pub const COPY_WAIT: Duration = Duration::from_secs(3);
 /// How long a member that has moved waits for an address at which no member may be any more.
@@ -140,10 +138,6 @@ pub const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 pub const RESOLVE_WAIT: Duration = Duration::from_secs(2);
 /// The delay between attempts to join, to bootstrap, and to sign certificates.
 pub const SETUP_RETRY_PAUSE: Duration = Duration::from_millis(300);
-/// The size of a message to or from a cloud provider. 5,000 instances may have 800 bytes each.
-pub const CLOUD_GRPC_BYTES_MAX: usize = 4 << 20;
-/// The length of the text of a cloud provider's error.
-pub const CLOUD_STATUS_CHARS_MAX: usize = 500;
 /// The minimum size of a log segment, whatever the retention limit is.
 pub const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 /// The minimum number of segments into which the retained log is divided.
@@ -173,9 +167,6 @@ pub(crate) const SHARED_IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// gets the changed objects whole.
 pub(crate) const SHARED_STEPS_KEPT: usize = 64;
 pub(crate) const SHARED_BYTES_KEPT: usize = 8 * 1024 * 1024;
-/// The deleted Services, EndpointSlices and Nodes that are remembered. A node that has missed more
-/// gets all objects.
-pub(crate) const SHARED_DELETIONS_MAX: usize = 32_768;
 /// A returning node gets exactly the objects that it has missed if they are no more than this.
 pub(crate) const CATCH_UP_EXACT_MAX: usize = 32;
 /// A snapshot of the shared feed is used while it is this many times as large as the later steps.
@@ -194,32 +185,8 @@ pub const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 pub const CLOUD_POLL: Duration = Duration::from_millis(500);
 /// How long a call of the cloud provider may take.
 pub const CLOUD_CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Calls of one kind that run at the same time.
-pub const CLOUD_CALLS_MAX: usize = 16;
 /// Commands about the cloud that are submitted together.
 pub const CLOUD_COMMANDS_MAX: usize = 128;
-/// The first and the longest pause before a failed call is repeated.
-pub const CLOUD_RETRY_PAUSES: (Duration, Duration) =
-    (Duration::from_secs(1), Duration::from_secs(60));
-/// The longest pause before an eviction is repeated, and after the provider has throttled a call.
-pub const CLOUD_SHORT_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How often the leader asks what the cloud offers.
-pub const CLOUD_DESCRIBE_EVERY: Duration = Duration::from_secs(60);
-/// How often it lists machines and load balancers.
-pub const CLOUD_LIST_EVERY: Duration = Duration::from_secs(10);
-/// A provider's list may be this much out of date. A machine is missing after twice that time.
-pub const CLOUD_LIST_AGE_MAX: Duration = Duration::from_secs(30);
-/// Bytes of a provider's message that an Event keeps.
-pub const CLOUD_MESSAGE_BYTES_MAX: usize = 1024;
-/// Groups of a cloud, and addresses of a machine or a load balancer.
-pub const CLOUD_ITEMS_MAX: usize = 64;
-/// How long a new machine may take until its node is ready (cluster-autoscaler's
-/// `--max-node-provision-time`). After that it counts as idle.
-pub const NODE_PROVISION_MAX: Duration = Duration::from_secs(900);
-/// Nodes that one round adds, or empty nodes that it removes.
-pub const SCALING_STEP_MAX: usize = 8;
-/// The shortest and the longest pause between two trials of more nodes for the pending pods.
-pub const SCALING_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
 /// How long a backup's request waits for a majority, and then for the next entry.
 pub const BACKUP_QUORUM_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -290,3 +257,5 @@ pub(crate) const REWRITE_BYTES: usize = 1024 * 1024;
 
 /// The writes in one command of a fork's first entry.
 pub(crate) const FORK_COMMAND_WRITES_MAX: usize = 1_000;
+/// The delay before reconnecting to a member after a failure.
+pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);

@@ -2,14 +2,14 @@
 //! with a token.
 use crate::authority::CurrentAuthority;
 use crate::encryption::Encryption;
+use crate::format;
+use crate::join_tokens;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
 use crate::nodes::{Nodes, admit_machine};
-use crate::operator::join_tokens;
 use crate::peers::addresses;
-use crate::peers::format;
 use crate::peers::{CONSENSUS, CONSENSUS_STANDING, Peers, standing_stream};
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
@@ -18,15 +18,16 @@ use api::typed::core_v1::Node;
 use apiserver::authentication::agent::AgentCertificate;
 use bytes::Bytes;
 use consensus::{ChangeError, Health, Member, MemberInfo};
-use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
-use link::frame::FrameError;
 use link::join::{JoinRequest, JoinResponse};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
-use link::token::{Role, Token};
+use messages::frame::FrameError;
 use model::cluster::Format;
+use pki::authority::{Authority, CertificateSubject};
+use pki::error::PkiError;
+use pki::token::{Role, Token};
 use rt::fair::{Slots, address_holder};
 use rt::monitor::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -309,7 +310,7 @@ impl LinkServer {
     ) -> MemberResponse {
         let refusal = async || match format::refusal(&self.member, &info, format_max).await {
             Ok(refusal) => refusal.map(|why| MemberResponse::Refused { why }),
-            Err(why) => Some(MemberResponse::Retry { why }),
+            Err(error) => Some(MemberResponse::Retry { why: error.to_string() }),
         };
         if let Some(response) = refusal().await {
             return response;
@@ -487,10 +488,10 @@ impl LinkServer {
             }
         };
         let Some(issuer) = authority.trusted().find(|one| one.pin() == Ok(token.pin)) else {
-            return Err(LinkError::Token(match authority.knows(&token.pin) {
+            return Err(LinkError::Pki(PkiError::Token(match authority.knows(&token.pin) {
                 true => "its authority was replaced; make a new one with `rutter token`".into(),
                 false => format!("it is for another cluster, not for {}", self.cluster),
-            }));
+            })));
         };
         let unavailable =
             |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());

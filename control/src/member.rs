@@ -2,34 +2,35 @@
 //! and passes them to `wiring`.
 mod audit;
 
-use crate::authority::admin_kubeconfig::AdminKubeconfig;
-use crate::authority::serving::{CertificateRenewal, ServingCertificate};
+use crate::admin_kubeconfig::AdminKubeconfig;
 use crate::bootstrap::network;
-use crate::cloud::grpc::GrpcCloud;
-use crate::cloud::provider::CloudProvider;
 use crate::config::{Config, StartMode};
 use crate::directory::checkpoints::Checkpoints;
 use crate::directory::wait_for_release;
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::encryption::key_store::KeyStore;
-use crate::error::ControlError;
+use crate::error::{ControlError, PathError};
 use crate::limits::{
     DISK_SEGMENTS_MIN, HEALTH_POLL, KEPT_SEGMENTS_MIN, RESERVE_BYTES_MAX, RESERVE_PARTS,
     SEGMENT_BYTES_MIN, STOP_CHECKPOINT_TIMEOUT, TRANSFER_TIMEOUT,
 };
 use crate::operator::Operator;
 use crate::peers::addresses;
+use crate::serving_certificate::{CertificateRenewal, ServingCertificate};
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::cluster_network::ClusterNetwork;
 use apiserver::http::HttpServer;
+use cloud::grpc::GrpcCloud;
+use cloud::provider::CloudProvider;
 use consensus::{Health, Member, MemberInfo, Tuning};
 use futures::future::BoxFuture;
-use link::authority::{Authority, CertificateSubject, Identity};
 use link::error::LinkError;
 use link::quic::Endpoint;
-use link::stateless_reset::ResetSecret;
-use link::token::{Role, Token};
 use model::revision::Millis;
+use pki::authority::{Authority, CertificateSubject, Identity};
+use pki::error::PkiError;
+use pki::reset_secret::ResetSecret;
+use pki::token::{Role, Token};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::real::RealDisk;
@@ -55,7 +56,7 @@ pub struct RunningMember {
 /// If the directory or a port cannot be used, or the join fails.
 pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlError>> {
     Box::pin(async move {
-        link::peer::check_name(&config.name)?;
+        pki::subject::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
         directory.check_not_recovering()?;
         directory.check_not_superseded()?;
@@ -76,7 +77,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
         let disk =
             wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
-        let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.to_string()))?);
+        let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.into()))?);
         directory.check_not_recovered_since(&identity)?;
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         let is_empty = log.reader().last().is_none() && log.purged().is_none();
@@ -125,7 +126,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             identity.entered = true;
             directory.save(&identity, &Credentials::Authority(authority.clone()))?;
         }
-        let marking = crate::peers::format::mark(&directory, &wired.member, &wired.stop)?;
+        let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
         wired.operator.backups.open(&directory, wired.authority.clone());
         let server = serve_api(config, &directory, &info, &network, &mut wired).await?;
@@ -178,15 +179,17 @@ impl RunningMember {
             match self.wired.member.status().health {
                 Health::Healthy => rt::sleep(HEALTH_POLL).await,
                 Health::Disk(why) => {
-                    return ControlError::Log(format!("the log can no longer be written: {why}"));
+                    return ControlError::Log(
+                        format!("the log can no longer be written: {why}").into(),
+                    );
                 }
                 Health::Outdated(why) => return ControlError::Outdated(why),
-                Health::Damaged(why) => return ControlError::Lost(why),
+                Health::Damaged(why) => return ControlError::Lost(why.into()),
                 Health::Diverged { index, reason: why } => {
                     return ControlError::Lost(format!(
                         "this member's state differs from the other members' at log index {index} \
                          ({why})"
-                    ));
+                    ).into());
                 }
                 Health::Disputed { index, reason: why } => {
                     return ControlError::Disputed(format!(
@@ -214,7 +217,7 @@ impl RunningMember {
                     return ControlError::Removed { name, cluster };
                 }
                 Health::Stopped(why) => {
-                    return ControlError::Log(format!("the member has stopped: {why}"));
+                    return ControlError::Log(format!("the member has stopped: {why}").into());
                 }
             }
         }
@@ -253,7 +256,7 @@ impl RunningMember {
 /// same name.
 fn lost_log(directory: &Directory) -> ControlError {
     let path = directory.log().display().to_string();
-    ControlError::Lost(format!("{path}: the log of this member is missing or empty"))
+    ControlError::Lost(format!("{path}: the log of this member is missing or empty").into())
 }
 
 /// The addresses under which other machines reach the member. `link` is the bound link address.
@@ -318,8 +321,11 @@ fn link_identity(
         )),
         Credentials::Joining(joining) => {
             let secret = ResetSecret::parse(&joining.reset_secret);
-            let damaged =
-                || LinkError::Certificate("the reset secret in joining.json is damaged".into());
+            let damaged = || {
+                LinkError::Pki(PkiError::Certificate(
+                    "the reset secret in joining.json is damaged".into(),
+                ))
+            };
             Ok((joining.identity(), secret.ok_or_else(damaged)?))
         }
     }
@@ -413,8 +419,8 @@ fn open_log(
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
     options.guards_end = true;
     Log::open(disk, options).map_err(|error| {
-        let text = format!("{}: {error}", directory.log().display());
-        if error.lost() { ControlError::Lost(text) } else { ControlError::Log(text) }
+        let kind = if error.lost() { ControlError::Lost } else { ControlError::Log };
+        kind(PathError::new(directory.log(), error).into())
     })
 }
 
@@ -430,7 +436,7 @@ async fn serve_api(
     let authority = wired.authority.clone();
     let certificate = ServingCertificate::issue(authority.get(), names, wired.member.now())?;
     let server = HttpServer::start(config.api, &certificate.identity, wired.api.clone()).await;
-    let server = server.map_err(|error| ControlError::Api(error.to_string()))?;
+    let server = server.map_err(|error| ControlError::Api(error.into()))?;
     wired.begin(server.address(), config.disable.clone());
 
     let cluster = &wired.operator.link_server.cluster;

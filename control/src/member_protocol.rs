@@ -1,9 +1,9 @@
 //! Requests and responses between members, other than Raft's. Each request has its own stream.
-use link::message::NodeStream;
+use messages::NodeStream;
 use model::cluster::Format;
 use model::revision::Millis;
 use model::usage::{TimedSample, UsageSubject};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The first message of a stream between members.

@@ -4,14 +4,12 @@
 mod certificate;
 mod delivery;
 mod evictable_stream;
-mod frames;
 mod guard;
 mod leases;
 mod liveness;
 mod members;
 mod metrics_source;
-mod policies;
-mod report;
+mod outbox;
 mod requests;
 mod resume;
 mod secrets;
@@ -19,18 +17,14 @@ mod sessions;
 mod shared;
 mod stream_relay;
 mod tokens;
-mod updates;
 mod usage;
-mod validation;
-mod volumes;
 mod watches;
 mod writes;
 
-pub use apiserver::admission::node_restriction::may_set_label;
 pub(crate) use guard::admit_machine;
-pub(crate) use report::uses_link;
 
 use crate::authority::CurrentAuthority;
+use crate::leader::while_leading;
 use crate::limits::{
     HELLO_TIMEOUT, NODE_QUEUE_MAX, POD_STREAMS_MAX, SESSIONS_MAX, VERSION_BYTES_MAX,
 };
@@ -43,12 +37,14 @@ use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::{Leader, Member};
 use delivery::Delivery;
+use feed::frames;
+use futures::FutureExt as _;
 use guard::NodeGuard;
 use link::error::LinkError;
-use link::frame::FrameError;
-use link::message::{Features, FromNode, ToNode};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
+use messages::frame::FrameError;
+use messages::{Features, FromNode, ToNode};
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
 use requests::NodeRequests;
@@ -130,7 +126,8 @@ impl Nodes {
     /// get no objects unless it runs.
     pub async fn run(self, stop: Stop) {
         let publishing = self.shared.publish(&self.member, &self.table);
-        stop.unless(race(liveness::run(&self.member, &self.table), publishing)).await;
+        let lead = |leader| liveness::lead(&self.member, &self.table, leader).boxed();
+        stop.unless(race(while_leading(&self.member, "node monitor", &lead), publishing)).await;
         self.table.close_all("the member is shutting down");
     }
 
@@ -271,7 +268,7 @@ impl Nodes {
         let record_usage = |report| self.usage.record(&self.member.view(), node, report);
         let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
-        let sending = std::pin::pin!(frames::send(sender, queue));
+        let sending = std::pin::pin!(outbox::send(sender, queue));
         let incoming = race(when_woken(feeding), when_woken(receiving));
         race(incoming, race(when_woken(writing), when_woken(sending))).await
     }
@@ -341,7 +338,7 @@ async fn receive(
         };
         let handled = match message {
             FromNode::Ping { sent } => {
-                frames::enqueue(&outbox, frames::json(&ToNode::Pong { sent })).await
+                outbox::enqueue(&outbox, frames::json(&ToNode::Pong { sent })).await
             }
             FromNode::Resync => Err(LinkError::Closed("the node asks for all objects".into())),
             FromNode::Usage(report) => {

@@ -1,16 +1,16 @@
 //! Serves the log of a stopped member, a backup or a simulated run through an API server in this
 //! process, so that each client can read it. The server refuses writes and calls no other server.
-use crate::authority::serving::ServingCertificate;
 use crate::backup::{BackupError, Stored};
 use crate::directory::Directory;
 use crate::encryption::key_store::KEY_FILE;
 use crate::error::ControlError;
+use crate::serving_certificate::ServingCertificate;
 use apiserver::encryption::{Keys, config};
 use apiserver::http::HttpServer;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 pub use consensus::Member;
-use link::authority::{Authority, CertificateSubject};
+use pki::authority::{Authority, CertificateSubject};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub async fn serve(member: Member, keys: Keys) -> Result<String, ControlError> {
 
     let api = ApiServer::new(ServerConfig { keys, ..ServerConfig::new(member) });
     let server = HttpServer::start((host, 0).into(), &certificate.identity, api).await;
-    let address = server.map_err(|error| ControlError::Api(error.to_string()))?.address();
+    let address = server.map_err(|error| ControlError::Api(error.into()))?.address();
     Ok(crate::kubeconfig::kubeconfig(NAME, &format!("https://{address}"), NAME, &reader))
 }
 

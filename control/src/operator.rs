@@ -1,21 +1,25 @@
 //! Implements the API server's administrative operations: status, join tokens, membership and the
 //! log. It queries other members over link.
 mod health;
-pub(crate) mod join_tokens;
-pub(crate) mod load_generator;
+#[cfg(feature = "load-generator")]
+pub mod load_generator;
 pub(crate) mod member_changes;
+pub mod request;
+mod rotation;
 
+use crate::admin_kubeconfig::renew_copy;
 use crate::authority::CurrentAuthority;
-use crate::authority::admin_kubeconfig::renew_copy;
-use crate::authority::rotation::{Rotation, Stragglers};
 use crate::backup;
 use crate::controller_manager::timings::SchedulerTimings;
+use crate::error::Cause;
+use crate::join_tokens;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{
     ClusterStatus, MemberHealth, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine,
     NodeSession, StateAt,
 };
+use crate::operator::rotation::{Rotation, Stragglers};
 use crate::peers::Peers;
 use crate::submit::Actor;
 use api::parts::Part;
@@ -26,10 +30,11 @@ use bytes::Bytes;
 use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
-use link::limits::TOKEN_MAX;
-use link::token::Role;
 use model::command::Refusal;
 use model::revision::{Millis, Revision};
+use pki::limits::TOKEN_MAX;
+use pki::token::Role;
+use request::OperatorRequest;
 use serde_json::{Value, json};
 use store::log::frame::Kind;
 use store::replay::{CommandLine, Line, LineResult};
@@ -54,69 +59,62 @@ impl apiserver::state::operator::Operator for Operator {
 
 impl Operator {
     async fn answer(&self, operation: Operation) -> Result<OperationOutput, Status> {
-        if let Some(part) = operation.verb.strip_prefix("backup/").filter(|_| !operation.change) {
-            return self.backups.serve(part, &operation).await;
-        }
-        let text = |name: &str| {
-            let asked = operation
-                .query
-                .iter()
-                .find(|(known, _)| known == name)
-                .map(|(_, value)| value.as_str());
-            asked.or_else(|| operation.body[name].as_str()).unwrap_or_default().to_owned()
-        };
-        let number = |name: &str| operation.body[name].as_u64().or_else(|| text(name).parse().ok());
         let by = Actor { actor: &operation.actor, agent: &operation.agent };
-        match (operation.verb.as_str(), operation.change) {
-            ("status", false) => Ok(OperationOutput::Value(value(&self.status().await))),
-            ("token", false) => Ok(OperationOutput::Value(
-                json!({"tokens": join_tokens::list(&self.link_server.member.view())}),
-            )),
-            ("token", true) => self
-                .token(by, &text("role"), number("validSeconds"), None)
-                .await
-                .map(OperationOutput::Value),
-            ("member", false) => Ok(OperationOutput::Value(
-                json!({"members": members(&self.link_server.member.members())}),
-            )),
-            ("member/remove", true) => {
-                self.remove(by, &text("name")).await.map(OperationOutput::Value)
+        let LinkServer { member, encryption, .. } = &self.link_server;
+        let answer = match OperatorRequest::parse(&operation)? {
+            OperatorRequest::Status => json!(self.status().await),
+            OperatorRequest::ListTokens => json!({"tokens": join_tokens::list(&member.view())}),
+            OperatorRequest::CreateToken { role, valid_seconds } => {
+                self.token(by, role, valid_seconds, None).await?
             }
-            ("member/replace", true) => {
-                let force = operation.body["force"].as_bool().unwrap_or(false);
-                self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
+            OperatorRequest::ListMembers => json!({"members": members(&member.members())}),
+            OperatorRequest::RemoveMember { name } => self.remove(by, &name).await?,
+            OperatorRequest::ReplaceMember { name, force } => {
+                self.replace(by, &name, force).await?
             }
-            ("backup/completed" | "backup/certificate", true) => {
-                self.for_backup(by, &operation).await.map(OperationOutput::Value)
+            OperatorRequest::RaiseFormat => self.upgrade(by).await?,
+            OperatorRequest::TransferLeadership { name } => {
+                self.transfer_leadership(by, name.as_deref()).await?
             }
-            ("member/upgrade", true) => self.upgrade(by).await.map(OperationOutput::Value),
-            ("member/lead", true) => {
-                self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value)
+            OperatorRequest::AuthorityStatus => self.rotation(by)?.status().await?,
+            OperatorRequest::BeginRotation => self.rotation(by)?.begin().await?,
+            OperatorRequest::FinishRotation { force } => {
+                let stragglers = if force { Stragglers::ShutOut } else { Stragglers::WaitFor };
+                self.rotation(by)?.finish(stragglers).await?
             }
-            ("authority", false) | ("authority/rotate" | "authority/finish", true) => {
-                self.rotation(by, &operation).await.map(OperationOutput::Value)
+            OperatorRequest::EncryptionProgress => encryption.progress().await?,
+            OperatorRequest::KeyHolders => encryption.holders().await?,
+            OperatorRequest::RotateKey => encryption.rotate(by).await?,
+            OperatorRequest::ForgetKeys => encryption.forget(by).await?,
+            OperatorRequest::BackupKeys => {
+                tracing::info!(user = by.actor, "sending the cluster's keys to a backup");
+                json!(self.backups.keys().await?)
             }
-            (verb, change) if verb.starts_with("secrets") => {
-                self.link_server.encryption.call(by, verb, change).await.map(OperationOutput::Value)
+            OperatorRequest::BackupBase => return self.backups.base().await,
+            OperatorRequest::BackupEntries { cluster, next, chain } => {
+                return self.backups.entries(&cluster, next, &chain).await;
             }
-            ("log", false) => self.log(number("from"), number("to"), number("after")).await,
-            ("decisions", false) => Ok(OperationOutput::Value(value(
-                &self.timings.after(Revision(number("after").unwrap_or(0))),
-            ))),
-            ("load", true) if self.serves_load_generator => {
-                let load = load_generator::Load {
-                    clients: number("clients").unwrap_or(1),
-                    size: number("size").unwrap_or(1_024),
-                    seconds: number("seconds").unwrap_or(1),
-                    objects: number("objects"),
-                    keep: operation.body["keep"].as_bool().unwrap_or(false),
-                };
-                load_generator::run(&self.link_server.member, &load)
-                    .await
-                    .map(OperationOutput::Value)
+            OperatorRequest::BackupCompleted(completion) => {
+                backup::record::write(member, by, &completion).await?;
+                json!({})
             }
-            (verb, _) => Err(Status::new(404, "NotFound", format!("there is no operation {verb}"))),
-        }
+            OperatorRequest::BackupCertificate { public_key } => {
+                let authority = self.authority()?.get();
+                json!({"certificate": renew_copy(member, &authority, by, &public_key).await?})
+            }
+            OperatorRequest::Log { from, to, after } => return self.log(from, to, after).await,
+            OperatorRequest::Decisions { after } => {
+                json!(self.timings.after(Revision(after.unwrap_or(0))))
+            }
+            #[cfg(feature = "load-generator")]
+            OperatorRequest::Load(load) if self.serves_load_generator => {
+                load_generator::run(member, &load).await?
+            }
+            #[cfg(feature = "load-generator")]
+            OperatorRequest::Load(_) => return Err(unknown(&operation)),
+            OperatorRequest::Unknown => return Err(unknown(&operation)),
+        };
+        Ok(OperationOutput::Value(answer))
     }
 
     /// The status of all members and nodes. An unreachable member is listed with the error.
@@ -134,7 +132,7 @@ impl Operator {
         let answers: Vec<_> = membership.iter().zip(&response).collect();
         let leader = health::leader(&answers).map(|leader| leader.name.clone());
         let (problems, mut notices) = (health::problems(&answers), health::notices(&answers));
-        notices.extend(crate::peers::format::notice(&self.link_server.member, &answers));
+        notices.extend(crate::format::notice(&self.link_server.member, &answers));
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
         let sessions = self.sessions(&membership).await;
@@ -166,17 +164,17 @@ impl Operator {
         }
     }
 
-    pub(crate) async fn status_of(&self, entry: &MembershipEntry) -> Result<MemberStatus, String> {
+    pub(crate) async fn status_of(&self, entry: &MembershipEntry) -> Result<MemberStatus, Cause> {
         if entry.info.id == self.own_id() {
             return Ok(self.link_server.status());
         }
         match self.peers.ask(&entry.info.link, &MemberRequest::Status, REQUEST_TIMEOUT).await {
             Ok(MemberResponse::Status(status)) if status.id == entry.info.id => Ok(*status),
             Ok(MemberResponse::Status(status)) => {
-                Err(format!("a different member (id {}) runs at its address", status.id))
+                Err(format!("a different member (id {}) runs at its address", status.id).into())
             }
-            Ok(_) => Err("unexpected response type".to_owned()),
-            Err(error) => Err(error.to_string()),
+            Ok(_) => Err("unexpected response type".into()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -215,41 +213,18 @@ impl Operator {
         Ok(&services.map_err(|error| Status::unavailable(error.to_string()))?.authority)
     }
 
-    async fn for_backup(&self, by: Actor<'_>, operation: &Operation) -> Result<Value, Status> {
-        let member = &self.link_server.member;
-        if operation.verb == "backup/certificate" {
-            let key = operation.body["publicKey"].as_str().unwrap_or_default();
-            let certificate = renew_copy(member, &self.authority()?.get(), by, key).await?;
-            return Ok(json!({"certificate": certificate}));
-        }
-        let completion = serde_json::from_value(operation.body.clone());
-        let completion = completion.map_err(|error| Status::bad_request(error.to_string()))?;
-        backup::record::write(member, by, &completion).await.map(|()| json!({}))
-    }
-
-    async fn rotation(&self, by: Actor<'_>, operation: &Operation) -> Result<Value, Status> {
-        let rotation =
-            Rotation { member: &self.link_server.member, authority: self.authority()?, by };
-        match operation.verb.as_str() {
-            "authority/rotate" => rotation.begin().await,
-            "authority/finish" if operation.body["force"] == true => {
-                rotation.finish(Stragglers::ShutOut).await
-            }
-            "authority/finish" => rotation.finish(Stragglers::WaitFor).await,
-            _ => rotation.status().await,
-        }
+    fn rotation<'a>(&'a self, by: Actor<'a>) -> Result<Rotation<'a>, Status> {
+        Ok(Rotation { member: &self.link_server.member, authority: self.authority()?, by })
     }
 
     /// Creates a join token. `replaces` is the ID of the member that the new one replaces.
     pub(crate) async fn token(
         &self,
         by: Actor<'_>,
-        role: &str,
+        role: Role,
         valid_seconds: Option<u64>,
         replaces: Option<u64>,
     ) -> Result<Value, Status> {
-        let role =
-            Role::parse(role).ok_or_else(|| Status::bad_request("role: must be node or member"))?;
         let default_ms = if role == Role::Member { MEMBER_TOKEN_MS } else { NODE_TOKEN_MS };
         let valid_ms = valid_seconds.map_or(default_ms, |seconds| seconds.saturating_mul(1_000));
         if u128::from(valid_ms) > TOKEN_MAX.as_millis() || valid_ms == 0 {
@@ -307,13 +282,13 @@ impl Operator {
     }
 }
 
-fn value(shape: &impl serde::Serialize) -> Value {
-    serde_json::to_value(shape).unwrap_or_default()
+fn unknown(operation: &Operation) -> Status {
+    Status::new(404, "NotFound", format!("there is no operation {}", operation.verb))
 }
 
 fn member_line(
     entry: &MembershipEntry,
-    response: Result<MemberStatus, String>,
+    response: Result<MemberStatus, Cause>,
     state: Option<StateAt>,
 ) -> MemberLine {
     let info = entry.info.clone();

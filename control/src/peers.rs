@@ -3,10 +3,10 @@
 pub(crate) mod addresses;
 mod announcements;
 pub(crate) mod clocks;
-pub(crate) mod format;
 pub(crate) mod standing_stream;
 
-use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
+use crate::limits::RECONNECT_PAUSE;
+use crate::limits::REQUEST_TIMEOUT;
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use announcements::Announcements;
 use bytes::Bytes;
@@ -194,7 +194,7 @@ impl Peers {
         head: &MemberRequest,
     ) -> Result<(Sender, Receiver), LinkError> {
         let text = serde_json::to_vec(head)
-            .map_err(|why| link::frame::FrameError::Malformed(why.to_string()))?;
+            .map_err(|why| messages::frame::FrameError::Malformed(why.to_string()))?;
         let late = || LinkError::Unreachable {
             address: address.into(),
             why: "opening a stream timed out".into(),

@@ -17,7 +17,7 @@ use api::typed::core_v1::Node;
 pub use consensus::{Extent, Moment};
 use consensus::{MemberInfo, Recovery};
 use corrections::Corrections;
-use model::cluster::{self, Cluster, Format};
+use model::cluster::{self, Cluster};
 use model::command::{Change, Command, CommandId, Condition, Entry, Write};
 use model::revision::{Millis, Revision};
 use serde::{Deserialize, Serialize};

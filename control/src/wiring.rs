@@ -6,15 +6,15 @@ use crate::authority::csr_signer::CsrSigner;
 use crate::authority::keeper::Keeper;
 use crate::authority::{AuthorityStore, CurrentAuthority};
 use crate::bootstrap::ClusterBootstrap;
-use crate::cloud::CloudManager;
-use crate::cloud::provider::CloudProvider;
+use crate::cloud_manager::CloudManager;
 use crate::config::AddressSettings;
 use crate::controller_manager;
 use crate::controller_manager::autoscaler_metrics::AutoscalerMetrics;
 use crate::directory::MemberIdentity;
 use crate::encryption::Encryption;
 use crate::encryption::key_store::KeyStore;
-use crate::error::ControlError;
+use crate::error::{Cause, ControlError};
+use crate::leader::while_leading;
 use crate::limits::{JOIN_TIMEOUT, SETUP_RETRY_PAUSE};
 use crate::link_server::{LinkServer, NodeServices};
 use crate::member_protocol::{MemberRequest, MemberResponse};
@@ -22,6 +22,7 @@ use crate::nodes::Nodes;
 use crate::operator::Operator;
 use crate::peers::Peers;
 use crate::peers::addresses::OwnAddresses;
+use crate::recovery::former_members;
 use crate::stop::Stop;
 use apiserver::audit::sink::AuditConfig;
 use apiserver::authentication::authenticator::Authenticator;
@@ -33,11 +34,13 @@ use apiserver::node_access::NodeAccess;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use apiserver::state::metrics_source::MetricsSource;
-use consensus::{CheckpointStore, Member, MemberInfo, Options, Tuning};
-use debugger::reconciler::Reconciler;
+use cloud::provider::CloudProvider;
+use consensus::{CheckpointStore, Leader, Member, MemberInfo, Options, Tuning};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use link::authority::Authority;
 use link::sessions::Sessions;
+use pki::authority::Authority;
+use reconciler::Reconciler;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::Disk;
@@ -166,7 +169,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let cloud = if member.is_copy() { None } else { cloud };
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
-            vec![crate::peers::format::register(&member), crate::peers::clocks::register(&member)];
+            vec![crate::format::register(&member), crate::peers::clocks::register(&member)];
         Ok(WiredMember {
             member,
             api,
@@ -187,68 +190,94 @@ impl WiredMember {
     /// Starts the background tasks: node liveness, controllers, CSR signing and bootstrap. `api` is
     /// the API server's bound address. The controllers start after the parts in `disable` are off.
     pub fn begin(&mut self, api: SocketAddr, disable: Vec<api::parts::Part>) {
-        let (member, stop, link_server) = (&self.member, &self.stop, &self.operator.link_server);
-        if let Ok(node_services) = link_server.node_services() {
-            self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
+        self.registrations.push(crate::metrics::register(&self.member));
+        self.begin_nodes_and_keys();
+        self.begin_controllers(disable);
+        self.spawn("aggregation", aggregation::run(self.api.clone()));
+        let peers = self.operator.peers.clone();
+        self.spawn("former members", former_members::tell(self.member.clone(), peers));
+
+        let metrics = AutoscalerMetrics { api: self.api.clone(), source: self.metrics.clone() };
+        self.lead("autoscaler metrics", metrics, |task, leader| task.lead(leader).boxed());
+        let signer = CsrSigner {
+            member: self.member.clone(),
+            api: self.api.clone(),
+            authority: self.authority.clone(),
+        };
+        self.lead("certificates", signer, |task, leader| task.lead(leader).boxed());
+        let bootstrap = ClusterBootstrap {
+            member: self.member.clone(),
+            api: self.api.clone(),
+            own: (self.member.id(), api),
+            authority: self.authority.clone(),
+        };
+        self.lead("bootstrap", bootstrap, |task, leader| task.lead(leader).boxed());
+    }
+
+    /// Starts the tasks for nodes, for the CA and for the keys of Secrets.
+    fn begin_nodes_and_keys(&mut self) {
+        if let Ok(NodeServices { nodes, .. }) = self.operator.link_server.node_services().cloned() {
+            self.tasks.push(rt::spawn("nodes", nodes.clone().run(self.stop.clone())));
             let keeper = Keeper {
-                member: member.clone(),
+                member: self.member.clone(),
                 authority: self.authority.clone(),
                 store: self.authority_store.clone(),
                 sessions: self.sessions.clone(),
                 api: self.api.clone(),
-                nodes: node_services.nodes.clone(),
+                close_sessions: Arc::new(move |reason| nodes.close_sessions(reason)),
             };
-            self.tasks.push(rt::spawn("authority", keeper.run(stop.clone())));
+            self.spawn("authority", keeper.clone().run());
+            self.lead("authority renewal", keeper, |task, leader| task.lead(leader).boxed());
         }
-        self.tasks.push(rt::spawn("encryption", link_server.encryption.clone().run(stop.clone())));
-        self.registrations.push(crate::metrics::register(member));
-        let cloud = self.cloud.clone().map(|(provider, cluster)| CloudManager {
-            tokens: crate::operator::join_tokens::NodeTokens::new(member.clone()),
-            api: self.api.clone(),
-            authority: self.authority.clone(),
-            provider,
-            cluster,
-        });
-        let has_cloud = cloud.is_some();
-        let cloud = cloud.map(|cloud| cloud.run(member.clone(), stop.clone()));
-        self.tasks.extend(cloud.map(|cloud| rt::spawn("cloud", cloud)));
-        self.tasks.push(rt::spawn("decide", {
-            let (member, timings, stop) =
-                (member.clone(), self.operator.timings.clone(), stop.clone());
-            let api = self.api.clone();
-            async move {
-                stop.unless(crate::bootstrap::parts::disable(&member, &disable)).await;
-                if has_cloud {
-                    stop.unless(crate::cloud::announce(&member)).await;
-                }
-                controller_manager::run(member, api, Reconciler::builtin(), timings, stop).await;
+        let encryption = self.operator.link_server.encryption.clone();
+        self.spawn("encryption keys", encryption.clone().follow());
+        self.lead("encryption", encryption, |task, leader| task.lead(leader).boxed());
+    }
+
+    fn begin_controllers(&mut self, disable: Vec<api::parts::Part>) {
+        if let Some((provider, cluster)) = self.cloud.clone() {
+            let cloud = CloudManager {
+                tokens: crate::join_tokens::NodeTokens::new(self.member.clone()),
+                api: self.api.clone(),
+                authority: self.authority.clone(),
+                provider,
+                cluster,
+            };
+            self.lead("cloud", cloud, |task, leader| task.lead(leader).boxed());
+        }
+
+        let has_cloud = self.cloud.is_some();
+        let member = self.member.clone();
+        let timings = self.operator.timings.clone();
+        let stop = self.stop.clone();
+        let api = self.api.clone();
+        self.tasks.push(rt::spawn("decide", async move {
+            stop.unless(crate::bootstrap::parts::disable(&member, &disable)).await;
+            if has_cloud {
+                stop.unless(crate::cloud_manager::announce(&member)).await;
             }
+            controller_manager::run(member, api, Reconciler::builtin(), timings, stop).await;
         }));
-        self.tasks.push(rt::spawn("aggregation", {
-            let (checks, stop) = (aggregation::run(self.api.clone()), stop.clone());
-            async move { stop.unless(checks).await.unwrap_or_default() }
-        }));
-        self.tasks.push(rt::spawn("former members", {
-            let (peers, stop) = (self.operator.peers.clone(), stop.clone());
-            let telling = crate::recovery::former_members::tell(member.clone(), peers);
-            async move { stop.unless(telling).await.unwrap_or_default() }
-        }));
-        let measuring = AutoscalerMetrics { api: self.api.clone(), source: self.metrics.clone() };
+    }
+
+    /// Runs `task` until the member stops.
+    fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
         self.tasks
-            .push(rt::spawn("autoscaler metrics", measuring.run(member.clone(), stop.clone())));
-        let certificates = CsrSigner {
-            member: member.clone(),
-            api: self.api.clone(),
-            authority: self.authority.clone(),
-        };
-        self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
-        let founding = ClusterBootstrap {
-            member: member.clone(),
-            api: self.api.clone(),
-            own: (member.id(), api),
-            authority: self.authority.clone(),
-        };
-        self.tasks.push(rt::spawn("bootstrap", founding.run(stop.clone())));
+            .push(rt::spawn(name, async move { stop.unless(task).await.unwrap_or_default() }));
+    }
+
+    /// Runs `task` whenever the member leads.
+    fn lead<T: Send + Sync + 'static>(
+        &mut self,
+        name: &'static str,
+        task: T,
+        run: fn(&T, Leader) -> BoxFuture<'_, ()>,
+    ) {
+        let member = self.member.clone();
+        self.spawn(name, async move {
+            while_leading(&member, name, &|leader| run(&task, leader)).await
+        });
     }
 }
 
@@ -282,8 +311,8 @@ async fn found_cluster(
     identity: &MemberIdentity,
     addresses: &AddressSettings,
 ) -> Result<(), ControlError> {
-    member.bootstrap().await.map_err(|error| ControlError::Log(error.to_string()))?;
-    crate::peers::format::found(member).await?;
+    member.bootstrap().await.map_err(|error| ControlError::Log(error.into()))?;
+    crate::format::found(member).await?;
     if identity.entered {
         return Ok(());
     }
@@ -310,7 +339,7 @@ async fn join_cluster(
     let network = addresses.network.to_json();
     let request = MemberRequest::Join { id, name, link, api, replaces, format_max, network };
     let began = rt::now();
-    let mut last = "no other member's address is known".to_owned();
+    let mut last: Cause = "no other member's address is known".into();
     while rt::now().since(began) < JOIN_TIMEOUT {
         let announced = peers.announced();
         let known = addresses.hints.iter().chain(&announced).chain(&identity.members);
@@ -321,9 +350,9 @@ async fn join_cluster(
                     return Ok(authority.map_or_else(received, Ok)?);
                 }
                 Ok(MemberResponse::Refused { why }) => return Err(ControlError::JoinRefused(why)),
-                Ok(MemberResponse::Retry { why }) => last = why,
-                Ok(_) => last = format!("unexpected response type from {address}"),
-                Err(why) => last = why.to_string(),
+                Ok(MemberResponse::Retry { why }) => last = why.into(),
+                Ok(_) => last = format!("unexpected response type from {address}").into(),
+                Err(why) => last = why.into(),
             }
         }
         rt::sleep(SETUP_RETRY_PAUSE).await;

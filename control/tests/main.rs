@@ -1,5 +1,4 @@
 //! The crate's integration tests, in one executable so that they are linked only once.
-mod cloud_grpc;
 mod decide;
 mod node_certificates;
 mod node_restriction;

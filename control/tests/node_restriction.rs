@@ -6,7 +6,7 @@ use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use consensus::Member;
 use control::nodes::Nodes;
-use link::message::{FromNode, ToNode};
+use messages::{FromNode, ToNode};
 use serde_json::{Value, json};
 
 const DEFAULT: &str = "/api/v1/namespaces/default";

@@ -6,9 +6,9 @@ use control::error::ControlError;
 use control::member::{RunningMember, start};
 use control::member_protocol::MemberRequest;
 use futures::StreamExt;
-use link::authority::Key;
 use link::quic::Endpoint;
-use link::token::{Role, Token};
+use pki::authority::Key;
+use pki::token::{Role, Token};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -441,6 +441,7 @@ async fn startup_errors_have_one_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "load-generator")]
 async fn the_load_generator_is_served_only_if_enabled() {
     let dir = tempfile::tempdir().expect("a directory");
     for (name, load_generator, expected) in [("off", false, Err(404)), ("on", true, Ok(()))] {
@@ -488,7 +489,8 @@ async fn a_copy_of_a_running_member_does_not_start_at_another_address() {
     copying.arg("-a").arg(dir.path().join("m2")).arg(&copy.dir).status().expect("cp runs");
 
     let error = start(&copy).await.map(drop).expect_err("the original answers");
-    assert_eq!(error, ControlError::StillRunning { address: second.link().to_string() });
+    let ControlError::StillRunning { address } = error else { panic!("{error}") };
+    assert_eq!(address, second.link().to_string());
     second.stop().await;
     first.stop().await;
 }

@@ -253,7 +253,7 @@ pub fn short_user(user: &str) -> String {
         format!("{controller} controller")
     } else if let Some(node) = user.strip_prefix("system:node:") {
         format!("node {node}")
-    } else if user == crate::reconciler::SCHEDULER_ACTOR {
+    } else if user == reconciler::SCHEDULER_ACTOR {
         "scheduler".into()
     } else {
         user.into()

@@ -2,7 +2,6 @@
 mod answer;
 mod drain;
 pub mod external;
-pub mod model;
 mod observer;
 mod sentences;
 #[cfg(test)]
@@ -23,8 +22,8 @@ use api::typed::core_v1::Node;
 use controllers::framework::writes::replace;
 use drain::{ACTOR, Drain};
 use external::{External, Role};
-use model::Model;
 use observer::Observer;
+use reconciler::cluster_model::Model;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;

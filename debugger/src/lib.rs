@@ -10,9 +10,9 @@ mod lookup;
 pub mod moment;
 pub mod operation;
 pub mod past;
-pub mod reconciler;
 pub mod reference;
 pub mod scan;
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod undo;
 pub mod verify;

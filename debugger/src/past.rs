@@ -25,6 +25,23 @@ pub trait ReadAccess {
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>>;
 }
 
+/// May read everything.
+pub struct FullAccess;
+
+impl ReadAccess for FullAccess {
+    fn may_read_all(&self) -> bool {
+        true
+    }
+
+    fn may_read(&self, _: &Object) -> bool {
+        true
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        Some(object.clone())
+    }
+}
+
 /// The history up to one view. Its reads block, and are not filtered by `access`, because decisions
 /// must be made again on whole views.
 #[derive(Clone, Copy)]

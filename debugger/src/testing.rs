@@ -6,9 +6,8 @@
 mod client;
 pub mod objects;
 
-use crate::forecast::model::{Model, Written, pods};
+use crate::past::FullAccess;
 use crate::past::{Past, ReadAccess};
-use crate::reconciler::MEMBER_ACTOR;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::registry::KindRegistry;
 use api::typed::AnyObject;
@@ -19,6 +18,8 @@ use model::object::Object;
 use model::object::key::Key;
 use model::record;
 use model::revision::{Millis, Revision};
+use reconciler::MEMBER_ACTOR;
+use reconciler::cluster_model::{Model, Written, pods};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,23 +33,6 @@ use store::view::View;
 pub const START: Millis = Millis(1_800_000_000_000);
 /// More steps than this in one call of `settle` are a hot loop.
 const STEPS_MAX: usize = 200_000;
-
-/// May read everything.
-pub struct FullAccess;
-
-impl ReadAccess for FullAccess {
-    fn may_read_all(&self) -> bool {
-        true
-    }
-
-    fn may_read(&self, _: &Object) -> bool {
-        true
-    }
-
-    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
-        Some(object.clone())
-    }
-}
 
 /// Only `advance` moves its clock. Only `settle` and `advance` run the controllers. Each write
 /// returns the newest revision, and panics if it is refused.

@@ -7,7 +7,6 @@ use crate::limits::{
     VERIFY_DIFFERENCES_MAX, VERIFY_FIELDS_MAX, VERIFY_KNOWN_MAX, VERIFY_VIEWS_MAX,
 };
 use crate::past::{Past, unreadable};
-use crate::reconciler::{Reconciler, origin};
 use api::server_side_apply::difference::difference;
 use api::status::Status;
 use api::typed::core_v1::Event;
@@ -15,6 +14,7 @@ use model::answers::Answers;
 use model::command::{Change, Command, Outcome, Write};
 use model::decision::Decision;
 use model::revision::{Millis, Revision};
+use reconciler::{Reconciler, origin};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use store::context::Context;
@@ -160,8 +160,7 @@ fn verify_with(
 /// Whether a reconciler has made the command. A client chooses its user agent, but not this actor.
 fn is_decided(command: &Command) -> bool {
     let Some((name, _)) = command.agent.split_once(' ') else { return false };
-    let is_scheduler =
-        name == scheduler::NAME && &*command.actor == crate::reconciler::SCHEDULER_ACTOR;
+    let is_scheduler = name == scheduler::NAME && &*command.actor == reconciler::SCHEDULER_ACTOR;
     is_scheduler || command.actor.strip_prefix("system:controller:") == Some(name)
 }
 

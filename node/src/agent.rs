@@ -81,10 +81,10 @@ use crate::volume::plugin_volumes::PluginVolumes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{Features, FromNode, ToNode};
 use link::sessions::Sessions;
 use loop_event::LoopEvent;
 use machine::Machine;
+use messages::{Features, FromNode, ToNode};
 use model::backoff::doubling;
 use network_sync::NetworkInterfaces;
 use node_address::CurrentAddress;
@@ -420,7 +420,7 @@ fn log_session_end(address: &str, ended: &SessionEnd) {
 }
 
 async fn forward_csi_drivers(
-    mut drivers: tokio::sync::watch::Receiver<Vec<link::message::CsiNodeDriver>>,
+    mut drivers: tokio::sync::watch::Receiver<Vec<messages::CsiNodeDriver>>,
     events: UnboundedSender<LoopEvent>,
 ) {
     while drivers.changed().await.is_ok() {

@@ -20,7 +20,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 pub type RuntimeFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
 
-/// A bidirectional stream: an exec (channel frames, see `link::message::NodeStream`) or a forwarded
+/// A bidirectional stream: an exec (channel frames, see `messages::NodeStream`) or a forwarded
 /// connection.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}

@@ -14,6 +14,7 @@ mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod migration;
+mod observation;
 mod operator_state;
 mod recovery;
 pub(crate) mod service;
@@ -48,9 +49,8 @@ use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volume_plugin::{MountEvent, MountLog, SimulatedPlugin};
 use crate::adapters::volumes::SimulatedVolumes;
 use crate::adapters::webhook::SimulatedWebhooks;
-use crate::evidence::log::{FinalState, MemberLog, Record};
-use crate::evidence::log_calls::{ObservedState, Recorder};
-use crate::evidence::member_logs::{between, committed};
+use crate::evidence::log::Record;
+use crate::evidence::log_calls::Recorder;
 use crate::evidence::versions::Versions;
 use crate::world::World;
 use crate::world::clock::Nanos;
@@ -59,7 +59,6 @@ use consensus::{Health, Member, RetentionPolicy, Tuning};
 use control::directory::MemberIdentity;
 use control::error::ControlError;
 use control::wiring::{MemberParts, wire};
-use link::authority::Authority;
 use link::error::LinkError;
 use link::peer::Peer;
 use link::sessions::Sessions;
@@ -67,6 +66,7 @@ use model::object::uid::Uid;
 use node::dns::DnsInputs;
 use node::network::policy::PolicyTable;
 use node::network::routes::DesiredRoutes;
+use pki::authority::Authority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -366,7 +366,12 @@ impl Harness {
             Ok(log) => log,
             Err(error) if error.lost() => {
                 let error = error.to_string();
-                return self.handle_damage(node, life, "damage found at a start", error);
+                return self.handle_damage(
+                    node,
+                    life,
+                    "damage found at a start",
+                    error.to_string(),
+                );
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
@@ -409,7 +414,12 @@ impl Harness {
         let mut wired = match wire(parts).await {
             Ok(wired) => wired,
             Err(ControlError::Lost(error)) => {
-                return self.handle_damage(node, life, "damage found at a start", error);
+                return self.handle_damage(
+                    node,
+                    life,
+                    "damage found at a start",
+                    error.to_string(),
+                );
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
@@ -701,100 +711,5 @@ impl Harness {
             self.world.resume(node);
             self.revive(node);
         }
-    }
-
-    /// Records the member's current state, role and newly committed records.
-    pub(crate) fn observe(&self, node: Node) {
-        let Some(member) = self.member(node) else { return };
-        let view = member.view();
-        let (index, revision, hash) = (view.index(), view.revision(), view.hash());
-        let (time, life) = (self.world.time(), self.world.incarnation(node));
-        self.recorder.with(|history| {
-            history.observe(ObservedState { time, member: node, life, index, revision, hash })
-        });
-        let leads = member.leading();
-        let led = self.lock().led.insert(node, leads).unwrap_or_default();
-        let next = self.lock().observed_records.last().map(|last| last.index + 1);
-        let next = next.unwrap_or_else(|| self.first_index());
-        if next <= index {
-            self.observe_versions(&member);
-            let records = between(&member, next, index);
-            self.lock().observed_records.extend(records);
-        }
-        if led != leads {
-            self.record_event(node, leads.map_or(Transition::Follows, Transition::Leads));
-        }
-    }
-
-    /// Records that a process has started, stopped or changed its role.
-    pub(crate) fn record_event(&self, node: Node, what: Transition) {
-        let mark = ProcessEvent { time: self.world.time(), process: name(node), what };
-        self.lock().process_events.push(mark);
-    }
-
-    pub(crate) fn process_events(&self) -> Vec<ProcessEvent> {
-        self.lock().process_events.clone()
-    }
-
-    /// Records the members that report a state hash mismatch.
-    pub(crate) fn record_divergence(&self) {
-        for node in self.members() {
-            let health = self.member(node).map(|member| member.status().health);
-            if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) =
-                health
-            {
-                self.lock().diverged.push(format!("member {} at index {index}: {reason}", node.0));
-            }
-        }
-    }
-
-    pub(crate) fn diverged(&self) -> Vec<String> {
-        self.lock().diverged.clone()
-    }
-
-    /// The state and health of each member.
-    pub(crate) fn final_states(&self) -> Vec<FinalState> {
-        let one = |node: Node| {
-            let member = self.member(node);
-            let view = member.as_ref().map(Member::view).unwrap_or_default();
-            let unhealthy_reason = match member.map(|member| member.status().health) {
-                Some(Health::Healthy) => None,
-                Some(other) => Some(format!("{other:?}")),
-                None => Some(
-                    self.lock()
-                        .failed
-                        .get(&node)
-                        .cloned()
-                        .unwrap_or_else(|| "the process is not running".into()),
-                ),
-            };
-            let (index, revision, hash) = (view.index(), view.revision().0, view.hash());
-            FinalState { member: node, index, revision, hash, unhealthy_reason }
-        };
-        self.members().into_iter().map(one).collect()
-    }
-
-    /// Whether all members serve the same state.
-    pub(crate) fn equal(&self) -> bool {
-        let states = self.final_states();
-        states.windows(2).all(|pair| (pair[0].index, pair[0].hash) == (pair[1].index, pair[1].hash))
-            && states.iter().all(|after| after.unhealthy_reason.is_none())
-    }
-
-    /// Returns the committed log of each running member, then all observed records as the log of
-    /// member 0.
-    pub(crate) fn logs(&self) -> Vec<MemberLog> {
-        let log = |node: Node| {
-            Some(MemberLog {
-                member: node,
-                records: committed(&self.member(node)?, self.first_index()),
-            })
-        };
-        let observed_records = MemberLog {
-            member: Node::default(),
-            records: std::mem::take(&mut self.lock().observed_records),
-        };
-        // It comes last because `max_by_key` picks the last of equally long logs.
-        self.members().into_iter().filter_map(log).chain([observed_records]).collect()
     }
 }

@@ -1,14 +1,10 @@
 //! The admission plug-in NodeRestriction: a node may write only its own Node, its own pods and a
 //! few related objects, and no field that would attract other pods. The plug-in never changes an
 //! object.
-pub mod addresses;
-pub mod events;
-mod labels;
 mod pods;
 pub mod tokens;
 
-pub use labels::may_set as may_set_label;
-
+use api::admission::node_restriction::{addresses, check_new_node, check_node_update, events};
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::Status;
 use api::user::{AGENT, MASTERS, UserInfo};
@@ -94,28 +90,6 @@ fn check_create(
     })
 }
 
-/// The reason why `node` may not create this Node, over HTTPS or link.
-#[must_use]
-pub fn check_new_node(node: &str, name: &str, new: &Value) -> Option<String> {
-    if name != node {
-        return Some(format!("node {node:?} is not allowed to modify node {name:?}"));
-    }
-    if new["spec"]["configSource"].is_object() {
-        return Some(format!(
-            "node {node:?} is not allowed to create pods with a non-nil configSource"
-        ));
-    }
-    if let Some(reason) = check_pod_cidr(node, &Value::Null, new) {
-        return Some(reason);
-    }
-    if let Some(reason) = labels::check_annotations(node, &Value::Null, new) {
-        return Some(reason);
-    }
-    let labels = labels::forbidden(&new["metadata"]["labels"], &Value::Null);
-    (!labels.is_empty())
-        .then(|| format!("node {node:?} is not allowed to set the following labels: {labels}"))
-}
-
 /// The reason why the node may not report the addresses in a Node's or pod's status. A status that
 /// was already invalid passes.
 fn check_addresses(request: &AdmissionRequest<'_>, old: &Value, new: &Value) -> Option<String> {
@@ -180,50 +154,6 @@ fn check_update(
         ("csinodes.storage.k8s.io", _) if name != node => Some(OWN_CSI_NODE.into()),
         _ => None,
     }
-}
-
-/// The reason why `node` may not make this change to a Node, over HTTPS or link.
-#[must_use]
-pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Option<String> {
-    if name != node {
-        return Some(format!("node {node:?} is not allowed to modify node {name:?}"));
-    }
-    let spec = |value: &Value, field: &str| match &value["spec"][field] {
-        Value::Array(list) if list.is_empty() => Value::Null,
-        other => other.clone(),
-    };
-    let source = spec(new, "configSource");
-    if !source.is_null() && source != spec(old, "configSource") {
-        return Some(format!(
-            "node {node:?} is not allowed to update configSource to a new non-nil configSource"
-        ));
-    }
-    if spec(old, "taints") != spec(new, "taints") {
-        return Some(format!("node {node:?} is not allowed to modify taints"));
-    }
-    if let Some(reason) =
-        check_pod_cidr(node, old, new).or_else(|| labels::check_annotations(node, old, new))
-    {
-        return Some(reason);
-    }
-    let owners = |value: &Value| {
-        value["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default()
-    };
-    if owners(old) != owners(new) {
-        return Some(format!("node {node:?} is not allowed to modify ownerReferences"));
-    }
-    let labels = labels::forbidden(&new["metadata"]["labels"], &old["metadata"]["labels"]);
-    (!labels.is_empty()).then(|| format!("is not allowed to modify labels: {labels}"))
-}
-
-/// A node may not choose its pod CIDR, because other nodes route traffic by it.
-fn check_pod_cidr(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let changed = ["podCIDR", "podCIDRs"]
-        .into_iter()
-        .find(|field| old["spec"][*field] != new["spec"][*field])?;
-    Some(format!(
-        "node {node:?} is not allowed to set {changed}: the cluster chooses the range of its pods"
-    ))
 }
 
 /// A node may update only the resize status of a PersistentVolumeClaim.

@@ -4,7 +4,7 @@ use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-/// A stream request for a pod. Mirrors `link::message::NodeStream`.
+/// A stream request for a pod. Mirrors `messages::NodeStream`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodStream {
     pub namespace: String,

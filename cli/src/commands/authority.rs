@@ -3,8 +3,8 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::operator;
 use crate::output::{self, field};
-use hyper::Method;
-use serde_json::{Value, json};
+use control::operator::request::OperatorRequest;
+use serde_json::Value;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -35,7 +35,8 @@ pub(crate) enum AuthorityCommand {
 pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<(), Failure> {
     match command {
         AuthorityCommand::Status(cluster) => {
-            let status = operator::call(&cluster.target()?, Method::GET, "authority", None).await?;
+            let status =
+                operator::call(&cluster.target()?, &OperatorRequest::AuthorityStatus).await?;
             output::print(output, &status, status_text);
         }
         AuthorityCommand::Rotate { cluster, wait_seconds } => {
@@ -43,9 +44,9 @@ pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<()
             output::print(output, &status, status_text);
         }
         AuthorityCommand::Finish { cluster, force } => {
-            let (target, body) = (cluster.target()?, json!({"force": force}));
+            let target = cluster.target()?;
             let done =
-                operator::call(&target, Method::POST, "authority/finish", Some(&body)).await?;
+                operator::call(&target, &OperatorRequest::FinishRotation { force: *force }).await?;
             output::print(output, &done, finished_text);
         }
     }
@@ -54,7 +55,7 @@ pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<()
 
 async fn rotate(cluster: &ClusterFlags, wait: Duration, output: Output) -> Result<Value, Failure> {
     let (target, began) = (cluster.target()?, rt::now());
-    let mut status = operator::call(&target, Method::POST, "authority/rotate", None).await?;
+    let mut status = operator::call(&target, &OperatorRequest::BeginRotation).await?;
     let mut shown = None;
     while let Some(lacking) = lacking(&status).filter(|_| rt::now().since(began) < wait) {
         if output == Output::Text && shown.as_ref() != Some(&lacking) {
@@ -63,7 +64,7 @@ async fn rotate(cluster: &ClusterFlags, wait: Duration, output: Output) -> Resul
         }
         rt::sleep(POLL).await;
         // A request may fail while the leader changes.
-        if let Ok(newer) = operator::call(&target, Method::GET, "authority", None).await {
+        if let Ok(newer) = operator::call(&target, &OperatorRequest::AuthorityStatus).await {
             status = newer;
         }
     }

@@ -10,6 +10,7 @@ use crate::{kubeconfig, output};
 use bytes::Bytes;
 use completion::Reporter;
 use control::backup::{Backup, BackupError, Header, Progress};
+use control::operator::request::OperatorRequest;
 use hyper::Method;
 use model::backoff::doubling;
 use serde_json::{Value, json};
@@ -182,7 +183,8 @@ impl Client {
     /// Stores the next entries. Returns whether the backup is then complete.
     async fn step(&mut self) -> Result<bool, Setback> {
         if self.backup.is_empty() {
-            let (header, base) = self.fetch("/rutter/v1/backup/base", BASE_TIMEOUT).await?;
+            let (header, base) =
+                self.fetch(&OperatorRequest::BackupBase.path(), BASE_TIMEOUT).await?;
             self.backup.store_base(&header, &base)?;
         }
         let (header, complete) = self.copy_entries().await?;
@@ -221,7 +223,7 @@ impl Client {
         let response = self.get(path, limit).await?;
         let (header, body) = self.backup.split(response)?;
         if self.backup.needs_keys(&header) {
-            let keys = self.get("/rutter/v1/backup/keys", self.timeout()).await?;
+            let keys = self.get(&OperatorRequest::BackupKeys.path(), self.timeout()).await?;
             self.backup.receive_keys(&keys)?;
         }
         Ok((header, body))

@@ -2,17 +2,15 @@
 //! The operator's commands only change its state, which the provider puts into effect.
 mod agents;
 mod local;
-mod proxies;
-pub(crate) mod state;
 
 use crate::client::ApiClient;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::{self, ClusterFlags};
 use crate::operator;
 use crate::output;
-use control::cloud::messages::NewInstance;
+use cloud::local::state::{CloudDir, CloudState, LocalError, Power, ZONES};
+use cloud::messages::NewInstance;
 use serde_json::json;
-use state::{CloudDir, CloudState, Power, ZONES};
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Subcommand)]
@@ -84,9 +82,16 @@ pub(crate) async fn add(
         node_name: name.into(),
         group: String::new(),
         members: status.members.into_iter().map(|member| member.link).collect(),
-        token: operator::token(target, "node").await?,
+        token: operator::token(target, pki::token::Role::Node).await?,
     };
-    dir.edit(|state| state.add_machine(&status.cluster, zone, new))?.map(drop)
+    dir.edit(|state| state.add_machine(&status.cluster, zone, new))??;
+    Ok(())
+}
+
+impl From<LocalError> for Failure {
+    fn from(error: LocalError) -> Self {
+        Self::new(&error, error.next())
+    }
 }
 
 impl CloudDirFlag {

@@ -57,7 +57,8 @@ pub(crate) struct Control {
     #[command(flatten)]
     authentication: AuthenticationFlags,
     /// Serve the load generator of `rutter-bench` at /rutter/v1/load.
-    #[arg(long, hide = true)]
+    #[cfg_attr(feature = "load-generator", arg(long, hide = true))]
+    #[cfg_attr(not(feature = "load-generator"), arg(skip))]
     load_generator: bool,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]

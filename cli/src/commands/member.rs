@@ -4,7 +4,8 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::operator;
 use crate::output::{self, field};
-use hyper::Method;
+use control::operator::request::OperatorRequest;
+use pki::token::Role;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub(crate) enum MemberCommand {
 pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), Failure> {
     match command {
         MemberCommand::List(cluster) => {
-            let members = operator::call(&cluster.target()?, Method::GET, "member", None).await?;
+            let members = operator::call(&cluster.target()?, &OperatorRequest::ListMembers).await?;
             output::print(output, &members, |members| {
                 let mut rows =
                     vec![["NAME", "ID", "VOTER", "API", "LINK"].map(str::to_owned).to_vec()];
@@ -58,9 +59,7 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
         MemberCommand::Add(cluster) => {
             let response = operator::call(
                 &cluster.target()?,
-                Method::POST,
-                "token",
-                Some(&json!({"role": "member"})),
+                &OperatorRequest::CreateToken { role: Role::Member, valid_seconds: None },
             )
             .await?;
             output::print(output, &response, |response| {
@@ -70,9 +69,7 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
         MemberCommand::Remove { cluster, name } => {
             let removed = operator::call(
                 &cluster.target()?,
-                Method::POST,
-                "member/remove",
-                Some(&json!({"name": name})),
+                &OperatorRequest::RemoveMember { name: name.clone() },
             )
             .await?;
             output::print(output, &removed, |_| {
@@ -92,7 +89,7 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
 
 async fn upgrade(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
     let target = cluster.target()?;
-    let done = operator::call(&target, Method::POST, "member/upgrade", Some(&json!({}))).await?;
+    let done = operator::call(&target, &OperatorRequest::RaiseFormat).await?;
     output::print(output, &done, |done| {
         let (format, previous) = (field(done, "format"), field(done, "previousFormat"));
         if format == previous {
@@ -114,8 +111,9 @@ async fn replace(
     output: Output,
 ) -> Result<(), Failure> {
     let target = cluster.target()?;
-    let body = json!({"name": name, "force": force});
-    let response = operator::call(&target, Method::POST, "member/replace", Some(&body)).await?;
+    let response =
+        operator::call(&target, &OperatorRequest::ReplaceMember { name: name.to_string(), force })
+            .await?;
     // The kubeconfig of `up` is in its data directory.
     let dir = cluster
         .path()?
@@ -138,7 +136,7 @@ async fn replace(
     while rt::now().since(began) < REPLACE_MAX {
         rt::sleep(up::layout::POLL).await;
         // Requests may fail during the membership change.
-        let Ok(members) = operator::call(&target, Method::GET, "member", None).await else {
+        let Ok(members) = operator::call(&target, &OperatorRequest::ListMembers).await else {
             continue;
         };
         let all = members["members"].as_array().cloned().unwrap_or_default();

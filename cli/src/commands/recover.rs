@@ -163,7 +163,7 @@ fn read_backup(
         AsOf::Ago(ago) => Moment::Time(Millis(rt::wall().0.saturating_sub(ago))),
     });
     if let Some(name) = &flags.name {
-        link::peer::check_name(name)
+        pki::subject::check_name(name)
             .map_err(|error| Failure::new(error, "choose another --name"))?;
     }
     let passphrase = flags.passphrase.read()?;

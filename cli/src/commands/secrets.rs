@@ -4,7 +4,7 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::operator;
 use crate::output::{self, field};
-use hyper::Method;
+use control::operator::request::OperatorRequest;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -32,9 +32,16 @@ pub(crate) async fn run(command: &SecretsCommand, output: Output) -> Result<(), 
 }
 
 async fn rotate(target: &ApiClient, output: Output) -> Result<(), Failure> {
-    let mut result = operator::call(target, Method::POST, "secrets/rotate", None).await?;
+    let mut result = operator::call(target, &OperatorRequest::RotateKey).await?;
     let remaining = |progress: &Value| progress["remaining"].as_u64().unwrap_or(0);
-    let progress = wait(target, "secrets", "Secrets have an older key", remaining, output).await?;
+    let progress = wait(
+        target,
+        &OperatorRequest::EncryptionProgress,
+        "Secrets have an older key",
+        remaining,
+        output,
+    )
+    .await?;
     result["secrets"] = progress["secrets"].clone();
 
     output::print(output, &result, |result| {
@@ -52,9 +59,10 @@ async fn rotate(target: &ApiClient, output: Output) -> Result<(), Failure> {
 }
 
 async fn forget(target: &ApiClient, output: Output) -> Result<(), Failure> {
-    let mut result = operator::call(target, Method::POST, "secrets/forget", None).await?;
+    let mut result = operator::call(target, &OperatorRequest::ForgetKeys).await?;
     let holding = |holders: &Value| holders["holding"].as_array().map_or(0, Vec::len) as u64;
-    let holders = wait(target, "secrets/holders", "members have an older key", holding, output);
+    let holders =
+        wait(target, &OperatorRequest::KeyHolders, "members have an older key", holding, output);
     result["silent"] = holders.await?["silent"].clone();
 
     output::print(output, &result, |result| {
@@ -73,17 +81,17 @@ async fn forget(target: &ApiClient, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Gets `verb` until `count` finds none of `what` in the response, which it returns.
+/// Repeats `request` until `count` finds none of `what` in the response, which it returns.
 async fn wait(
     target: &ApiClient,
-    verb: &str,
+    request: &OperatorRequest,
     what: &str,
     count: impl Fn(&Value) -> u64,
     output: Output,
 ) -> Result<Value, Failure> {
     let (mut least, mut since) = (u64::MAX, rt::now());
     loop {
-        let failure = match operator::call(target, Method::GET, verb, None).await {
+        let failure = match operator::call(target, request).await {
             Ok(response) if count(&response) == 0 => return Ok(response),
             Ok(response) => {
                 let left = count(&response);

@@ -3,8 +3,7 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::operator;
 use crate::output::{self, field};
-use hyper::Method;
-use serde_json::json;
+use control::operator::request::OperatorRequest;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Token {
@@ -26,12 +25,14 @@ enum Role {
 
 pub(crate) async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
     let role = match flags.role {
-        Role::Node => "node",
-        Role::Member => "member",
+        Role::Node => pki::token::Role::Node,
+        Role::Member => pki::token::Role::Member,
     };
-    let body = json!({"role": role, "validSeconds": flags.valid_seconds});
-    let response =
-        operator::call(&flags.cluster.target()?, Method::POST, "token", Some(&body)).await?;
+    let response = operator::call(
+        &flags.cluster.target()?,
+        &OperatorRequest::CreateToken { role, valid_seconds: flags.valid_seconds },
+    )
+    .await?;
     output::print(output, &response, |response| format!("{}\n", field(response, "token")));
     Ok(())
 }

@@ -14,7 +14,6 @@ mod supervisor;
 mod systemd;
 
 use crate::client::ApiClient;
-use crate::commands::cloud::state::CloudDir;
 use crate::failure::{Failure, Output};
 use crate::flags::addresses::AddressFlags;
 use crate::flags::audit::AuditFlags;
@@ -28,6 +27,7 @@ use crate::flags::parts::PartFlags;
 use crate::flags::resources::ResourceFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
+use ::cloud::local::state::CloudDir;
 use layout::{Layout, POLL, is_fork};
 use lock::lock;
 use members::READY_WAIT;
@@ -174,7 +174,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     } else {
         for number in 1..=up.nodes {
             await_free_name(&dir, &target, &format!("n{number}")).await;
-            let token = operator::token(&target, "node").await?;
+            let token = operator::token(&target, pki::token::Role::Node).await?;
             children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
         }
     }

@@ -1,6 +1,6 @@
 //! The flags that name a member's cloud provider, and those of the provider `local`.
 use crate::failure::Failure;
-use control::cloud::grpc::{CloudEndpoint, TlsFiles};
+use cloud::grpc::{CloudEndpoint, TlsFiles};
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]

@@ -1,8 +1,8 @@
 //! The flags that set what a node's agent writes into its Node. They have the kubelet's names.
 use crate::failure::Failure;
+use api::admission::node_restriction::may_set_label;
 use api::typed::TaintEffect;
 use api::validation::names;
-use control::nodes::may_set_label;
 use node::agent::{CloudController, NodeSettings, NodeTaint};
 use node_linux::network::kernel::RoutingMode;
 use std::collections::BTreeSet;

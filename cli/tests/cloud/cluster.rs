@@ -1,8 +1,8 @@
 //! A real cluster in the local cloud: zones, a load balancer, and nodes that come and go.
 use super::get;
 use crate::cluster::{Cluster, eventually};
-use control::cloud::grpc::{CloudEndpoint, GrpcCloud};
-use control::cloud::provider::{CloudError, CloudProvider as _};
+use cloud::grpc::{CloudEndpoint, GrpcCloud};
+use cloud::provider::{CloudError, CloudProvider as _};
 use serde_json::{Value, json};
 
 const ZONE: &str = "topology.kubernetes.io/zone";

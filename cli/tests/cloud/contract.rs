@@ -1,7 +1,7 @@
 //! The contract of `CloudProvider`. It uses two new cluster IDs, creates machines that cannot join
 //! and a load balancer, and deletes them.
-use control::cloud::messages::{Cloud, Group, LoadBalancerSpec, NewInstance, Port};
-use control::cloud::provider::{CloudError, CloudProvider};
+use cloud::messages::{Cloud, Group, LoadBalancerSpec, NewInstance, Port};
+use cloud::provider::{CloudError, CloudProvider};
 use std::time::Duration;
 
 /// A list may be 30 s old, and a load balancer may need minutes for its address.

@@ -3,7 +3,6 @@
 //! approvers use the API.
 use crate::authority::CurrentAuthority;
 use crate::limits::SETUP_RETRY_PAUSE;
-use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
 use api::typed::List;
 use api::typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
@@ -13,10 +12,10 @@ use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::{Leader, Member};
-use link::csr_signers::{CertificateRequest, Signer};
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::Object;
 use model::revision::Millis;
+use pki::csr_signers::{CertificateRequest, Signer};
 use serde_json::{Value, json};
 use store::view::{ResourceSubset, View};
 
@@ -33,18 +32,17 @@ pub(crate) struct CsrSigner {
 }
 
 impl CsrSigner {
-    /// Runs until `stop`, and is active only on the leader.
-    pub(crate) async fn run(self, stop: Stop) {
+    /// Approves and signs requests during one term.
+    pub(crate) async fn lead(&self, leader: Leader) {
         let mut settled = ResourceSubset::default();
-        while !stop.stopping() {
-            if let Some(leader) = self.member.as_leader() {
-                let view = self.member.view();
-                // Do not read pending requests again while nothing changes.
-                if !settled.is_current(&view) && self.reconcile(&leader, &view).await {
-                    settled = view.part(&INPUT_RESOURCES);
-                }
+        while leader.is_current() {
+            let view = leader.view();
+            // Do not read pending requests again while nothing changes.
+            if !settled.is_current(&view) && self.reconcile(&leader, &view).await {
+                settled = view.part(&INPUT_RESOURCES);
             }
-            stop.unless(rt::sleep(SETUP_RETRY_PAUSE)).await;
+            drop(view);
+            rt::sleep(SETUP_RETRY_PAUSE).await;
         }
     }
 
@@ -209,7 +207,7 @@ mod tests {
 
     async fn after(value: &Value) -> Value {
         let member = Member::standalone();
-        let authority = link::authority::Authority::generate("c", rt::wall()).expect("founded");
+        let authority = pki::authority::Authority::generate("c", rt::wall()).expect("founded");
         let authority = CurrentAuthority::new(authority.into());
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");

@@ -3,23 +3,20 @@
 use super::record::{MemberRecord, Record};
 use super::{AuthorityStore, CurrentAuthority, MemberKeys};
 use crate::authentication;
-use crate::authority::serving::EXPIRATION;
-use crate::controller_manager::MEMBER_ACTOR;
-use crate::error::ControlError;
+use crate::authority::EXPIRATION;
+use crate::error::{Cause, ControlError};
 use crate::limits::{AUTHORITY_POLL, SETUP_RETRY_PAUSE};
-use crate::nodes::Nodes;
-use crate::stop::Stop;
 use crate::submit::Actor;
 use apiserver::server::ApiServer;
-use consensus::Member;
-use link::authority::{Authority, CertificateSubject, Lineage, fingerprint};
-use link::sealing::SealingKey;
+use consensus::{Leader, Member};
 use link::sessions::Sessions;
 use model::backoff::doubling;
-use model::cluster::{self, Format};
+use model::cluster::{self};
 use model::revision::Revision;
+use pki::authority::{Authority, CertificateSubject, Lineage, fingerprint};
+use pki::sealing::SealingKey;
+use reconciler::MEMBER_ACTOR;
 use rt::monitor::{Metric, Report};
-use std::error::Error;
 use std::sync::Arc;
 use store::view::View;
 use store::watch::WatchFilter;
@@ -31,30 +28,24 @@ const ROTATING: Metric = Metric::gauge(
 );
 const PROBLEM: &str = "authority-behind";
 
-type Failure = Box<dyn Error + Send + Sync>;
-
+#[derive(Clone)]
 pub(crate) struct Keeper {
     pub(crate) member: Member,
     pub(crate) authority: CurrentAuthority,
     pub(crate) store: Arc<dyn AuthorityStore>,
     pub(crate) sessions: Arc<dyn Sessions>,
     pub(crate) api: ApiServer,
-    pub(crate) nodes: Nodes,
+    /// Closes the sessions of the nodes, for a reason.
+    pub(crate) close_sessions: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
 impl Keeper {
-    /// Runs until `stop`.
-    pub(crate) async fn run(self, stop: Stop) {
+    /// Follows the record for ever.
+    pub(crate) async fn run(self) {
         let authority = self.authority.clone();
         let _registration =
             self.member.monitor().register(move |report| describe(&authority.get(), report));
-        stop.unless(self.keep()).await;
-    }
-
-    async fn keep(&self) {
         let (mut keys, mut failures) = (None, 0);
-        // The step for which the Secrets with tokens were renewed.
-        let mut renewed = 0;
         loop {
             let view = self.member.view();
             let revision = view.revision();
@@ -86,7 +77,6 @@ impl Keeper {
                     Err(error)
                 }
             };
-            self.renew_token_secrets(&mut renewed).await;
 
             let pause = match result {
                 Ok(()) => AUTHORITY_POLL,
@@ -95,6 +85,37 @@ impl Keeper {
             failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
             rt::timeout(pause, self.changed(revision)).await;
         }
+    }
+
+    /// Extends the CA and renews the tokens in Secrets during one term.
+    pub(crate) async fn lead(&self, leader: Leader) {
+        // The step for which the Secrets with tokens were renewed.
+        let mut renewed = 0;
+        while leader.is_current() {
+            let revision = leader.view().revision();
+            if let Err(error) = self.extend().await {
+                tracing::warn!(%error, "cannot extend the certificate authority, will retry");
+            }
+            self.renew_token_secrets(&mut renewed).await;
+            rt::timeout(AUTHORITY_POLL, self.changed(revision)).await;
+        }
+    }
+
+    async fn extend(&self) -> Result<(), Cause> {
+        let authority = self.authority.get();
+        if !authority.needs_extension(rt::wall()) {
+            return Ok(());
+        }
+        let view = self.member.linearizable().await?;
+        let mut record = Record::read(&view);
+        if record.lineage == *authority.lineage() {
+            let extended = Some(authority.extend()?);
+            record.describe(&authority, Lineage { extended, ..authority.lineage().clone() });
+            record
+                .write(&self.member, &view, BY, "extend the certificate of the authority")
+                .await?;
+        }
+        Ok(())
     }
 
     /// Waits until an object of the reserved resource may have changed after `revision`.
@@ -112,7 +133,7 @@ impl Keeper {
     }
 
     /// Saves and uses what is new in the record. Returns this member's public key.
-    fn follow(&self, view: &View, keys: &mut Option<OwnKeys>) -> Result<String, Failure> {
+    fn follow(&self, view: &View, keys: &mut Option<OwnKeys>) -> Result<String, Cause> {
         let own = match keys {
             Some(own) => own,
             None => keys.insert(self.open_keys()?),
@@ -137,7 +158,7 @@ impl Keeper {
         Ok(own.public.clone())
     }
 
-    fn open_keys(&self) -> Result<OwnKeys, Failure> {
+    fn open_keys(&self) -> Result<OwnKeys, Cause> {
         let authority = self.authority.get();
         if *authority.lineage() != Lineage::default() {
             // An earlier process may have ended between the files of one CA.
@@ -165,7 +186,7 @@ impl Keeper {
         self.api.set_keys(keys);
         self.authority.set(authority.clone());
         // A node asks for the CA at the start of each session.
-        self.nodes.close_sessions("the cluster's certificate authority has changed");
+        (self.close_sessions)("the cluster's certificate authority has changed");
         tracing::info!(
             authority = fingerprint(&authority.pin()?),
             rotating = authority.previous().is_some(),
@@ -175,40 +196,33 @@ impl Keeper {
     }
 
     /// Writes what this member has to add to the record.
-    async fn record(&self, public: String) -> Result<(), Failure> {
-        if self.updated(&self.member.view(), &public)?.is_none() {
+    async fn record(&self, public: String) -> Result<(), Cause> {
+        if self.updated(&self.member.view(), &public).is_none() {
             return Ok(());
         }
-        let view = self.member.linearizable().await.map_err(|error| error.0)?;
-        let Some((record, note)) = self.updated(&view, &public)? else { return Ok(()) };
+        let view = self.member.linearizable().await?;
+        let Some(record) = self.updated(&view, &public) else { return Ok(()) };
+        let note = "record a member's key and authority";
         // After a conflict, the other write starts the next round.
         let written = record.write(&self.member, &view, BY, note).await;
-        written.map(drop).map_err(|status| status.message.clone().into())
+        written.map(drop).map_err(|status| status.into())
     }
 
-    fn updated(&self, view: &View, public: &str) -> Result<Option<(Record, &str)>, Failure> {
+    fn updated(&self, view: &View, public: &str) -> Option<Record> {
         let (authority, mut record) = (self.authority.get(), Record::read(view));
         let lineage = authority.lineage();
-        if self.member.leading().is_some()
-            && record.lineage == *lineage
-            && authority.needs_extension(rt::wall())
-        {
-            let extended = Some(authority.extend()?);
-            record.describe(&authority, Lineage { extended, ..lineage.clone() });
-            return Ok(Some((record, "extend the certificate of the authority")));
-        }
 
         let own = MemberRecord { key: public.to_owned(), step: lineage.step };
         let is_new = record.members.insert(self.member.id(), own.clone()) != Some(own);
         let is_member = self.member.members().iter().any(|entry| entry.info.id == self.member.id());
-        Ok((is_new && is_member).then_some((record, "record a member's key and authority")))
+        (is_new && is_member).then_some(record)
     }
 
     /// The tokens in Secrets never expire, so nothing else replaces them after a rotation.
     async fn renew_token_secrets(&self, renewed: &mut u64) {
         let authority = self.authority.get();
         let step = authority.lineage().step;
-        if step == *renewed || authority.previous().is_some() || self.member.leading().is_none() {
+        if step == *renewed || authority.previous().is_some() {
             return;
         }
         match apiserver::bootstrap::renew_token_secrets(&self.api).await {
@@ -224,7 +238,7 @@ struct OwnKeys {
 }
 
 fn describe(authority: &Authority, report: &mut Report) {
-    let ends = link::renewal::expires(&authority.established().published_pem());
+    let ends = pki::renewal::expires(&authority.established().published_pem());
     report.count(&EXPIRATION, &[("certificate", "authority")], ends.map_or(0, |end| end.0 / 1_000));
     report.count(&ROTATING, &[], authority.previous().is_some().into());
     if authority.previous().is_some() {

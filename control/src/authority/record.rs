@@ -2,10 +2,10 @@
 use crate::submit::{Actor, command};
 use api::status::Status;
 use consensus::Member;
-use link::authority::{Authority, Lineage};
-use link::sealing::SealingKey;
 use model::cluster;
 use model::command::Outcome;
+use pki::authority::{Authority, Lineage};
+use pki::sealing::SealingKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use store::view::View;
@@ -14,44 +14,44 @@ pub(crate) const NAME: &str = "authority";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Record {
+pub(crate) struct Record {
     /// The newest CA (PEM); `None` until the first one is rotated or extended.
-    pub(super) certificate: Option<String>,
-    pub(super) lineage: Lineage,
+    pub(crate) certificate: Option<String>,
+    pub(crate) lineage: Lineage,
     /// During a rotation: the new key, encrypted for each member id.
-    pub(super) sealed: BTreeMap<u64, String>,
-    pub(super) members: BTreeMap<u64, MemberRecord>,
+    pub(crate) sealed: BTreeMap<u64, String>,
+    pub(crate) members: BTreeMap<u64, MemberRecord>,
 }
 
 /// What a member has recorded about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct MemberRecord {
+pub(crate) struct MemberRecord {
     /// The public part of its `SealingKey`.
-    pub(super) key: String,
+    pub(crate) key: String,
     /// The last step of a rotation that it has saved.
-    pub(super) step: u64,
+    pub(crate) step: u64,
 }
 
 /// The record is ahead of this member, which cannot obtain the key.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log names a certificate authority whose key this member does not have")]
-pub(super) struct MissingKey;
+pub(crate) struct MissingKey;
 
 impl Record {
     /// Only members write the object, so one that does not parse counts as absent.
-    pub(super) fn read(view: &View) -> Self {
+    pub(crate) fn read(view: &View) -> Self {
         let object = view.cluster_object(NAME);
         object.and_then(|object| serde_json::from_slice(&object.bytes).ok()).unwrap_or_default()
     }
 
-    pub(super) fn describe(&mut self, authority: &Authority, lineage: Lineage) {
+    pub(crate) fn describe(&mut self, authority: &Authority, lineage: Lineage) {
         self.certificate = Some(authority.certificate_pem().to_owned());
         self.lineage = lineage;
     }
 
     /// The CA that member `id` must use in place of `own`; `None` if it is not behind. A view can
     /// be older than a member's files: while the member starts, and after a recovery.
-    pub(super) fn successor_of(
+    pub(crate) fn successor_of(
         &self,
         own: &Authority,
         id: u64,
@@ -75,7 +75,7 @@ impl Record {
 
     /// Replaces the record of `view`, which must be linearizable. Drops the entries of removed
     /// members. Returns false if the record has changed meanwhile.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         mut self,
         member: &Member,
         view: &View,
@@ -97,8 +97,8 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use link::sealing::seal;
     use model::revision::Millis;
+    use pki::sealing::seal;
 
     #[test]
     fn only_a_recipient_follows_a_rotation_and_nobody_follows_an_older_record() {

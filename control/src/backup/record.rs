@@ -4,7 +4,7 @@ use crate::limits::{BACKUP_RECORD_INTERVAL, REPORT_RETRIES};
 use crate::submit::{Actor, command};
 use api::status::Status;
 use consensus::Member;
-use model::cluster::{self, Format};
+use model::cluster::{self};
 use model::command::Outcome;
 use model::revision::Millis;
 use rt::monitor::{Metric, Report};

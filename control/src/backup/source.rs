@@ -10,7 +10,7 @@ use crate::limits::{BACKUP_QUORUM_WAIT_MAX, BACKUP_WAIT_MAX};
 use api::status::Status;
 use apiserver::encryption::config;
 use apiserver::encryption::state::EncryptionState;
-use apiserver::state::operator::{Operation, OperationOutput};
+use apiserver::state::operator::OperationOutput;
 use bytes::Bytes;
 use consensus::{ExportError, LogEnd, Member, MemberInfo};
 use serde::{Deserialize, Serialize};
@@ -53,43 +53,28 @@ impl BackupSource {
         self.directory.get_or_init(|| (directory.clone(), authority));
     }
 
-    /// Serves the operation `backup/<part>`.
-    pub(crate) async fn serve(
-        &self,
-        part: &str,
-        asked: &Operation,
-    ) -> Result<OperationOutput, Status> {
-        let parameter = |name: &str| {
-            let found = asked.query.iter().find(|(known, _)| known == name);
-            found.map_or("", |(_, value)| value.as_str())
-        };
-        match part {
-            "keys" => {
-                tracing::info!(user = &*asked.actor, "sending the cluster's keys to a backup");
-                Ok(OperationOutput::Value(serde_json::json!(self.keys().await?)))
-            }
-            "base" => {
-                let member = self.member.clone();
-                let base = blocking(move || member.export_base()).await?;
-                self.respond(0, false, &base.map_err(unavailable)?).await
-            }
-            // The header tells the client that this is another cluster.
-            "entries" if parameter("cluster") != &*self.cluster => {
-                self.respond(0, false, &[]).await
-            }
-            "entries" => {
-                let chain = u128::from_str_radix(parameter("chain"), 16);
-                let (Ok(next), Ok(chain)) = (parameter("next").parse(), chain) else {
-                    return Err(Status::bad_request("next must be a number, and chain a hash"));
-                };
-                self.entries(LogEnd { next, chain: ChainHash(chain.to_be_bytes()) }).await
-            }
-            _ => Err(Status::new(404, "NotFound", format!("there is no operation backup/{part}"))),
-        }
+    /// Serves the newest base snapshot.
+    pub(crate) async fn base(&self) -> Result<OperationOutput, Status> {
+        let member = self.member.clone();
+        let base = blocking(move || member.export_base()).await?;
+        self.respond(0, false, &base.map_err(unavailable)?).await
     }
 
     /// Waits a moment for the next entry, so that a backup of an idle cluster asks rarely.
-    async fn entries(&self, end: LogEnd) -> Result<OperationOutput, Status> {
+    pub(crate) async fn entries(
+        &self,
+        cluster: &str,
+        next: u64,
+        chain: &str,
+    ) -> Result<OperationOutput, Status> {
+        if cluster != &*self.cluster {
+            // The header tells the client that this is another cluster.
+            return self.respond(0, false, &[]).await;
+        }
+        let chain = u128::from_str_radix(chain, 16)
+            .map_err(|error| Status::bad_request(format!("chain must be a hash: {error}")))?;
+        let end = LogEnd { next, chain: ChainHash(chain.to_be_bytes()) };
+
         let confirmed = rt::timeout(BACKUP_QUORUM_WAIT_MAX, self.member.linearizable()).await;
         let current = matches!(confirmed, Some(Ok(_)));
         if current {
@@ -132,7 +117,7 @@ impl BackupSource {
 
     /// Fails while the files lack a key that the log names, because a backup could not open the
     /// Secrets then. Each response has the digest of these files, so each one fails.
-    async fn keys(&self) -> Result<KeyFiles, Status> {
+    pub(crate) async fn keys(&self) -> Result<KeyFiles, Status> {
         let directory = self.directory.get().cloned();
         let (directory, authority) =
             directory.ok_or_else(|| unavailable("this member has no directory"))?;

@@ -1,12 +1,12 @@
 //! Writes the ranges and the domain of a new cluster to its log, and compares a member's flags with
 //! those of an existing cluster.
 use crate::config::Config;
-use crate::controller_manager::MEMBER_ACTOR;
 use crate::directory::Directory;
 use crate::error::ControlError;
 use crate::submit::{self, Actor};
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use consensus::Member;
+use reconciler::MEMBER_ACTOR;
 use std::net::{IpAddr, SocketAddr};
 
 /// Checks the flags of a member that is about to found a cluster.
@@ -34,7 +34,7 @@ pub(crate) fn check_new(config: &Config) -> Result<(), ControlError> {
 /// Writes the settings, unless the cluster has its first objects. The founder calls it before its
 /// controllers and its API start.
 pub(crate) async fn found(member: &Member, choice: &NetworkChoice) -> Result<(), ControlError> {
-    let view = member.linearizable().await.map_err(|error| ControlError::Log(error.0))?;
+    let view = member.linearizable().await.map_err(|error| ControlError::Log(error.into()))?;
     if ClusterNetwork::read_if_founded(&*view).is_some() {
         return Ok(());
     }
@@ -43,7 +43,7 @@ pub(crate) async fn found(member: &Member, choice: &NetworkChoice) -> Result<(),
     let note = "the ranges and the domain of a new cluster";
     let written =
         submit::command(member, actor, view.revision(), note, vec![network.write()]).await;
-    written.map(drop).map_err(|error| ControlError::Log(error.to_string()))
+    written.map(drop).map_err(|error| ControlError::Log(error.into()))
 }
 
 /// Checks the flags against the directory's copy of the settings, before the member opens its log.

@@ -1,5 +1,4 @@
 //! Creates the ConfigMap `kube-system/parts`, and writes a member's `--disable` flag into it.
-use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{RESTART_PAUSE, SETUP_RETRY_PAUSE};
 use crate::submit::{self, Actor};
 use api::parts::{self, Choice, Part};
@@ -7,6 +6,7 @@ use api::typed::core_v1::ConfigMap;
 use consensus::Member;
 use model::backoff::doubling;
 use model::command::{Change, Condition, Outcome, Write};
+use reconciler::MEMBER_ACTOR;
 use store::view::View;
 
 /// Turns the parts off. Retries until a majority has committed the change.

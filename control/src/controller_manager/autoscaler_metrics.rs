@@ -3,13 +3,11 @@
 //!
 //! Custom and external metrics come from aggregated API servers, and so does the usage of pods
 //! while the built-in source is off.
-use crate::controller_manager::MEMBER_ACTOR;
-use crate::stop::Stop;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use apiserver::extension::aggregation;
 use apiserver::server::ApiServer;
 use apiserver::state::metrics_source::MetricsSource;
-use consensus::{Leader, Member};
+use consensus::Leader;
 use controllers::horizontal_pod_autoscaler::{MetricsRequest, Query, Readings};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -17,6 +15,7 @@ use model::command::{Command, CommandId, Outcome};
 use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
+use reconciler::MEMBER_ACTOR;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -61,15 +60,11 @@ enum UsageSource {
 }
 
 impl AutoscalerMetrics {
-    /// Runs until `stop`, and is active only on the leader.
-    pub(crate) async fn run(self, member: Member, stop: Stop) {
-        while stop.unless(rt::sleep(POLL)).await.is_some() {
-            if let Some(leader) = member.as_leader() {
-                let usual = self.run_term(&leader, 0..USUAL_BYTES_MAX);
-                let large = self.run_term(&leader, USUAL_BYTES_MAX..usize::MAX);
-                stop.unless(futures::future::join(usual, large)).await;
-            }
-        }
+    /// Measures the autoscalers during one term.
+    pub(crate) async fn lead(&self, leader: Leader) {
+        let usual = self.run_term(&leader, 0..USUAL_BYTES_MAX);
+        let large = self.run_term(&leader, USUAL_BYTES_MAX..usize::MAX);
+        futures::future::join(usual, large).await;
     }
 
     /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other. Those that

@@ -1,7 +1,7 @@
 //! The parts of a member's directory that backups and recoveries use.
 use super::{AUTHORITIES, AUTHORITY, AUTHORITY_KEY, Directory, IDENTITY, MemberIdentity};
 use crate::error::ControlError;
-use link::authority::Authority;
+use pki::authority::Authority;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -89,7 +89,7 @@ impl Directory {
                 entry.is_ok_and(|entry| LEFT.iter().any(|name| entry.file_name() == *name))
             })),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
-            Err(error) => Err(self.io_error("", &error)),
+            Err(error) => Err(self.io_error("", error)),
         }
     }
 
@@ -98,8 +98,9 @@ impl Directory {
     /// # Errors
     /// `Lost` if it is damaged, or missing beside the other files of a member.
     pub fn unchecked_identity(&self) -> Result<Option<MemberIdentity>, ControlError> {
-        let lost =
-            |why: &str| ControlError::Lost(format!("{}: {IDENTITY} {why}", self.path.display()));
+        let lost = |why: &str| {
+            ControlError::Lost(format!("{}: {IDENTITY} {why}", self.path.display()).into())
+        };
         match self.read(IDENTITY) {
             Ok(Some(text)) => serde_json::from_str(&text)
                 .map(Some)
@@ -168,14 +169,14 @@ impl Directory {
 
     /// Gives the files that root has written to the directory's owner, as which the member runs.
     pub(crate) fn restore_owner(&self) -> Result<(), ControlError> {
-        let owner = std::fs::metadata(&self.path).map_err(|error| self.io_error("", &error))?;
+        let owner = std::fs::metadata(&self.path).map_err(|error| self.io_error("", error))?;
         if owner.uid() == 0 {
             return Ok(());
         }
         match chown_from_root(&self.path, owner.uid(), owner.gid()) {
             // A process that is not root has written no file of root.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
-            changed => changed.map_err(|error| self.io_error("", &error)),
+            changed => changed.map_err(|error| self.io_error("", error)),
         }
     }
 
@@ -187,13 +188,13 @@ impl Directory {
     /// Renames a file or folder durably.
     pub(crate) fn rename(&self, from: &str, to: &str) -> Result<(), ControlError> {
         rt::durable::rename(&self.path.join(from), &self.path.join(to))
-            .map_err(|error| self.io_error(from, &error))
+            .map_err(|error| self.io_error(from, error))
     }
 
     /// Removes a folder with its files, if it exists.
     pub(crate) fn remove_folder(&self, name: &str) -> Result<(), ControlError> {
         match std::fs::remove_dir_all(self.path.join(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(name, &error)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(name, error)),
             _ => Ok(()),
         }
     }

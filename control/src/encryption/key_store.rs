@@ -1,6 +1,6 @@
 //! A member's encryption keys and their files: the one that the member writes, and the one of
 //! `--encryption-provider-config`, which it only reads.
-use crate::error::ControlError;
+use crate::error::{Cause, ControlError, PathError};
 use crate::limits::KEYS_HELD_MAX;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::{Keys, config};
@@ -132,9 +132,9 @@ impl KeyStore {
 }
 
 fn read_provider_config(path: &Path) -> Result<Vec<Arc<EncryptionKey>>, ControlError> {
-    let invalid = |why: String| ControlError::ProviderConfig { path: path.to_owned(), why };
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
-    config::parse(&text).map_err(|error| invalid(error.to_string()))
+    let invalid = |cause: Cause| ControlError::ProviderConfig(PathError::new(path, cause));
+    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.into()))?;
+    config::parse(&text).map_err(|error| invalid(error.into()))
 }
 
 fn extend(keys: &mut Vec<Arc<EncryptionKey>>, more: Vec<Arc<EncryptionKey>>) {

@@ -8,31 +8,20 @@ use api::status::Status;
 use api::typed::core_v1::{Namespace, Secret};
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::state::{EncryptionState, KeyRecord, PlainText};
-use model::cluster::{self, Format};
+use model::cluster::{self};
 use model::command::Outcome;
 use serde_json::{Value, json};
 use std::sync::{Arc, PoisonError};
 use store::view::View;
 
 impl Encryption {
-    /// Answers an operation below `/rutter/v1/secrets`.
-    pub(crate) async fn call(
-        &self,
-        by: Actor<'_>,
-        verb: &str,
-        change: bool,
-    ) -> Result<Value, Status> {
-        match (verb, change) {
-            ("secrets", false) => self.progress().await,
-            ("secrets/holders", false) => self.holders().await,
-            ("secrets/rotate", true) => self.activate_key(by, &*self.newest().await?).await,
-            ("secrets/forget", true) => self.forget(by).await,
-            _ => Err(Status::new(404, "NotFound", format!("there is no operation {verb}"))),
-        }
+    /// Activates a new key.
+    pub(crate) async fn rotate(&self, by: Actor<'_>) -> Result<Value, Status> {
+        self.activate_key(by, &*self.newest().await?).await
     }
 
     /// The keys, and how many Secrets the leader has yet to rewrite.
-    async fn progress(&self) -> Result<Value, Status> {
+    pub(crate) async fn progress(&self) -> Result<Value, Status> {
         let view = self.newest().await?;
         let state = EncryptionState::of(&view);
         let active = state.active().map_or("", |key| &key.id);
@@ -44,7 +33,7 @@ impl Encryption {
     }
 
     /// Makes all members delete the keys before the active one.
-    async fn forget(&self, by: Actor<'_>) -> Result<Value, Status> {
+    pub(crate) async fn forget(&self, by: Actor<'_>) -> Result<Value, Status> {
         let view = self.newest().await?;
         let mut state = EncryptionState::of(&view);
         let active =
@@ -67,7 +56,7 @@ impl Encryption {
     }
 
     /// The members that still have a forgotten key, and those that do not answer.
-    async fn holders(&self) -> Result<Value, Status> {
+    pub(crate) async fn holders(&self) -> Result<Value, Status> {
         let forgotten = EncryptionState::of(&*self.newest().await?).forgotten;
         let answers = self.ask_all(&KeyRequest::default()).await;
         let holding = names(&answers, |held| {

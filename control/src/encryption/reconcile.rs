@@ -2,20 +2,21 @@
 //! deletes the forgotten ones. The leader also makes the first key, and rewrites the Secrets that
 //! are not under the active one.
 use super::{Encryption, EncryptionError, parse};
-use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{ENCRYPTION_RETRY_MAX, ENCRYPTION_RETRY_MIN, REWRITE_BYTES, REWRITE_SECRETS};
 use crate::member_protocol::KeyRequest;
-use crate::stop::Stop;
 use crate::submit::Actor;
 use api::typed::core_v1::Secret;
 use apiserver::encryption::key::{EncryptionKey, is_exempt};
 use apiserver::encryption::state::{EncryptionState, PlainText};
 use apiserver::encryption::{Keys, sealed_with};
+use consensus::Leader;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use model::cluster::{self, Format};
+use model::backoff::doubling;
+use model::cluster::{self};
 use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use model::object::Object;
+use reconciler::MEMBER_ACTOR;
 use std::sync::{Arc, PoisonError};
 use store::view::View;
 use store::watch::WatchFilter;
@@ -32,49 +33,66 @@ fn is_outdated(secret: &Object, active: &str) -> bool {
 }
 
 impl Encryption {
-    /// Runs until `stop`.
-    pub(crate) async fn run(self, stop: Stop) {
+    /// Fetches and deletes keys for ever.
+    pub(crate) async fn follow(self) {
         let _registration = self.register();
-        let mut pause = ENCRYPTION_RETRY_MIN;
-        let mut leadership = self.member.leadership();
-        let reconciling = async {
-            loop {
-                let view = self.member.view();
-                let result = self.reconcile(&view).await;
-                let changed = rt::race(self.change_after(&view), async {
-                    leadership.changed().await;
-                });
-                if let Err(error) = result {
-                    tracing::warn!(%error, "a step of encrypting Secrets failed; will retry");
-                    rt::timeout(pause, changed).await;
-                    pause = ENCRYPTION_RETRY_MAX.min(pause * 2);
-                } else {
-                    changed.await;
-                    pause = ENCRYPTION_RETRY_MIN;
-                }
-            }
-        };
-        stop.unless::<()>(reconciling).await;
+        let mut failures = 0;
+        loop {
+            let view = self.member.view();
+            let state = EncryptionState::of(&view);
+            // A key that only history needs, or a full disk, must not stop the other step.
+            let fetched = self.fetch_keys(&state).await;
+            let forgotten = self.store.forget(&state.forgotten).await.map_err(Into::into);
+            let changed = self.first_event(&view, cluster::RESOURCE, |_| true);
+            self.wait(fetched.and(forgotten), &mut failures, changed).await;
+        }
     }
 
-    async fn reconcile(&self, view: &Arc<View>) -> Result<(), EncryptionError> {
-        let state = EncryptionState::of(view);
-        // A key that only history needs, or a full disk, must not stop the other steps.
-        let fetched = self.fetch_keys(&state).await;
-        let forgotten = self.store.forget(&state.forgotten).await;
-
-        match (self.member.as_leader(), state.active()) {
-            (None, _) => {}
-            (Some(_), None) => {
-                self.activate_key(AUTHOR, view).await.map_err(EncryptionError::Operation)?;
-            }
-            (Some(leader), Some(active)) => {
-                let missing = || EncryptionError::Missing(vec![active.id.clone()]);
-                let key = self.store.keys.get(&active.id).ok_or_else(missing)?;
-                self.rewrite(&leader, view, key).await?;
+    /// Makes the first key and rewrites Secrets during one term.
+    pub(crate) async fn lead(&self, leader: Leader) {
+        let mut failures = 0;
+        while leader.is_current() {
+            let view = leader.view();
+            let result = self.encrypt(&leader, &view).await;
+            if leader.is_current() {
+                self.wait(result, &mut failures, self.change_after(&view)).await;
             }
         }
-        fetched.and(forgotten.map_err(Into::into))
+    }
+
+    /// Waits for `changed` or another leader. After a failure it waits at most for a growing pause.
+    async fn wait(
+        &self,
+        result: Result<(), EncryptionError>,
+        failures: &mut u32,
+        changed: impl Future<Output = ()>,
+    ) {
+        let mut leadership = self.member.leadership();
+        let before = leadership.now();
+        let changed = rt::race(changed, async { while leadership.changed().await == before {} });
+        if let Err(error) = result {
+            tracing::warn!(%error, "a step of encrypting Secrets failed; will retry");
+            let pause = doubling(ENCRYPTION_RETRY_MIN, *failures, ENCRYPTION_RETRY_MAX);
+            *failures = failures.saturating_add(1);
+            rt::timeout(pause, changed).await;
+        } else {
+            *failures = 0;
+            changed.await;
+        }
+    }
+
+    async fn encrypt(&self, leader: &Leader, view: &Arc<View>) -> Result<(), EncryptionError> {
+        let state = EncryptionState::of(view);
+        let Some(active) = state.active() else {
+            return self
+                .activate_key(AUTHOR, view)
+                .await
+                .map(drop)
+                .map_err(EncryptionError::Operation);
+        };
+        let key = rt::timeout(ENCRYPTION_RETRY_MIN, self.store.keys.wait_for(&active.id)).await;
+        let key = key.ok_or_else(|| EncryptionError::Missing(vec![active.id.clone()]))?;
+        self.rewrite(leader, view, key).await
     }
 
     async fn fetch_keys(&self, state: &EncryptionState) -> Result<(), EncryptionError> {
@@ -109,7 +127,7 @@ impl Encryption {
     /// Seals the outdated Secrets of `view` with `key`, and records when the last plain one was.
     async fn rewrite(
         &self,
-        leader: &consensus::Leader,
+        leader: &Leader,
         view: &Arc<View>,
         key: Arc<EncryptionKey>,
     ) -> Result<(), EncryptionError> {
@@ -160,11 +178,10 @@ impl Encryption {
         Ok(())
     }
 
-    /// Waits until the state differs from that of `view`. The leader also waits for an outdated
-    /// Secret: a request that began before the format was raised may write one.
+    /// Waits until the state differs from that of `view`, or a Secret is outdated.
     async fn change_after(&self, view: &View) {
         let state_changed = self.first_event(view, cluster::RESOURCE, |_| true);
-        match EncryptionState::of(view).keys.pop().filter(|_| self.member.leading().is_some()) {
+        match EncryptionState::of(view).keys.pop() {
             Some(active) => {
                 let matters = |secret: &Object| is_outdated(secret, &active.id);
                 rt::race(state_changed, self.first_event(view, Secret::RESOURCE, matters)).await;

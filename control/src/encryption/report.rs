@@ -2,7 +2,6 @@
 use super::Encryption;
 use crate::limits::NAMES_SHOWN_MAX;
 use apiserver::encryption::state::{EncryptionState, KeyRecord, PlainText};
-use model::cluster::Format;
 use model::revision::Millis;
 use rt::monitor::{Metric, Registration, Report};
 use std::sync::PoisonError;

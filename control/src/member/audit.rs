@@ -2,7 +2,7 @@
 //! behind, new requests wait, or events are dropped and counted by the API server
 //! (`--audit-log-mode` of kube-apiserver).
 use crate::config::AuditFile;
-use crate::error::ControlError;
+use crate::error::{Cause, ControlError, PathError};
 use crate::limits::{AUDIT_BATCH_WAIT, AUDIT_BYTES_MAX};
 use api::audit::Policy;
 use apiserver::audit::sink::{AuditConfig, Sink};
@@ -21,14 +21,13 @@ use tokio::sync::Notify;
 /// # Errors
 /// If the policy is invalid or a file cannot be opened.
 pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
-    let broken = |path: &Path, why: String| ControlError::Audit { path: path.to_owned(), why };
+    let broken = |path: &Path, cause: Cause| ControlError::Audit(PathError::new(path, cause));
     let read = |path: &PathBuf| {
-        let text = std::fs::read(path).map_err(|why| broken(path, why.to_string()))?;
-        Policy::parse(&text).map_err(|why| broken(path, why))
+        let text = std::fs::read(path).map_err(|why| broken(path, why.into()))?;
+        Policy::parse(&text).map_err(|why| broken(path, why.into()))
     };
     let policy = config.policy.as_ref().map(read).transpose()?.unwrap_or_default();
-    let log_file =
-        RotatingFile::open(config).map_err(|why| broken(&config.log, why.to_string()))?;
+    let log_file = RotatingFile::open(config).map_err(|why| broken(&config.log, why.into()))?;
     let waiting = Arc::new(SharedBuffer::default());
     let taken = waiting.clone();
     drop(rt::blocking("audit", move || write_all(log_file, &taken)));

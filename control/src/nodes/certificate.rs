@@ -1,10 +1,10 @@
 //! Signs the certificates of nodes. A node whose Node object was deleted gets no renewal and must
 //! rejoin with a new token.
 use apiserver::authentication::agent::AgentCertificate;
-use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use model::object::Object;
 use model::revision::Millis;
+use pki::authority::{Authority, CertificateSubject};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Signs a certificate (PEM) that is bound to this Node and its present machine.

@@ -1,11 +1,9 @@
 //! Sends one node its own objects as soon as they change, and the shared feed once in each round.
-use super::frames::{self, enqueue};
 use super::guard::{self, NodeGuard};
-use super::policies::PolicyFeed;
+use super::outbox::enqueue;
 use super::secrets::SecretFeed;
 use super::sessions::SessionTable;
 use super::shared::{self, SharedFeed, SharedPosition, SharedStart};
-use super::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate, PODS};
 use super::watches::{self, Watches};
 use super::{members, resume};
 use crate::limits::{
@@ -15,8 +13,11 @@ use api::cluster_network::ClusterNetwork;
 use apiserver::encryption::Keys;
 use bytes::Bytes;
 use consensus::Member;
+use feed::frames;
+use feed::policies::PolicyFeed;
+use feed::updates::{BOUND, CLUSTER_WIDE, Feed, NodeUpdate, PODS};
 use link::error::LinkError;
-use link::message::{Features, PodVersion, ToNode};
+use messages::{Features, PodVersion, ToNode};
 use model::object::key::Key;
 use model::revision::Revision;
 use std::collections::BTreeSet;

@@ -1,15 +1,15 @@
 //! Decides whether the certificate of a node's session still counts. It is asked with each view
 //! from which the session reads or writes, so a deletion takes effect at once.
-use super::report::annotate;
+use crate::join_tokens;
 use crate::limits::{REFUSED_SESSION_MAX, REGISTRATION_MAX, REPORT_RETRIES};
-use crate::operator::join_tokens;
 use crate::submit::{Actor, command};
 use api::typed::core_v1::Node;
 use apiserver::authentication::agent::{AgentCertificate, JOIN_ANNOTATION, NodeRefusal};
 use consensus::Member;
+use feed::report::annotate;
 use link::error::LinkError;
-use link::message::{RenewalResponse, ToNode};
 use link::session::{Receiver, Sender, Session};
+use messages::{RenewalResponse, ToNode};
 use model::command::Outcome;
 use model::object::{Object, Uid};
 use model::revision::Revision;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use store::view::View;
 
 const FIRST_CERTIFICATE_LIFETIME: Duration =
-    Duration::from_secs(link::limits::NEW_NODE_DAYS * 24 * 3_600);
+    Duration::from_secs(pki::limits::NEW_NODE_DAYS * 24 * 3_600);
 
 pub(super) struct NodeGuard {
     member: Member,
@@ -41,7 +41,7 @@ impl NodeGuard {
             member: member.clone(),
             node: node.to_owned(),
             certificate: session.certificate().map(read).transpose()?,
-            is_first: session.certificate().is_none_or(link::peer::is_new_node),
+            is_first: session.certificate().is_none_or(pki::subject::is_new_node),
             seen: Mutex::default(),
         })
     }

@@ -2,11 +2,11 @@
 //! `monitorNodeHealth`). A heartbeat is a change of the node's Lease or of its `Ready` condition.
 //! It counts from the moment when the leader sees it, so the node's clock does not matter.
 use crate::limits::{NODE_GRACE, NODE_LEASE_DEFAULT, NODE_LEASE_MAX};
-use crate::nodes::report::uses_link;
 use api::kinds::conditions::find;
 use api::typed::ConditionStatus;
 use api::typed::coordination_v1::Lease;
 use api::typed::core_v1::{Node, NodeCondition};
+use feed::report::uses_link;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +86,7 @@ fn heartbeat(view: &View, name: &str) -> Option<Heartbeat> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::report::{LINK_ANNOTATION, put};
+    use feed::report::{LINK_ANNOTATION, put};
     use model::command::Condition;
     use model::object::key::Key;
     use model::revision::Millis;

@@ -1,17 +1,17 @@
 //! Sets a node's conditions to Unknown when it has no session, or when the Lease of a kubelet has
 //! expired. It runs on the leader, which has the sessions. A new leader first gives nodes time to
 //! reconnect.
-use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{
     MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_MIN, RECONNECT_PER_NODE, SILENT_NODES_AT_ONCE,
 };
 use crate::nodes::leases::LeaseMonitor;
-use crate::nodes::report::{mark_unknown, uses_link};
 use crate::nodes::sessions::SessionTable;
-use crate::nodes::updates::NODES;
 use crate::submit::Actor;
 use consensus::{Leader, Member};
+use feed::report::{mark_unknown, uses_link};
+use feed::updates::NODES;
 use model::command::Outcome;
+use reconciler::MEMBER_ACTOR;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
@@ -41,29 +41,15 @@ impl MonitoredNodes {
     }
 }
 
-/// Runs forever.
-pub(crate) async fn run(member: &Member, table: &SessionTable) {
-    let mut leading: Option<(u64, rt::Instant)> = None;
+/// Monitors the nodes during one term.
+pub(crate) async fn lead(member: &Member, table: &SessionTable, leader: Leader) {
+    let leader = &leader;
+    let since = rt::now();
     let mut monitored = MonitoredNodes::default();
     let mut leases = LeaseMonitor::default();
-    let (mut leaderships, mut quorum_seen) = (member.leadership(), rt::now());
-    loop {
-        // Disconnect nodes as soon as leadership is lost: their reports would contradict the new
-        // leader.
-        let _ = rt::timeout(NODE_POLL, leaderships.changed()).await;
-        let leader = member.as_leader();
-        let term = leader.as_ref().map(Leader::term);
-        if leading.map(|(term, _)| term) != term {
-            if leading.is_some() {
-                table.close_all("leadership has changed");
-            }
-            leading = term.map(|term| (term, rt::now()));
-            monitored = MonitoredNodes::default();
-            leases = LeaseMonitor::default();
-            quorum_seen = rt::now();
-            table.resume();
-        }
-        let Some((leader, (_, since))) = leader.as_ref().zip(leading) else { continue };
+    let mut leaderships = leader.leadership();
+    let mut quorum_seen = since;
+    while leader.is_current() {
         if rt::timeout(NODE_POLL, leader.confirm()).await.flatten().is_some() {
             quorum_seen = rt::now();
             table.resume();
@@ -82,7 +68,12 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             // Kubelets cannot renew their Leases now.
             leases = LeaseMonitor::default();
         }
+        rt::timeout(NODE_POLL, leaderships.changed()).await;
     }
+
+    // The nodes' reports would contradict the new leader.
+    table.close_all("leadership has changed");
+    table.resume();
 }
 
 async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {

@@ -1,10 +1,11 @@
 //! Tells a node the link addresses of the members, so that it finds the cluster after those that it
 //! joined have been replaced or have moved.
-use super::frames;
+use super::outbox::enqueue;
 use bytes::Bytes;
 use consensus::Member;
+use feed::frames;
 use link::error::LinkError;
-use link::message::{Features, ToNode};
+use messages::ToNode;
 use tokio::sync::{Notify, mpsc};
 
 /// Sends each membership after the session's `Welcome`, until the session fails.
@@ -19,7 +20,7 @@ pub(super) async fn send(
         members = member.members_other_than(&members).await;
         let links = members.iter().map(|entry| entry.info.link.clone()).collect();
         let frame = frames::json(&ToNode::Members { links });
-        if let Err(error) = frames::enqueue(outbox, frame).await {
+        if let Err(error) = enqueue(outbox, frame).await {
             return error;
         }
     }

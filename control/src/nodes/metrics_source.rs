@@ -1,5 +1,6 @@
 //! The built-in `MetricsSource`. The leader answers from the reports of its nodes, and a follower
 //! asks the leader.
+use crate::error::Cause;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
@@ -53,13 +54,13 @@ impl Nodes {
     async fn samples_from_leader(
         &self,
         subjects: &[UsageSubject],
-    ) -> Result<Vec<Option<TimedSample>>, String> {
+    ) -> Result<Vec<Option<TimedSample>>, Cause> {
         let (peers, leader) =
             self.peers.as_ref().zip(self.leader_address()).ok_or("no leader is known")?;
         match peers.ask(&leader, &MemberRequest::Usage(subjects.to_vec()), REQUEST_TIMEOUT).await {
             Ok(MemberResponse::Usage(Some(samples))) => Ok(samples),
             Ok(_) => Err("leadership has changed".into()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 }

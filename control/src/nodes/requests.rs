@@ -4,7 +4,6 @@ use crate::authority::NODE_AUTHORITY;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::nodes::certificate;
 use crate::nodes::guard::NodeGuard;
-use crate::nodes::report::annotate;
 use crate::submit::Actor;
 use api::cluster_network::ClusterNetwork;
 use api::status::Status;
@@ -12,15 +11,16 @@ use apiserver::authentication::signer::Signer;
 use apiserver::authentication::x509;
 use apiserver::node_access::NodeAccess;
 use consensus::Leader;
-use link::authority::{Authority, CertificateSubject, fingerprint};
+use feed::report::annotate;
 use link::error::LinkError;
 use link::limits::NODE_STREAMS_MAX;
-use link::message::{
+use link::session::{Receiver, Sender, Session};
+use messages::{
     Access, Credential, PortRequest, PortResponse, RenewalRequest, RenewalResponse, Subresource,
 };
-use link::session::{Receiver, Sender, Session};
 use model::command::Outcome;
 use model::object::Object;
+use pki::authority::{Authority, CertificateSubject, fingerprint};
 use serde::Deserialize;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;

@@ -1,7 +1,7 @@
 //! Decides whether a node's session may continue at the revision that the node has seen. A revision
 //! alone does not prove that: a member that was restored from a copy uses revisions a second time.
 use consensus::Member;
-use link::message::LogPosition;
+use messages::LogPosition;
 
 /// The position of the entry at `index`, which the node names in its next session.
 pub(super) fn position(member: &Member, index: u64) -> Option<LogPosition> {

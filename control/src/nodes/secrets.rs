@@ -1,8 +1,8 @@
 //! Opens the Secrets that a node receives. A Secret whose key is missing is left out, so that it
 //! does not hold up the node's other objects.
-use super::updates::NodeUpdate;
 use crate::limits::REQUEST_TIMEOUT;
 use apiserver::encryption::{Keys, MissingKey};
+use feed::updates::NodeUpdate;
 use model::revision::Revision;
 use std::collections::BTreeSet;
 

@@ -1,11 +1,8 @@
 //! The shared feed: the Services, EndpointSlices and routes that all nodes need. One task encodes
 //! each step of changes once, and every session sends the same bytes. It also runs on followers,
 //! so that a new leader knows which objects were deleted while a node had no session.
-mod newest_services;
-mod objects;
 #[cfg(test)]
 mod tests;
-mod texts;
 
 use super::sessions::SessionTable;
 use super::watches::Watches;
@@ -14,13 +11,12 @@ use crate::limits::{
     SHARED_BYTES_KEPT, SHARED_IDLE_PAUSE, SHARED_PAUSE_MIN, SHARED_STEPS_KEPT,
     SHARED_STEPS_PER_ROUND, SNAPSHOT_REUSE_RATIO,
 };
-use api::typed::core_v1::Node;
 use bytes::Bytes;
 use consensus::Member;
-use link::message::pack;
+use feed::newest_services::NewestServices;
+use feed::shared::{SharedChange, SharedObjects};
+use messages::pack;
 use model::revision::Revision;
-use newest_services::NewestServices;
-use objects::{SharedChange, SharedObjects, SharedVersion};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

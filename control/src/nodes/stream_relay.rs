@@ -4,17 +4,17 @@ use crate::limits::{POD_STREAMS_MAX, REQUEST_TIMEOUT};
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use crate::nodes::evictable_stream::EvictableStream;
-use crate::nodes::report::uses_link;
 use api::status::Status;
 use api::typed::core_v1::Node;
 use apiserver::http::request::Duplex;
 use apiserver::state::nodes::{PodStream, StreamKind};
 use bytes::Bytes;
+use feed::report::uses_link;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
-use link::message::{NodeStream, StreamReply};
 use link::session::{Receiver, Sender};
+use messages::{NodeStream, StreamReply};
 use rt::fair::{Slot, Slots};
 
 impl apiserver::state::nodes::Nodes for Nodes {

@@ -1,10 +1,10 @@
 //! Issues service account tokens for a node's pods. Each token is for the pod's account and is
 //! bound to the pod. Pure.
-use crate::nodes::report::Rejection;
 use api::typed::core_v1::Pod;
 use apiserver::admission::node_restriction;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
+use feed::report::Rejection;
 use model::object::key::Key;
 use model::revision::Millis;
 use store::view::View;

@@ -1,23 +1,23 @@
 //! Submits a node's reports in order, so that an older status never overwrites a newer one, and
 //! retries after conflicts. `report` decides what each report may write.
+use crate::join_tokens;
 use crate::limits::REPORT_RETRIES;
 use crate::nodes::guard::NodeGuard;
-use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
-use crate::nodes::volumes;
-use crate::operator::join_tokens;
 use crate::submit::Actor;
 use api::admission::configuration::Configuration;
+use api::admission::node_restriction::addresses;
 use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
-use apiserver::admission::node_restriction::addresses;
 use apiserver::authentication::agent::JOIN_ANNOTATION;
 use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::Leader;
+use feed::report::{self, Rejection};
+use feed::volumes;
 use link::error::LinkError;
-use link::message::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use link::session::Session;
+use messages::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use model::command::{Condition, Outcome, Write};
 use model::object::key::Key;
 use model::revision::Revision;

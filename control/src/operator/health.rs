@@ -1,9 +1,10 @@
 //! Decides from the members' answers who leads, and whether the cluster is degraded.
+use crate::error::Cause;
 use crate::member_protocol::{MemberHealth, MemberStatus, ProblemLine};
 use consensus::MembershipEntry;
 
 /// A member's status, or the reason why it sent none.
-pub(super) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, String>);
+pub(super) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, Cause>);
 
 /// Returns the member that answered as the leader, if a majority of the voters follows it. A member
 /// remembers a leader that has died, and a leader that is cut off still calls itself one.
@@ -106,12 +107,12 @@ mod tests {
                 let status = json!({
                     "id": id, "name": name, "role": role, "term": term, "leader": leader,
                     "lastIndex": 1, "appliedIndex": 1, "revision": 1, "health": "healthy",
-                    "version": "", "pid": 1, "nodes": 0,
+                    "version": "", "formatMax": 2, "pid": 1, "nodes": 0,
                 });
                 serde_json::from_value(status).expect("a status")
             });
             let info = MemberInfo { id, name, link: String::new(), api: String::new() };
-            (MembershipEntry { info, voter: true }, status.ok_or_else(String::new))
+            (MembershipEntry { info, voter: true }, status.ok_or_else(|| Cause::from("no answer")))
         };
         let members: Vec<_> = (1..).zip(members).map(member).collect();
         let answers: Vec<_> = members.iter().map(|(entry, status)| (entry, status)).collect();

@@ -1,12 +1,13 @@
 //! A load generator for benchmarks that runs inside the member: concurrent writers create
 //! ConfigMaps directly in the log, and delete them afterwards unless `keep` is set.
-use crate::controller_manager::MEMBER_ACTOR;
+use crate::error::Cause;
 use crate::submit::{Actor, submit};
 use api::status::Status;
 use api::typed::core_v1::ConfigMap;
 use consensus::Member;
 use model::command::{Change, Condition, Outcome, Write};
 use model::object::key::Key;
+use reconciler::MEMBER_ACTOR;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -20,15 +21,24 @@ const OBJECTS_MAX: u64 = 10_000_000;
 /// The delay after a failed write.
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub(crate) struct Load {
+/// The parameters of one run.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct Load {
     /// The number of concurrent writers.
-    pub(crate) clients: u64,
+    pub clients: u64,
     /// The approximate size of an object in bytes.
-    pub(crate) size: u64,
-    pub(crate) seconds: u64,
+    pub size: u64,
+    pub seconds: u64,
     /// Stop early after this many objects.
-    pub(crate) objects: Option<u64>,
-    pub(crate) keep: bool,
+    pub objects: Option<u64>,
+    pub keep: bool,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self { clients: 1, size: 1_024, seconds: 1, objects: None, keep: false }
+    }
 }
 
 #[derive(Default)]
@@ -125,7 +135,7 @@ impl LoadWriter {
                 }
                 Err(error) => {
                     measured.errors += 1;
-                    measured.error.get_or_insert(error);
+                    measured.error.get_or_insert(error.to_string());
                     rt::sleep(PAUSE).await;
                 }
             }
@@ -144,12 +154,12 @@ impl LoadWriter {
         Key::new(ConfigMap::RESOURCE, "kube-system", &format!("{}-{number}", self.name))
     }
 
-    async fn put(&self, key: &Key, condition: Condition, change: Change) -> Result<(), String> {
+    async fn put(&self, key: &Key, condition: Condition, change: Change) -> Result<(), Cause> {
         let writes = vec![Write { key: key.clone(), condition, change }];
         match submit(&self.member, LOAD, self.member.view().revision(), writes).await {
             Ok(Outcome::Done { .. }) => Ok(()),
-            Ok(Outcome::Refused { refusal, .. }) => Err(format!("refused: {refusal:?}")),
-            Err(error) => Err(format!("{error:?}")),
+            Ok(Outcome::Refused { refusal, .. }) => Err(format!("refused: {refusal:?}").into()),
+            Err(error) => Err(error.into()),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Operator requests to remove or replace a member, to transfer leadership and to raise the
 //! cluster's format. Removal and replacement first check that a healthy quorum remains.
+use crate::format;
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
-use crate::peers::format;
 use crate::submit::{Actor, record_membership_change};
 use api::status::Status;
 use consensus::{ChangeError, MemberInfo};
 use futures::future::join_all;
-use link::token::Role;
+use pki::token::Role;
 use serde_json::{Value, json};
 
 /// A voting member, and whether it is reachable and healthy.
@@ -114,7 +114,7 @@ impl Operator {
         }
         self.record_change(by, &format!("preparing to replace member {name} (id {})", leaving.id))
             .await?;
-        let mut made = self.token(by, Role::Member.text(), None, Some(leaving.id)).await?;
+        let mut made = self.token(by, Role::Member, None, Some(leaving.id)).await?;
         made["replaces"] = name.into();
         made["replacesId"] = leaving.id.into();
         Ok(made)
@@ -123,10 +123,10 @@ impl Operator {
     pub(crate) async fn transfer_leadership(
         &self,
         by: Actor<'_>,
-        name: &str,
+        name: Option<&str>,
     ) -> Result<Value, Status> {
-        let to = if name.is_empty() { None } else { Some(self.find_member(name)?.id) };
-        let another = if name.is_empty() { "another member" } else { name };
+        let to = name.map(|name| self.find_member(name)).transpose()?.map(|member| member.id);
+        let another = name.unwrap_or("another member");
         self.record_change(by, &format!("transferring leadership to {another}")).await?;
         self.link_server.member.transfer_leadership(to).await.map_err(change)?;
         Ok(json!({"asked": name}))

@@ -1,6 +1,7 @@
 //! Lets a member change its addresses (etcd: `member update`). The member finds the others, which
 //! then reach it at the address that it announces, and asks the leader to record the change.
 
+use crate::error::Cause;
 use crate::error::ControlError;
 use crate::limits::{COPY_WAIT, MOVE_RETRY_PAUSES, REQUEST_TIMEOUT, SEARCH_WAIT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
@@ -103,16 +104,16 @@ impl OwnAddresses {
         }
     }
 
-    async fn record(&self) -> Result<(), String> {
+    async fn record(&self) -> Result<(), Cause> {
         let recorded = rt::timeout(REQUEST_TIMEOUT, self.member.update(self.info.clone())).await;
-        recorded.ok_or("no leader answered")?.map_err(|error| error.to_string())?;
+        recorded.ok_or("no leader answered")??;
         let MemberInfo { link, api, .. } = &self.info;
         tracing::info!(link, api, "the cluster has recorded this member's new addresses");
         Ok(())
     }
 
-    async fn reach_leader(&self) -> Result<(), String> {
-        self.member.linearizable().await.map(drop).map_err(|error| error.0)
+    async fn reach_leader(&self) -> Result<(), Cause> {
+        self.member.linearizable().await.map(drop).map_err(Into::into)
     }
 }
 

@@ -1,13 +1,12 @@
 //! Reads the other voters' clocks, from which `Member::now` takes the cluster's time. Reports wrong
 //! clocks, and makes the leader set the log's time back.
-use crate::controller_manager::tick;
+use crate::leader::tick;
 use crate::limits::{CLOCK_READ_INTERVAL, CLOCK_READ_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::peers::Peers;
 use crate::stop::Stop;
 use consensus::{ClockReading, Member, MemberInfo};
 use futures::future::join_all;
-use model::cluster::Format;
 use model::revision::Millis;
 use rt::monitor::{Metric, Registration};
 use std::collections::BTreeSet;

@@ -11,9 +11,9 @@ use crate::error::ControlError;
 use crate::limits::PEER_ANSWER_WAIT;
 use consensus::{Checkpoint, Extent, MemberInfo, Recovery, RecoveryError};
 use futures::future::join_all;
-use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::quic::Endpoint;
+use pki::authority::{Authority, CertificateSubject};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use store::disk::real::RealDisk;
@@ -64,7 +64,7 @@ impl RecoverError {
             }
             Self::UnknownPeer { .. } => "check this machine's clock, and stop that member",
             Self::Backup(error) => error.next(),
-            Self::Member(ControlError::Directory { .. } | ControlError::Log(_)) => {
+            Self::Member(ControlError::Directory(_) | ControlError::Log(_)) => {
                 "check the directory's permissions and free disk space, then run it again"
             }
             Self::Member(ControlError::Recovering { .. }) => "run that command again",
@@ -121,7 +121,7 @@ impl Prepared {
             .map(|(state, chain, note)| Checkpoint { state, chain, note });
         let recovery = Recovery::of_member(&disk, checkpoint)?;
         let cluster =
-            link::authority::cluster_of(authority.certificate_pem()).map_err(ControlError::from)?;
+            pki::authority::cluster_of(authority.certificate_pem()).map_err(ControlError::from)?;
         let origin = match identity {
             Some(MemberIdentity { id, name, .. }) => Origin::Member { id, name },
             None => find_member(&recovery.members(), name, path)?,
@@ -188,7 +188,8 @@ impl Prepared {
     pub async fn check_peers(&self) -> Result<(), RecoverError> {
         let subject = CertificateSubject::Member { name: self.name() };
         let identity = self.authority.issue(&subject, rt::wall());
-        let endpoint = identity.and_then(|own| Endpoint::dial(&own)).map_err(ControlError::from)?;
+        let identity = identity.map_err(ControlError::from)?;
+        let endpoint = Endpoint::dial(&identity).map_err(ControlError::from)?;
         let endpoint = &endpoint;
         let asked = self.members().into_iter().map(|MemberInfo { name, link, .. }| async move {
             match rt::timeout(PEER_ANSWER_WAIT, endpoint.connect(&link)).await {

@@ -17,12 +17,12 @@ use apiserver::encryption::{self, Keys};
 use consensus::{MemberInfo, Recovery, RecoveryError};
 use controllers::framework::writes::{remove, replace};
 use debugger::forecast::external::{self, External};
-use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
-use model::cluster::{self, Cluster, Format};
+use model::cluster::{self, Format};
 use model::command::{Command, CommandId, Entry, Write};
 use model::object::Object;
 use model::revision::Revision;
+use pki::authority::{Authority, CertificateSubject, Identity, Key};
 use serde::Serialize;
 use serde_json::json;
 use std::path::Path;
@@ -77,7 +77,7 @@ pub fn write(
     let emptied = empty_secrets(&view, &keys);
 
     let ready = view.list(Node::RESOURCE, None);
-    let ready = ready.filter(|node| debugger::forecast::model::pods::is_node_ready(node));
+    let ready = ready.filter(|node| reconciler::cluster_model::pods::is_node_ready(node));
     let report = ForkReport {
         cluster: format!("rutter-{:08x}", rt::random() >> 32),
         revision: view.revision(),

@@ -1,5 +1,4 @@
 //! Evicts the pods of a node in the model, as `kubectl drain --ignore-daemonsets --force` does.
-use super::model::Model;
 use api::kinds::core::pod::eviction::{
     consume_budget, is_ready, matching_budgets, set_disruption_target,
 };
@@ -11,6 +10,7 @@ use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
+use reconciler::cluster_model::Model;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;

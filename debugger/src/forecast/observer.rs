@@ -1,7 +1,6 @@
 //! Follows the pods of the model, and sums up their changes for each workload.
 use super::answer::{Forecast, ReadyPods, WaitingPods, Workload};
 use super::drain::Drain;
-use super::model::pods::{node_of, phase};
 use crate::describe::short_name;
 use crate::limits::{FORECAST_WARNINGS_MAX, FORECAST_WORKLOADS_MAX};
 use crate::past::Past;
@@ -17,6 +16,7 @@ use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
+use reconciler::cluster_model::pods::{node_of, phase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;

@@ -1,5 +1,4 @@
 //! The writes that the API server would make for a client of a `TestCluster`.
-use crate::forecast::model::Model;
 use api::admission::request::{AdmissionRequest, Operation};
 use api::kind::Kind;
 use api::kinds;
@@ -12,6 +11,7 @@ use controllers::framework::writes::{create, remove, replace};
 use model::command::Write;
 use model::object::Object;
 use model::revision::Millis;
+use reconciler::cluster_model::Model;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;

@@ -5,7 +5,6 @@
 //! change without which it does not make its write is the reason.
 use crate::limits::{WHY_CAUSES_MAX, WHY_DECISION_BYTES, WHY_RECENT_REVISIONS, WHY_VERSIONS_MAX};
 use crate::moment;
-use crate::reconciler::{Reconciler, origin};
 use crate::why::answer::Certainty;
 use crate::why::effect::{Effect, reversal};
 use crate::why::inquiry::Inquiry;
@@ -17,6 +16,7 @@ use model::object::key::Key;
 use model::object::{Object, raw};
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
+use reconciler::{Reconciler, origin};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use store::context::Context;

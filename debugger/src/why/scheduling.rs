@@ -2,7 +2,6 @@
 //! makes its decision again, on the view that the bind had read or on the newest view.
 use crate::describe::Author;
 use crate::limits::{WHY_TRIAL_OBJECT_BYTES, WHY_VERSIONS_MAX};
-use crate::reconciler::SCHEDULER_ACTOR;
 use crate::why::answer::Scheduling;
 use crate::why::diagnosis::Diagnosis;
 use crate::why::inquiry::Inquiry;
@@ -11,6 +10,7 @@ use model::note::Note;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
+use reconciler::SCHEDULER_ACTOR;
 use store::context::Context;
 use store::history::query::{CommandHeader, Scope};
 use store::view::View;

@@ -1,6 +1,5 @@
 //! Tests a suspect: takes it back on a copy of the cluster, lets the controllers and the scheduler
 //! react, and examines the object again.
-use crate::forecast::model::Model;
 use crate::limits::{WHY_TRIAL_OBJECT_BYTES, WHY_TRIAL_STEPS_MAX};
 use crate::past::Past;
 use crate::why::inquiry::Inquiry;
@@ -8,6 +7,7 @@ use crate::why::rules;
 use api::typed::core_v1::{Node, Pod};
 use model::command::Write;
 use model::object::key::Key;
+use reconciler::cluster_model::Model;
 
 /// Whether `subject` is healthy after `reversals`.
 pub(super) fn repairs(inquiry: Inquiry<'_>, reversals: Vec<Write>, subject: &Key) -> bool {

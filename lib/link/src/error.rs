@@ -1,5 +1,5 @@
-//! Errors of sessions, certificates and join tokens. Each message is one line.
-use crate::frame::FrameError;
+//! Errors of sessions. Each message is one line.
+use messages::frame::FrameError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
@@ -33,15 +33,8 @@ pub enum LinkError {
     /// The peer's certificate is from another cluster, missing, or for the wrong role.
     #[error("the peer's certificate is not valid for this cluster: {0}")]
     ForeignCluster(String),
-    /// A local certificate or key cannot be used.
-    #[error("the certificate cannot be used: {0}; join again with a new token")]
-    Certificate(String),
-    /// The name of a member or node is invalid.
-    #[error("{0}")]
-    Name(String),
-    /// A join token that cannot be used.
-    #[error("the join token cannot be used: {0}")]
-    Token(String),
+    #[error(transparent)]
+    Pki(#[from] pki::error::PkiError),
     /// A member rejected the join request with this message.
     #[error("{0}")]
     Refused(String),

@@ -3,12 +3,13 @@
 //!
 //! The session has no client certificate: the token authenticates the machine, and the token's pin
 //! authenticates the cluster. A new member gets the CA key later, after the cluster has added it.
-use crate::authority::{Identity, Key, cluster_of_issuer, pins};
 use crate::error::LinkError;
 use crate::limits::CONNECT_MAX;
 use crate::quic::Endpoint;
 use crate::session::Session;
-use crate::token::{Role, Token};
+use pki::authority::{Identity, Key, cluster_of_issuer, pins};
+use pki::error::PkiError;
+use pki::token::{Role, Token};
 use serde::{Deserialize, Serialize};
 
 /// The only request that a member accepts without a client certificate.
@@ -74,12 +75,12 @@ pub async fn join(
     name: &str,
     key: &Key,
 ) -> Result<Joined, LinkError> {
-    crate::peer::check_name(name)?;
+    pki::subject::check_name(name)?;
     if token.role != role {
         let (is, wanted) = (token.role.text(), role.text());
-        return Err(LinkError::Token(format!(
+        return Err(LinkError::Pki(PkiError::Token(format!(
             "it is for a {is}, not for a {wanted}; make one with `rutter token --role {wanted}`"
-        )));
+        ))));
     }
     let endpoint = Endpoint::join(token.pin)?;
     let mut last =
@@ -128,7 +129,7 @@ async fn request_join(
     key: &Key,
 ) -> Result<Joined, LinkError> {
     let garbage = |why: serde_json::Error| {
-        LinkError::Frame(crate::frame::FrameError::Malformed(why.to_string()))
+        LinkError::Frame(messages::frame::FrameError::Malformed(why.to_string()))
     };
     let request = JoinRequest {
         token: token.to_string(),

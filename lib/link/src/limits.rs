@@ -1,12 +1,6 @@
-//! Limits and timeouts of sessions, and lifetimes of certificates.
+//! Limits and timeouts of sessions.
 use std::time::Duration;
 
-/// Bytes of one frame. It must fit a log entry (16 MiB at most) and the enclosing message.
-pub const FRAME_BYTES_MAX: usize = 24 * 1024 * 1024;
-/// Messages are compressed together until they have this many bytes.
-pub(crate) const BATCH_BYTES: usize = 64 * 1024;
-/// Messages with fewer bytes fit into one packet, and are not compressed.
-pub(crate) const BATCH_BYTES_MIN: usize = 1_024;
 /// Bytes of a frame from a peer without a certificate. A join request is short.
 pub const JOIN_FRAME_BYTES_MAX: usize = 16 * 1024;
 /// Streams that a node may have open at once on a member.
@@ -27,23 +21,6 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(5);
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// Above this number of handshakes, new peers must pass address validation first.
 pub const UNVALIDATED_HANDSHAKES_MAX: usize = 64;
-/// A CA certificate is extended when less than this is left of it.
-pub(crate) const AUTHORITY_LEFT_MIN: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// The certificates of earlier CAs that are remembered. A rotation adds two or three.
-pub(crate) const RETIRED_CERTIFICATES_MAX: usize = 64;
-/// Lifetime of an API server's certificate.
-pub const SERVER_DAYS: u64 = 825;
-/// Lifetime of a user's certificate.
-pub const PERSON_DAYS: u64 = 30;
-/// Lifetime of a node's certificate, the days left when it is renewed, and the lifetime of the
-/// first certificate after a join.
-pub const NODE_DAYS: u64 = 30;
-pub const NODE_RENEWAL_DAYS: u64 = 20;
-pub const NEW_NODE_DAYS: u64 = 1;
-/// How long a join token may be valid at most.
-pub const TOKEN_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Bytes of a node's or member's name.
-pub const NAME_BYTES_MAX: usize = 63;
 /// The upper bound for MTU discovery: an Ethernet jumbo frame minus the IP and UDP headers.
 pub(crate) const DATAGRAM_BYTES_MAX: u16 = 9_000 - 28;
 /// The largest datagram that a node accepts. quinn's send buffer for a session has 13,200 bytes

@@ -1,7 +1,6 @@
 //! Implements `Sessions` and `SessionTransport` with QUIC. One UDP port both accepts and opens
 //! connections.
 use crate::address_validation;
-use crate::authority::{AuthorityPin, Identity, pins, random_seed};
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
@@ -13,10 +12,13 @@ use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
 use crate::session::{BoxFuture, Reader, Session, SessionTransport, StreamWriter, Writer};
 use crate::sessions::{IncomingSession, Sessions};
-use crate::stateless_reset::{self, ResetSecret};
+use crate::stateless_reset::{self};
 use crate::steering::{self, SocketRole};
 use crate::tls;
 use bytes::Bytes;
+use pki::authority::{AuthorityPin, Identity, pins, random_seed};
+use pki::error::PkiError;
+use pki::reset_secret::ResetSecret;
 use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
     Runtime as _, ServerConfig, TransportConfig, TransportErrorCode, VarInt,
@@ -536,7 +538,9 @@ fn quinn_endpoint(
     let _: &mut EndpointConfig = config
         .rng_seed(Some(random_seed()))
         .max_udp_payload_size(datagram_bytes)
-        .map_err(|why| LinkError::Certificate(format!("invalid maximum datagram size: {why}")))?;
+        .map_err(|why| {
+            LinkError::Pki(PkiError::Certificate(format!("invalid maximum datagram size: {why}")))
+        })?;
     quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(runtime))
         .map_err(|why| LinkError::Bind { address: "UDP".into(), why: why.to_string() })
 }
@@ -572,7 +576,9 @@ fn client(
 fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkError> {
     let mut config = TransportConfig::default();
     let idle = IDLE_MAX.try_into().map_err(|why| {
-        LinkError::Certificate(format!("the idle timeout is out of range for QUIC: {why}"))
+        LinkError::Pki(PkiError::Certificate(format!(
+            "the idle timeout is out of range for QUIC: {why}"
+        )))
     })?;
     config.max_idle_timeout(Some(idle));
     config.keep_alive_interval(keep_alive.then_some(KEEP_ALIVE));
@@ -591,7 +597,7 @@ fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkErro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authority::{Authority, CertificateSubject};
+    use pki::authority::{Authority, CertificateSubject};
 
     #[tokio::test]
     async fn the_handshakes_of_one_address_do_not_block_another() {

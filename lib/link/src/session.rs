@@ -1,10 +1,11 @@
 //! A session with an identified peer: bidirectional streams, frames and calls. `SessionTransport`
 //! is implemented by QUIC, and in memory for tests and simulations.
 use crate::error::LinkError;
-use crate::frame::{FrameBuffer, FrameError, HEAD_BYTES, head};
-use crate::limits::{FRAME_BYTES_MAX, JOIN_FRAME_BYTES_MAX};
+use crate::limits::JOIN_FRAME_BYTES_MAX;
 use crate::peer::Peer;
 use bytes::{Buf, Bytes};
+use messages::frame::{FrameBuffer, FrameError, HEAD_BYTES, head};
+use messages::limits::FRAME_BYTES_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::future::Future;

@@ -1,7 +1,8 @@
 //! The interface for opening and accepting sessions. `quic::Endpoint` implements it.
-use crate::authority::Identity;
 use crate::error::LinkError;
 use crate::session::{BoxFuture, Session};
+use pki::authority::Identity;
+use pki::error::PkiError;
 
 /// The handshake of an incoming session. Await it in its own task, because the peer can delay it.
 pub type IncomingSession = BoxFuture<'static, Result<Session, LinkError>>;
@@ -17,6 +18,6 @@ pub trait Sessions: Send + Sync {
     /// # Errors
     /// If the identity is unusable.
     fn renew(&self, _identity: &Identity) -> Result<(), LinkError> {
-        Err(LinkError::Certificate("these sessions have no certificate".into()))
+        Err(LinkError::Pki(PkiError::Certificate("these sessions have no certificate".into())))
     }
 }

@@ -1,30 +1,13 @@
 //! QUIC stateless reset (RFC 9000, section 10.3), with a secret that survives restarts. A restarted
 //! member uses it to end its old sessions at once; otherwise peers would wait for the idle timeout.
 use crate::steering::SocketRole;
+use pki::reset_secret::ResetSecret;
 use quinn::EndpointConfig;
 use quinn::crypto::{CryptoError, HmacKey};
 use std::sync::Arc;
 
 /// Bytes of a signature; QUIC takes the first sixteen.
 const SIGNATURE_BYTES: usize = 32;
-
-/// A member's reset secret. It is unique to the member and the same after every restart.
-#[derive(Clone, Copy)]
-pub struct ResetSecret(pub(crate) [u8; SIGNATURE_BYTES]);
-
-impl ResetSecret {
-    /// Returns the hexadecimal form, which is sent and stored.
-    #[must_use]
-    pub fn text(&self) -> String {
-        blake3::Hash::from_bytes(self.0).to_hex().to_string()
-    }
-
-    /// Parses the hexadecimal form.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        blake3::Hash::from_hex(text).ok().map(|bytes| Self(*bytes.as_bytes()))
-    }
-}
 
 struct ResetKey([u8; SIGNATURE_BYTES]);
 

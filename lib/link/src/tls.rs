@@ -1,9 +1,10 @@
 //! The TLS 1.3 configurations of link: mutual authentication for members and nodes, and CA pinning
 //! for a joining machine.
-use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
-use crate::renewal::Validity;
 use model::reserved_names::MEMBER_SERVER_NAME;
+use pki::authority::{AuthorityPin, Identity};
+use pki::error::PkiError;
+use pki::renewal::Validity;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -38,7 +39,7 @@ impl TimeProvider for CertificateClock {
 }
 
 fn unusable(why: impl std::fmt::Display) -> LinkError {
-    LinkError::Certificate(why.to_string())
+    LinkError::Pki(PkiError::Certificate(why.to_string()))
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, LinkError> {

@@ -1,13 +1,14 @@
 //! Tests of sessions over loopback QUIC and in memory: authentication, calls, streams and
 //! misbehaving peers.
-use link::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use link::error::LinkError;
-use link::limits::{FRAME_BYTES_MAX, IDLE_MAX, JOIN_FRAME_BYTES_MAX};
+use link::limits::{IDLE_MAX, JOIN_FRAME_BYTES_MAX};
 use link::peer::Peer;
 use link::quic::Endpoint;
 use link::session::Session;
-use link::token::{Role, Token};
+use messages::limits::FRAME_BYTES_MAX;
 use model::revision::Millis;
+use pki::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
+use pki::token::{Role, Token};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -3,7 +3,7 @@
 use crate::runtime_contract::view;
 use crate::runtime_fixture::RuntimeFixture;
 use crate::runtimes::{exec, sandbox, shell};
-use link::message::ExecExit;
+use messages::ExecExit;
 use node::runtime::exec_output::collect;
 use node::runtime::{BoxDuplex, ContainerSpec, ExecSpec, Runtime, container_log};
 use node_linux::limits::LOG_FILE_MAX;

@@ -3,9 +3,9 @@
 
 use crate::runtime_fixture;
 use link::memory::pair;
-use link::message::{ExecExit, NodeStream, StreamReply};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
+use messages::{ExecExit, NodeStream, StreamReply};
 use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{

@@ -13,7 +13,7 @@ use crate::pod::env::Sources;
 use crate::runtime::RuntimeInfo;
 use crate::service_objects::{DNS_SERVICE, decode_text};
 use api::typed::core_v1::{Node, Service};
-use link::message::FromNode;
+use messages::FromNode;
 use model::revision::Millis;
 use std::sync::Arc;
 use tokio::sync::mpsc::{Sender, UnboundedSender};

@@ -11,7 +11,7 @@ use crate::pod::storage::DiskUsage;
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::volume::{DriverError, VolumeError};
 use futures::FutureExt as _;
-use link::message::{CsiNodeDriver, ToNode};
+use messages::{CsiNodeDriver, ToNode};
 use serde_json::Value;
 use std::any::Any;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Applies the leader's messages about objects to the cache. Pure.
 use super::object_cache::{ObjectCache, ObjectKey, ROUTES};
 use api::typed::core_v1::Pod;
-use link::message::{PodVersion, ToNode};
+use messages::{PodVersion, ToNode};
 
 impl ObjectCache {
     /// Returns the key that `message` has changed in the cache of `node`.
@@ -52,7 +52,7 @@ impl ObjectCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use link::message::TextDifference;
+    use messages::TextDifference;
     use serde_json::json;
     use serde_json::value::RawValue;
 

@@ -4,7 +4,7 @@ use super::events::{Event, EventRecorder};
 use super::network_sync::{NetworkPart, NetworkSync};
 use super::object_cache::ObjectCache;
 use super::pod_state::PodState;
-use link::message::FromNode;
+use messages::FromNode;
 use serde_json::Value;
 use tokio::sync::mpsc::Sender;
 

@@ -13,7 +13,7 @@ use crate::limits::{RELIST_EVERY, RELIST_WITHOUT_EVENTS};
 use crate::pod::plan::Action;
 use crate::pod::spec::Pod;
 use crate::runtime::{RuntimeError, SandboxView};
-use link::message::{FromNode, IssuedToken};
+use messages::{FromNode, IssuedToken};
 use model::revision::Millis;
 use std::sync::Arc;
 use tracing::Instrument as _;

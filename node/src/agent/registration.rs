@@ -9,7 +9,7 @@ use super::node_settings::SettingsWriter;
 use super::shutdown;
 use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
 use api::kinds::storage::csi_node::NODE_IDS;
-use link::message::{CsiNodeDriver, FromNode};
+use messages::{CsiNodeDriver, FromNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 

@@ -7,9 +7,9 @@ pub(crate) mod renewal;
 
 use known_log::KnownLog;
 use link::error::LinkError;
-use link::frame::FrameError;
-use link::message::{Features, FromNode, ToNode};
 use link::session::{Receiver, Sender, Session};
+use messages::frame::FrameError;
+use messages::{Features, FromNode, ToNode};
 use std::time::Duration;
 use tokio::sync::mpsc;
 

@@ -10,7 +10,7 @@ use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PREPARATION_REPORT_DELAY, RE
 use crate::pod::status::{self, HostInfo};
 use api::typed::PodPhase;
 use api::typed::core_v1::{ContainerStatus, Pod, PodStatus};
-use link::message::FromNode;
+use messages::FromNode;
 use model::backoff::doubling;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;

@@ -34,7 +34,7 @@ use crate::runtime::{RuntimeError, SandboxView};
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{Node, Pod};
-use link::message::{FromNode, IssuedToken, ToNode};
+use messages::{FromNode, IssuedToken, ToNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@ use crate::limits::{
 use crate::pod::env::TokenKey;
 use crate::pod::spec::Pod;
 use crate::pod::volume_files::tokens;
-use link::message::IssuedToken;
+use messages::IssuedToken;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

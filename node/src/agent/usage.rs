@@ -3,7 +3,7 @@
 use super::health::with_timeout;
 use super::pressure::ResourceMeter;
 use crate::runtime::{ContainerStats, Counters, Runtime};
-use link::message::FromNode;
+use messages::FromNode;
 use model::usage::{Sample, Usage, UsageReport};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

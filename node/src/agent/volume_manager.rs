@@ -21,7 +21,7 @@ use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
 use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Secret};
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
-use link::message::FromNode;
+use messages::FromNode;
 use model::backoff::doubling;
 use model::revision::Millis;
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use api::kinds::core::persistent_volume::source_name;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use api::typed::storage_v1::CSIDriver;
 use api::volume_binding::expansion;
-use link::message::FromNode;
+use messages::FromNode;
 
 /// The work for one volume.
 pub(super) struct Task {

@@ -1,6 +1,6 @@
 //! Reads the channel frames of an exec to its end: output and exit code. For probes, hooks and
 //! tests.
-use link::message::ExecExit;
+use messages::ExecExit;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Bytes of output that are kept; the rest is read and dropped.

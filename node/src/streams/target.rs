@@ -1,7 +1,7 @@
 //! Finds the sandbox and container attempt that a stream refers to, or returns the kubelet's error
 //! message.
 use crate::runtime::{ContainerView, Runtime, SandboxView};
-use link::message::StreamReply;
+use messages::StreamReply;
 
 /// The requested pod. Without a UID, the newest pod of that name.
 pub(super) struct Target {

@@ -3,7 +3,7 @@
 use super::driver::DriverFuture;
 use crate::pod::spec::Pod;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeSpec};
-use link::message::CsiNodeDriver;
+use messages::CsiNodeDriver;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use super::DriverError;
 use super::plugin::{Location, Publication, Users, VolumePlugin, VolumeRequest};
 use crate::state_file::StateFile;
 use api::kinds::core::persistent_volume::source_name;
-use link::message::CsiNodeDriver;
+use messages::CsiNodeDriver;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,10 +1,10 @@
 //! A cloud provider with machines in two zones and load balancers, and its faults. It only keeps
 //! records; `harness/cloud.rs` starts and stops the machines.
 use crate::world::random::RandomStream;
-use control::cloud::messages::{
+use cloud::messages::{
     Cloud, Group, Instance, LoadBalancer, LoadBalancerSpec, NewInstance, Placement,
 };
-use control::cloud::provider::{CloudError, CloudProvider, Reply};
+use cloud::provider::{CloudError, CloudProvider, Reply};
 use model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -12,12 +12,13 @@ mod stream;
 use crate::world::trace::Node;
 use connection::Connection;
 use endpoint_state::SessionEnd;
-use link::authority::Identity;
 use link::error::LinkError;
 use link::limits::CONNECT_MAX;
 use link::peer::Peer;
 use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
+use pki::authority::Identity;
+use pki::error::PkiError;
 pub use routing::Addresses;
 use routing::{Listener, ProcessEndpoint, RETRANSMIT_MAX};
 use rustls::pki_types::CertificateDer;
@@ -153,7 +154,7 @@ impl Sessions for Endpoint {
 
     fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
         let der = CertificateDer::from_pem_slice(identity.certificate_pem.as_bytes());
-        let der = der.map_err(|error| LinkError::Certificate(error.to_string()))?;
+        let der = der.map_err(|error| LinkError::Pki(PkiError::Certificate(error.to_string())))?;
         *self.certificate.lock().unwrap_or_else(PoisonError::into_inner) = Some(der.to_vec());
         Ok(())
     }

@@ -2,9 +2,10 @@
 use crate::world::trace::Node;
 use control::authority::{AuthorityStore, MemberKeys};
 use control::error::ControlError;
-use link::authority::{Authority, Key};
 use link::error::LinkError;
 use node::agent::{IdentityError, IdentityStore, NodeIdentity};
+use pki::authority::{Authority, Key};
+use pki::error::PkiError;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -68,6 +69,6 @@ impl IdentityStore for MachineFiles {
     }
 
     fn joining_key(&self) -> Result<Key, IdentityError> {
-        Err(LinkError::Token("simulated agents have none".into()).into())
+        Err(LinkError::Pki(PkiError::Token("simulated agents have none".into())).into())
     }
 }

@@ -21,7 +21,7 @@ impl KeyFile for DiskKeyFile {
         match self.0.len(KEY_FILE).and_then(read) {
             Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
             Err(DiskError::Missing(_)) => Ok(None),
-            Err(error) => Err(ControlError::Log(error.to_string())),
+            Err(error) => Err(ControlError::Log(error.into())),
         }
     }
 
@@ -41,7 +41,7 @@ impl KeyFile for DiskKeyFile {
             remove(NEW_FILE)
         };
         let result = text.map_or_else(|| remove(KEY_FILE), replace);
-        result.map_err(|error| ControlError::Log(error.to_string()))
+        result.map_err(|error| ControlError::Log(error.into()))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::faults::{
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
 use control::recovery::Plan;
-use link::authority::Authority;
+use pki::authority::Authority;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::adapters::cloud::CloudMachine;
 use crate::evidence::Evidence;
 use api::cloud::{GROUP_LABEL, InstanceRecord};
-use control::cloud::SCALER_AGENT;
+use control::cloud_manager::SCALER_AGENT;
 use model::watch_event::EventType;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {

@@ -1,10 +1,10 @@
 //! Every decision in the log is reproducible: the same controller returns the same writes for the
 //! same key and view. Explanations and forecasts depend on this.
 use crate::evidence::Evidence;
-use debugger::reconciler::{Reconciler, origin};
 use debugger::verify::{decide_again, views_read};
 use model::answers::Answers;
 use model::command::{Change, Command, Write};
+use reconciler::{Reconciler, origin};
 use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;

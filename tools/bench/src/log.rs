@@ -9,7 +9,8 @@ use super::scratch::ScratchDir;
 use cli::commands::up::layout::base_port;
 use cli::failure::Failure;
 use cli::operator;
-use hyper::Method;
+use control::operator::load_generator::Load;
+use control::operator::request::OperatorRequest;
 use serde_json::{Value, json};
 
 #[derive(Debug, clap::Args)]
@@ -127,9 +128,14 @@ async fn measure_rutter(cluster: &Cluster, log: &LogBench) -> Result<Option<Meas
     let Some((pid, target)) = cluster.leader().await? else { return Ok(None) };
     let term = operator::status(&target).await?.term;
     let meter = process::CpuMeter::start(&cluster.pids());
-    let ask =
-        json!({"clients": log.clients, "size": log.size, "seconds": log.seconds, "keep": true});
-    let answer = operator::call(&target, Method::POST, "load", Some(&ask)).await?;
+    let load = Load {
+        clients: log.clients as u64,
+        size: log.size as u64,
+        seconds: log.seconds,
+        objects: None,
+        keep: true,
+    };
+    let answer = operator::call(&target, &OperatorRequest::Load(load)).await?;
     let latencies = answer.get("latencies_us").and_then(Value::as_array);
     let measured = Measurement {
         cpu_us: meter.used_us(),

@@ -16,6 +16,7 @@ use cli::commands::up::layout::base_port;
 use cli::failure::Failure;
 use cli::operator;
 use control::controller_manager::timings::DecisionTiming;
+use control::operator::request::OperatorRequest;
 use futures::future::{Either, select};
 use objects::{MEASURED, PRIORITY_CLASS, Shape, namespace_name, node_name};
 use requests::{BoundPods, churn, create, create_all, pods_path, settle};
@@ -205,13 +206,8 @@ impl Trial<'_> {
     async fn decisions(&self, revision: &str, pods: usize) -> Result<Value, Failure> {
         let mut timings: Vec<DecisionTiming> = Vec::new();
         for member in self.cluster.targets()? {
-            let found = operator::call(
-                &member,
-                hyper::Method::GET,
-                &format!("decisions?after={revision}"),
-                None,
-            )
-            .await?;
+            let request = OperatorRequest::Decisions { after: revision.parse().ok() };
+            let found = operator::call(&member, &request).await?;
             timings.append(&mut serde_json::from_value(found).unwrap_or_default());
         }
         let total: u64 = timings.iter().map(|timing| timing.micros).sum();

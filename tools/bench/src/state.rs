@@ -4,7 +4,8 @@ use super::measure::{ratio, round};
 use super::process;
 use cli::failure::Failure;
 use cli::operator;
-use hyper::Method;
+use control::operator::load_generator::Load;
+use control::operator::request::OperatorRequest;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -31,10 +32,14 @@ pub(crate) async fn run(
     let (empty, written, disk) =
         (settled_memory(pid).await, process::written(pid), disk_usage(dir));
     let clients = CLIENTS.min(objects.max(1));
-    let ask = json!({
-        "clients": clients, "size": size, "seconds": SECONDS_MAX, "objects": objects, "keep": true,
-    });
-    let load = operator::call(&cluster.target, Method::POST, "load", Some(&ask)).await?;
+    let load = Load {
+        clients: clients as u64,
+        size: size as u64,
+        seconds: SECONDS_MAX,
+        objects: Some(objects as u64),
+        keep: true,
+    };
+    let load = operator::call(&cluster.target, &OperatorRequest::Load(load)).await?;
     let created = load.get("operations").and_then(Value::as_u64).unwrap_or(0);
     if created < objects as u64 {
         let error = load.get("error").and_then(Value::as_str).unwrap_or("timed out");

@@ -91,26 +91,41 @@ fn braces(text: &str) -> Vec<Vec<String>> {
 fn no_cycle_of_files_inside_a_crate() {
     let mut cycles = Vec::new();
     for name in crate_folders() {
-        let src = root().join(&name).join("src");
-        let files: Vec<_> =
-            sources(&src).into_iter().filter(|path| !path.ends_with("tests.rs")).collect();
-        let modules: BTreeSet<Vec<String>> =
-            files.iter().map(|path| module_of(path, &src)).collect();
-        let mut edges: BTreeMap<Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
-        for path in &files {
-            let module = module_of(path, &src);
-            edges.entry(module.clone()).or_default().extend(named(
-                &code_of(&read(path)),
-                &module,
-                &modules,
-            ));
-        }
-        cycles.extend(cycle(&edges).map(|cycle| {
+        cycles.extend(cycle(&imports(&name)).map(|cycle| {
             let names: Vec<String> = cycle.iter().map(|module| module.join("::")).collect();
             format!("{name}: {}", names.join(" -> "))
         }));
     }
     assert!(cycles.is_empty(), "cycles of files:\n{}", cycles.join("\n"));
+}
+
+/// A module counts together with the files in its folder.
+#[test]
+fn no_two_modules_of_control_use_each_other() {
+    let mut edges: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (from, imported) in imports("control").iter().filter(|(from, _)| !from.is_empty()) {
+        let others = imported.iter().filter(|to| to[0] != from[0]).map(|to| to[..1].to_vec());
+        edges.entry(from[..1].to_vec()).or_default().extend(others);
+    }
+    assert_eq!(cycle(&edges), None);
+}
+
+/// The files that each file of a crate imports.
+fn imports(name: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
+    let src = root().join(name).join("src");
+    let files: Vec<_> =
+        sources(&src).into_iter().filter(|path| !path.ends_with("tests.rs")).collect();
+    let modules: BTreeSet<Vec<String>> = files.iter().map(|path| module_of(path, &src)).collect();
+    let mut edges: BTreeMap<Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
+    for path in &files {
+        let module = module_of(path, &src);
+        edges.entry(module.clone()).or_default().extend(named(
+            &code_of(&read(path)),
+            &module,
+            &modules,
+        ));
+    }
+    edges
 }
 
 /// Returns a cycle of imports, if there is one.

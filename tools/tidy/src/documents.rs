@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const README_LINES_MAX: usize = 150;
 
 /// What `ls` shows at the root of a clean clone.
-const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api apiserver cli \
+const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api apiserver cli cloud \
     consensus console control controllers debugger docs lib node scheduler simulation store tools";
 
 #[test]

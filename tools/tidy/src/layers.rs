@@ -10,7 +10,9 @@ use std::path::Path;
 const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/model", ""),
     ("lib/rt", "model"),
-    ("lib/link", "model rt"),
+    ("lib/pki", "model rt"),
+    ("lib/messages", "model"),
+    ("lib/link", "model rt pki messages"),
     ("lib/https", ""),
     ("lib/cel", ""),
     ("api", "model cel"),
@@ -19,23 +21,30 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("console", "rt"),
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
-    ("debugger", "model api store scheduler controllers"),
-    ("node", "model api rt https link"),
+    ("lib/reconciler", "model api store scheduler controllers"),
+    ("lib/feed", "model api store controllers messages"),
+    ("cloud", "model api rt https store scheduler controllers"),
+    ("debugger", "model api store scheduler controllers reconciler"),
+    ("node", "model api rt https link pki messages"),
     ("node/ingress", "model api rt https"),
-    ("node/linux", "model api rt https link node"),
+    ("node/linux", "model api rt https link pki messages node"),
     ("apiserver", "model cel api rt https store consensus debugger"),
-    ("control", "model api rt https store link consensus apiserver scheduler controllers debugger"),
+    (
+        "control",
+        "model api rt https store link consensus apiserver scheduler controllers debugger \
+         pki messages reconciler feed cloud",
+    ),
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers debugger",
+         controllers debugger pki reconciler cloud",
     ),
     (
         "cli",
         "model api rt https store link debugger console control node node-ingress node-linux \
-         simulation",
+         simulation pki cloud",
     ),
-    ("tools/bench", "model api rt store link debugger control node node-linux cli"),
+    ("tools/bench", "model api rt store link pki messages debugger control node node-linux cli"),
     ("tools/testing", ""),
 ];
 
@@ -44,7 +53,10 @@ const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thise
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
-const PURE_CRATES: [(&str, &[&str]); 7] = [
+const PURE_CRATES: [(&str, &[&str]); 10] = [
+    ("lib/messages", &["serde", "serde_json", "bytes", "blake3", "flate2"]),
+    ("lib/feed", &["serde", "serde_json", "bytes"]),
+    ("lib/reconciler", &["serde_json"]),
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
     ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata"]),
     (
@@ -238,7 +250,7 @@ const MODULES_MAX: [(&str, usize); 6] = [
     ("apiserver", 21),
     ("consensus", 15),
     ("simulation", 16),
-    ("control", 24),
+    ("control", 29),
     ("scheduler", 14),
 ];
 

@@ -4,9 +4,8 @@ use crate::client::ApiClient;
 use crate::failure::Failure;
 use control::backup::{BackupCompletion, Header};
 use control::limits::BACKUP_RECORD_INTERVAL;
-use hyper::Method;
+use control::operator::request::OperatorRequest;
 use model::backoff::doubling;
-use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 
@@ -47,19 +46,15 @@ impl Reporter {
             credential::renew(&mut member.connect().await?, kubeconfig, authority).await
         })
         .await;
-        let completion = json!(BackupCompletion {
+        let completion = BackupCompletion {
             max_age_seconds: self.max_age.map(|age| age.as_secs()),
             authority_step: self
                 .follows
                 .then(|| renewed.as_ref().map_or(0, |()| step.unwrap_or(0))),
-        });
-        let recorded = in_time(crate::operator::call(
-            member,
-            Method::POST,
-            "backup/completed",
-            Some(&completion),
-        ))
-        .await;
+        };
+        let recorded =
+            in_time(crate::operator::call(member, &OperatorRequest::BackupCompleted(completion)))
+                .await;
 
         let limit = self.max_age.filter(|age| !age.is_zero()).unwrap_or(Duration::MAX);
         let mut pause = BACKUP_RECORD_INTERVAL.min(limit / INTERVALS_MAX);

@@ -4,11 +4,11 @@ use crate::failure::Failure;
 use crate::kubeconfig;
 use api::format::base64;
 use control::limits::KUBECONFIG_LEFT_MIN;
+use control::operator::request::OperatorRequest;
 use hyper::Method;
-use link::authority::Key;
-use link::renewal::{is_signed_by, validity};
+use pki::authority::Key;
+use pki::renewal::{is_signed_by, validity};
 use rt::durable::{self, Readers};
-use serde_json::json;
 use std::path::Path;
 
 /// Rewrites the file if its certificate ends soon, or is not of the first CA in `authority` (PEM).
@@ -45,9 +45,9 @@ pub(super) async fn renew(
         let new_key = Key::generate().map_err(|error| failure(&error))?;
         // A key that cannot be saved would only be one more credential.
         durable::write(path, old.as_bytes(), Readers::Owner).map_err(|error| failure(&error))?;
-        let request = json!({"publicKey": new_key.public_pem});
+        let request = OperatorRequest::BackupCertificate { public_key: new_key.public_pem };
         let answer =
-            connection.json(Method::POST, "/rutter/v1/backup/certificate", Some(&request)).await?;
+            connection.json(Method::POST, &request.path(), request.body().as_ref()).await?;
         let signed = answer["certificate"].as_str().unwrap_or_default();
         if !is_signed_by(signed, authority) {
             return Err(failure(&"the members do not yet agree on the authority"));

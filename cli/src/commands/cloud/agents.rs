@@ -1,9 +1,9 @@
 //! The machines of the local cloud: keeps a `rutter node` process for each one that is powered on,
 //! and removes the pods of the others.
-use super::state::{CloudDir, CloudState, LocalMachine, Power, file_failure};
 use crate::commands::up::layout::POLL;
 use crate::commands::up::process::{ChildProcess, ProcessSpec};
 use crate::failure::Failure;
+use cloud::local::state::{CloudDir, CloudState, LocalError, LocalMachine, Power};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -95,7 +95,7 @@ impl MachineAgent {
             (Power::Deleting, _) => {
                 self.power_off().await?;
                 for path in [self.home(), self.log()] {
-                    remove(&path).map_err(|error| file_failure(&path, &error))?;
+                    remove(&path).map_err(|error| LocalError::file(&path, error))?;
                 }
                 self.dir.edit(|state| state.machines.remove(&self.name))?;
             }

@@ -1,26 +1,19 @@
-//! `rutter cloud local`: the example of a cloud provider. Each call reads or changes the records of
-//! `state.rs`, where another provider would call its vendor's API.
+//! `rutter cloud local`: serves the example provider, and runs its machines.
 use super::agents;
-use super::proxies::Proxies;
-use super::state::{Balancer, CloudDir, LocalMachine, Power, ZONES, file_failure};
 use crate::commands::up::layout::POLL;
 use crate::failure::{Failure, Output};
 use crate::flags::cloud::GroupFlags;
 use crate::output;
-use control::cloud::grpc;
-use control::cloud::messages::{
-    Cloud, Group, Instance, LoadBalancer, LoadBalancerSpec, NewInstance, Placement,
-};
-use control::cloud::provider::{CloudError, CloudProvider, Reply};
+use cloud::grpc;
+use cloud::local::state::{CloudDir, LocalError, ZONES};
+use cloud::local::{LocalCloud, placement};
+use cloud::messages::{Cloud, Group};
 use node::agent::machine::Machine;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::fs::File;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
 
 /// How long an earlier provider may take to stop.
 const LOCK_WAIT: Duration = Duration::from_secs(15);
@@ -43,33 +36,20 @@ pub(crate) struct LocalFlags {
     with_parent: bool,
 }
 
-struct LocalCloud {
-    dir: CloudDir,
-    offer: Cloud,
-    /// The lock also keeps the records of the load balancers in step with their ports.
-    proxies: Mutex<Proxies>,
-}
-
 pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failure> {
     crate::program::follow_parent(flags.with_parent);
     CloudDir(flags.dir.clone()).create()?;
-    let dir = CloudDir(flags.dir.canonicalize().map_err(|error| file_failure(&flags.dir, &error))?);
+    let dir =
+        CloudDir(flags.dir.canonicalize().map_err(|error| LocalError::file(&flags.dir, error))?);
     let _lock = lock(&dir).await?;
 
-    let mut proxies = Proxies::default();
-    for balancer in dir.read()?.balancers {
-        match proxies.bind(&balancer) {
-            Ok(bound) => proxies.serve(&balancer, bound),
-            Err(error) => tracing::warn!(%error, "a load balancer is down, the cluster will retry"),
-        }
-    }
     let default = if node_linux::privileges::denial().is_none() { "oci" } else { "process" };
     let runtime = flags.runtime.as_deref().unwrap_or(default);
     let offer = offer(&dir, runtime, flags.groups);
-    let cloud = LocalCloud { dir: dir.clone(), offer, proxies: Mutex::new(proxies) };
+    let cloud = LocalCloud::open(dir.clone(), offer)?;
 
     let socket = dir.socket();
-    let listener = grpc::listen(&socket).map_err(|error| file_failure(&socket, &error))?;
+    let listener = grpc::listen(&socket).map_err(|error| LocalError::file(&socket, error))?;
     rt::spawn("cloud provider", grpc::serve(Arc::new(cloud), listener));
     let endpoint = format!("unix:{}", socket.display());
     output::print(output, &json!({"event": "ready", "endpoint": endpoint}), |_| {
@@ -81,102 +61,10 @@ pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failur
     agents::supervise(&dir, &node_flags).await
 }
 
-impl CloudProvider for LocalCloud {
-    fn describe<'a>(&'a self, _: &'a str) -> Reply<'a, Cloud> {
-        Box::pin(async { Ok(self.offer.clone()) })
-    }
-
-    fn list_instances<'a>(&'a self, cluster: &'a str) -> Reply<'a, Vec<Instance>> {
-        Box::pin(async move {
-            let machines = self.dir.read().map_err(failed)?.machines.into_iter();
-            let own = machines.filter(|(_, machine)| machine.cluster == cluster);
-            Ok(own.map(|(name, machine)| instance(name, machine)).collect())
-        })
-    }
-
-    fn create_instance<'a>(&'a self, cluster: &'a str, new: NewInstance) -> Reply<'a, Instance> {
-        Box::pin(async move {
-            let Some(zone) = ZONES.into_iter().find(|zone| *zone == new.group) else {
-                return Err(CloudError::Refused(format!("there is no group {:?}", new.group)));
-            };
-            let name = new.node_name.clone();
-            let added = self.dir.edit(|state| state.add_machine(cluster, zone, new));
-            let machine =
-                added.map_err(failed)?.map_err(|error| CloudError::Refused(error.what))?;
-            Ok(instance(name, machine))
-        })
-    }
-
-    fn delete_instance<'a>(&'a self, cluster: &'a str, id: &'a str) -> Reply<'a, ()> {
-        let is_meant = move |machine: &LocalMachine| machine.cluster == cluster && machine.id == id;
-        Box::pin(async move {
-            let marked = self.dir.edit(|state| {
-                for machine in state.machines.values_mut().filter(|machine| is_meant(machine)) {
-                    if machine.group.is_none() {
-                        return Err(CloudError::Refused(format!("machine {id} is in no group")));
-                    }
-                    machine.power = Power::Deleting;
-                }
-                Ok(())
-            });
-            marked.map_err(failed)??;
-            while self.dir.read().map_err(failed)?.machines.values().any(is_meant) {
-                rt::sleep(POLL).await;
-            }
-            Ok(())
-        })
-    }
-
-    fn list_load_balancers<'a>(&'a self, cluster: &'a str) -> Reply<'a, Vec<LoadBalancer>> {
-        Box::pin(async move {
-            let proxies = self.proxies.lock().await;
-            let balancers = self.dir.read().map_err(failed)?.balancers.into_iter();
-            let own = balancers.filter(|balancer| balancer.cluster == cluster);
-            Ok(own.map(|balancer| load_balancer(balancer, &proxies)).collect())
-        })
-    }
-
-    fn ensure_load_balancer<'a>(
-        &'a self,
-        cluster: &'a str,
-        spec: LoadBalancerSpec,
-    ) -> Reply<'a, LoadBalancer> {
-        Box::pin(async move {
-            let mut proxies = self.proxies.lock().await;
-            let saved = self.dir.edit(|state| {
-                let uid = spec.service_uid.clone();
-                let old = state.balancers.iter().find(|old| old.serves(cluster, &uid));
-                let address = old.map_or_else(|| free_address(&state.balancers), |old| old.address);
-                let balancer = parse(cluster, address, spec)?;
-                // A refusal must have no effect, so the ports are bound first.
-                let bound = proxies.bind(&balancer)?;
-                state.balancers.retain(|old| !old.serves(cluster, &uid));
-                state.balancers.push(balancer.clone());
-                Ok((balancer, bound))
-            });
-            let (balancer, bound) = saved.map_err(failed)??;
-            proxies.serve(&balancer, bound);
-            Ok(load_balancer(balancer, &proxies))
-        })
-    }
-
-    fn delete_load_balancer<'a>(&'a self, cluster: &'a str, service_uid: &'a str) -> Reply<'a, ()> {
-        Box::pin(async move {
-            let mut proxies = self.proxies.lock().await;
-            let deleted = self.dir.edit(|state| {
-                for old in state.balancers.extract_if(.., |old| old.serves(cluster, service_uid)) {
-                    proxies.close(old.address);
-                }
-            });
-            deleted.map_err(failed)
-        })
-    }
-}
-
 /// Locks the directory against a second provider, until the result is dropped.
 async fn lock(dir: &CloudDir) -> Result<File, Failure> {
     let path = dir.file("provider.lock");
-    let file = File::create(&path).map_err(|error| file_failure(&path, &error))?;
+    let file = File::create(&path).map_err(|error| LocalError::file(&path, error))?;
     let locking = async {
         while file.try_lock().is_err() {
             rt::sleep(POLL).await;
@@ -204,77 +92,4 @@ fn offer(dir: &CloudDir, runtime: &str, limits: GroupFlags) -> Cloud {
         idle_seconds: limits.group_idle_seconds,
     });
     Cloud { name: "local".into(), load_balancers: true, groups: groups.into() }
-}
-
-fn placement(zone: &str) -> Placement {
-    Placement { region: "local".into(), zone: zone.into(), instance_type: "host".into() }
-}
-
-fn instance(node_name: String, machine: LocalMachine) -> Instance {
-    Instance {
-        id: machine.id,
-        node_name,
-        group: machine.group.unwrap_or_default(),
-        stopped: machine.power == Power::Stopped,
-        placement: Some(placement(&machine.zone)),
-        external_addresses: Vec::new(),
-        created_millis: machine.created_millis,
-    }
-}
-
-/// A balancer whose ports were taken at the start has no digest, so the cluster ensures it again.
-fn load_balancer(balancer: Balancer, proxies: &Proxies) -> LoadBalancer {
-    let is_serving = proxies.is_serving(&balancer);
-    LoadBalancer {
-        service_uid: balancer.service_uid,
-        addresses: vec![balancer.address.to_string()],
-        digest: if is_serving { balancer.digest } else { String::new() },
-    }
-}
-
-/// A random address in 127.128.0.0/9, because other local clouds may share the host.
-fn free_address(balancers: &[Balancer]) -> Ipv4Addr {
-    loop {
-        let [second, third, last, ..] = rt::random().to_le_bytes();
-        let address = Ipv4Addr::new(127, second | 128, third, 1 + last % 254);
-        if balancers.iter().all(|other| other.address != address) {
-            return address;
-        }
-    }
-}
-
-fn parse(cluster: &str, address: Ipv4Addr, spec: LoadBalancerSpec) -> Result<Balancer, CloudError> {
-    let invalid = |what: &str, value: &str| CloudError::Refused(format!("invalid {what} {value}"));
-    let number = |port: u32| match u16::try_from(port) {
-        Ok(0) | Err(_) => Err(invalid("port", &port.to_string())),
-        Ok(port) => Ok(port),
-    };
-    if let Some(port) = spec.ports.iter().find(|port| port.protocol != "TCP") {
-        let port = format!("{}/{}", port.port, port.protocol);
-        return Err(CloudError::Refused(format!("the local cloud forwards only TCP, not {port}")));
-    }
-    if let Some(range) = spec.source_ranges.iter().find(|net| net.parse::<ipnet::IpNet>().is_err())
-    {
-        return Err(invalid("source range", range));
-    }
-    let ports = spec.ports.iter().map(|port| Ok((number(port.port)?, number(port.node_port)?)));
-    // The machines have the address of the host.
-    let targets = BTreeSet::from_iter(spec.targets.iter().map(|target| &target.address));
-    let targets = targets.into_iter().map(|ip| ip.parse().map_err(|_| invalid("address", ip)));
-    let health_check_port = Some(spec.health_check_port).filter(|port| *port != 0);
-    Ok(Balancer {
-        cluster: cluster.into(),
-        address,
-        node_ports: ports.collect::<Result<_, _>>()?,
-        targets: targets.collect::<Result<_, _>>()?,
-        health_check_port: health_check_port.map(number).transpose()?,
-        service_uid: spec.service_uid,
-        service_name: spec.service_name,
-        digest: spec.digest,
-        source_ranges: spec.source_ranges,
-    })
-}
-
-fn failed(failure: Failure) -> CloudError {
-    CloudError::Failed(failure.what)
 }

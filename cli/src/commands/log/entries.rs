@@ -5,6 +5,7 @@ use crate::entry_text;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::output::{self, field};
+use control::operator::request::OperatorRequest;
 use hyper::Method;
 use serde_json::Value;
 use std::time::Duration;
@@ -111,9 +112,7 @@ async fn fetch_page(
     to: Option<u64>,
     after: Option<u64>,
 ) -> Result<Vec<Value>, Failure> {
-    let bounds = [("from", from), ("to", to), ("after", after)];
-    let bounds = bounds.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
-    let path = format!("/rutter/v1/log?{}", bounds.collect::<Vec<_>>().join("&"));
+    let path = OperatorRequest::Log { from, to, after }.path();
     let (status, body) = target.connect().await?.call(Method::GET, &path, None).await?;
     if status >= 300 {
         let response: Value = serde_json::from_slice(&body).unwrap_or_default();

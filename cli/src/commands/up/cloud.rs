@@ -1,10 +1,9 @@
 //! `rutter up --cloud local`: the provider runs as a child, and starts the nodes as its machines.
 use super::process::{ChildProcess, ProcessSpec};
 use crate::client::ApiClient;
-use crate::commands::cloud;
-use crate::commands::cloud::state::{CloudDir, Power, ZONES};
 use crate::failure::Failure;
 use crate::flags::cloud::GroupFlags;
+use cloud::local::state::{CloudDir, Power, ZONES};
 use std::path::Path;
 
 /// Starts the provider. Its machines have this runtime and these further flags.
@@ -46,7 +45,7 @@ pub(super) async fn add_machines(
         match existing.get(&name) {
             Some(machine) if machine.power != Power::Running => continue,
             Some(_) => {}
-            None => cloud::add(&dir, target, &name, zone).await?,
+            None => crate::commands::cloud::add(&dir, target, &name, zone).await?,
         }
         running += 1;
     }

@@ -5,9 +5,8 @@ use super::lock::is_locked;
 use super::process::ChildProcess;
 use crate::failure::Failure;
 use crate::operator;
-use hyper::Method;
+use control::operator::request::OperatorRequest;
 use rt::durable::{self, Readers};
-use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,18 +23,20 @@ pub(crate) async fn token(layout: &Layout, number: u16) -> Result<String, Failur
             continue;
         }
         let requesting = async {
-            let members = operator::call(&target, Method::GET, "member", None).await?;
+            let members = operator::call(&target, &OperatorRequest::ListMembers).await?;
             let known = members["members"]
                 .as_array()
                 .is_some_and(|all| all.iter().any(|each| each["name"] == *name));
             if known {
                 // Force, because the directory is lost even if the process still responds.
-                let body = json!({"name": name, "force": true});
-                let response =
-                    operator::call(&target, Method::POST, "member/replace", Some(&body)).await?;
+                let response = operator::call(
+                    &target,
+                    &OperatorRequest::ReplaceMember { name: name.to_string(), force: true },
+                )
+                .await?;
                 Ok(response["token"].as_str().unwrap_or_default().to_owned())
             } else {
-                operator::token(&target, "member").await
+                operator::token(&target, pki::token::Role::Member).await
             }
         };
         match rt::timeout(TOKEN_WAIT, requesting).await {

@@ -1,7 +1,7 @@
 //! Compares what a node has after following the shared feed with a fresh copy.
 use super::*;
 use futures::FutureExt as _;
-use link::message::ToNode;
+use messages::ToNode;
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
 use model::revision::Millis;

@@ -251,7 +251,7 @@ fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError>
 /// Tests of the readers need records of this version.
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod testing {
-    use super::*;
+    use crate::record::v1::*;
 
     /// Encodes an entry as a record of version 1, which drops `Command::read_index`. Returns `None`
     /// if it has a splice, a check, a floor or `sets_time`.

@@ -1,10 +1,10 @@
 //! Finds the identity with which an agent starts: the saved one, or a new one for its token.
 use super::error::AgentError;
 use crate::state_file::DiskStateFile;
-use link::authority::fingerprint;
-use link::token::Token;
 use node::agent::{IdentityFiles, NodeIdentity, join_cluster};
 use node::state_file::StateFile as _;
+use pki::authority::fingerprint;
+use pki::token::Token;
 use std::path::Path;
 
 /// The flags that say how the node joins.
@@ -24,7 +24,7 @@ pub(super) async fn load_or_join(
     let before = NodeIdentity::read(dir).map_err(|error| AgentError::Identity(error.into()))?;
     let Some(mut identity) = before else {
         let token = flags.token.ok_or(AgentError::NotJoined { dir: dir.to_owned() })?;
-        let token = Token::parse(token)?;
+        let token = Token::parse(token).map_err(link::error::LinkError::from)?;
         // The saved objects belong to an earlier identity, perhaps of another cluster.
         DiskStateFile::new(dir).remove().await?;
         DiskStateFile::cluster(dir).remove().await?;
@@ -40,7 +40,7 @@ pub(super) async fn load_or_join(
         }
     }
 
-    let token = flags.token.map(Token::parse).transpose()?;
+    let token = flags.token.map(Token::parse).transpose().map_err(link::error::LinkError::from)?;
     let is_retired = |token: &Token| identity.retired.contains(&fingerprint(&token.pin));
     if token.as_ref().is_some_and(is_retired) {
         tracing::warn!(

@@ -4,7 +4,7 @@ use super::leader::Leader;
 use crate::limits::{
     REVIEW_ALLOWED_FOR, REVIEW_DENIED_FOR, REVIEW_DENIED_PAUSE, REVIEWS_CACHED_MAX, REVIEWS_MAX,
 };
-use link::message::{Access, Credential, PortRequest, PortResponse, Subresource};
+use messages::{Access, Credential, PortRequest, PortResponse, Subresource};
 use rt::fair::Slots;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;

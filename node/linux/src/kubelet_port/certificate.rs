@@ -2,9 +2,9 @@
 //! client comes, so a cluster without clients pays nothing.
 use super::leader::Leader;
 use crate::limits::{KUBELET_CERTIFICATE_AGE, KUBELET_CERTIFICATE_PAUSE};
-use link::authority::Key;
-use link::message::{PortRequest, PortResponse};
+use messages::{PortRequest, PortResponse};
 use model::revision::Millis;
+use pki::authority::Key;
 use std::error::Error;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Sends the requests of the kubelet port over the agent's newest session.
 use crate::limits::KUBELET_LEADER_WAIT;
-use link::authority::pins;
 use link::error::LinkError;
-use link::message::{PortRequest, PortResponse};
 use link::session::Session;
+use messages::{PortRequest, PortResponse};
+use pki::authority::pins;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Default)]
@@ -55,8 +55,8 @@ impl Leader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use link::authority::Authority;
     use model::revision::Millis;
+    use pki::authority::Authority;
 
     #[test]
     fn an_authority_is_retired_only_when_its_rotation_ends() {

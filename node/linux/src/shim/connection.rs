@@ -2,7 +2,7 @@
 use super::protocol::{SandboxRecord, ShimReply, frame};
 use crate::context::Context as _;
 use crate::limits::FORWARD_CONNECT_WAIT;
-use link::message::ExecExit;
+use messages::ExecExit;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, connect, socket};
 use node::system_error::SystemError;

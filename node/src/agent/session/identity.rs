@@ -1,7 +1,7 @@
 //! Stores the node's name, certificate, key and member addresses. Files are replaced atomically and
 //! have mode 0600.
-use link::authority::{AuthorityPin, Identity, Key, fingerprint, pins};
 use link::error::LinkError;
+use pki::authority::{AuthorityPin, Identity, Key, fingerprint, pins};
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ pub enum IdentityError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },
     #[error("{path}: {source}; delete it")]
-    Damaged { path: PathBuf, source: LinkError },
+    Damaged { path: PathBuf, source: pki::error::PkiError },
     #[error(transparent)]
     NoKey(#[from] LinkError),
 }
@@ -130,7 +130,7 @@ fn joining_key(dir: &Path) -> Result<Key, IdentityError> {
     match std::fs::read_to_string(&path) {
         Ok(pem) => Key::of_pem(&pem).map_err(|source| IdentityError::Damaged { path, source }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let key = Key::generate()?;
+            let key = Key::generate().map_err(LinkError::from)?;
             write(dir, JOINING, key.private_pem.as_bytes())?;
             Ok(key)
         }

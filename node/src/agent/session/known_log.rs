@@ -4,7 +4,7 @@
 use crate::limits::GENERATION_SAVE_MAX;
 use crate::state_file::StateFile;
 use link::error::LinkError;
-use link::message::{LogPosition, ToNode};
+use messages::{LogPosition, ToNode};
 use std::sync::Arc;
 
 /// The file in which a node saves the cluster's name and generation.

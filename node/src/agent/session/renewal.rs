@@ -3,15 +3,15 @@
 //! again once, provided that it was started with an unused token.
 use super::identity::{IdentityStore, NodeIdentity};
 use crate::limits::{CERTIFICATE_ASK_AGAIN, CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
-use link::authority::{Key, fingerprint, pin};
 use link::error::LinkError;
-use link::frame::FrameError;
 use link::join::join;
-use link::message::{NodeTrust, RenewalRequest, RenewalResponse};
-use link::renewal::node_is_due;
 use link::session::Session;
 use link::sessions::Sessions;
-use link::token::{Role, Token};
+use messages::frame::FrameError;
+use messages::{NodeTrust, RenewalRequest, RenewalResponse};
+use pki::authority::{Key, fingerprint, pin};
+use pki::renewal::node_is_due;
+use pki::token::{Role, Token};
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +142,7 @@ impl Renewal {
         state.deleted = false;
 
         let before = state.token_header.replace(trust.token_header.clone());
-        let is_rotating = link::authority::pins(&trust.authority).len() > 1;
+        let is_rotating = pki::authority::pins(&trust.authority).len() > 1;
         on_trust(trust);
         if is_rotating && before != state.token_header {
             // The next request tells the leader that the node no longer needs the old CA.

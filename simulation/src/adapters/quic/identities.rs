@@ -1,9 +1,10 @@
 //! The certificates of simulated peers. Keys are derived from the names, so they are the same in
 //! every run.
-use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
 use link::peer::Peer;
-use link::stateless_reset::ResetSecret;
+use pki::authority::{Authority, CertificateSubject, Identity, Key};
+use pki::error::PkiError;
+use pki::reset_secret::ResetSecret;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -31,7 +32,9 @@ impl Identities {
             ),
             Peer::Node(name) => (CertificateSubject::NewNode { name: name.clone() }, None),
             Peer::Anonymous => {
-                return Err(LinkError::Certificate("an anonymous peer has no certificate".into()));
+                return Err(LinkError::Pki(PkiError::Certificate(
+                    "an anonymous peer has no certificate".into(),
+                )));
             }
         };
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,6 @@
 //! Writes and applies the log of `rutter-bench history`, and counts the CPU time of its index.
 use crate::process::{CpuMeter, thread_cpu_us};
 use cli::failure::Failure;
-use model::cluster::Format;
 use model::command::{Command, Entry};
 use model::record;
 use model::revision::Millis;

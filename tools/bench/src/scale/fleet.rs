@@ -9,12 +9,12 @@ use api::typed::core_v1::Node;
 use cli::commands::up::layout::Layout;
 use cli::failure::Failure;
 use control::directory::{Credentials, Directory};
-use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::quic::Endpoint;
 use node::network::address::Cidr;
 use node::service_proxy::table::{PortTable, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
+use pki::authority::{Authority, CertificateSubject};
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;
 use std::net::Ipv4Addr;
@@ -132,9 +132,9 @@ impl Fleet {
     fn endpoints(&self, nodes: &[PlannedNode]) -> Result<Vec<Endpoint>, LinkError> {
         let issue = |node: &PlannedNode| {
             let subject = CertificateSubject::NewNode { name: node.name.clone() };
-            let key = link::authority::Key::generate()?;
+            let key = pki::authority::Key::generate()?;
             let join = ["rutter:join:bench@0".to_owned()];
-            Ok::<_, LinkError>(link::authority::Identity {
+            Ok::<_, LinkError>(pki::authority::Identity {
                 certificate_pem: self.authority.sign_with(
                     &subject,
                     &join,

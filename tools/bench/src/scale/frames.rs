@@ -1,9 +1,9 @@
 //! Reads the frames of a protocol node's session. Frames about other objects than its pods and its
 //! Node are skipped by their first bytes, and are neither buffered nor parsed.
 use super::limits::READ_BYTES;
-use link::frame::HEAD_BYTES;
-use link::limits::FRAME_BYTES_MAX;
-use link::message::ToNode;
+use messages::ToNode;
+use messages::frame::HEAD_BYTES;
+use messages::limits::FRAME_BYTES_MAX;
 use serde::Deserialize;
 use std::io;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};

@@ -8,9 +8,9 @@ use super::tally::{Tally, print_first};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use link::error::LinkError;
-use link::message::{FromNode, RenewalRequest, ToNode};
 use link::quic::Endpoint;
 use link::session::{Receiver, Sender, Session};
+use messages::{FromNode, RenewalRequest, ToNode};
 use model::backoff::doubling;
 use node::agent::{dial, jitter};
 use node::limits::{

@@ -9,7 +9,7 @@ use super::plan::PlannedNode;
 use super::tally::{Tally, print_first};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, Pod};
-use link::message::{Features, FromNode, LogPosition, ToNode};
+use messages::{Features, FromNode, LogPosition, ToNode};
 use model::usage::{Sample, Usage, UsageReport};
 use node::limits::{MAKE_WAIT_FIRST, NODE_STATUS_EVERY};
 use node::network::address::Cidr;

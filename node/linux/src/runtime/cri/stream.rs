@@ -10,7 +10,7 @@ use futures::future::select;
 use http_body_util::Empty;
 use hyper::{StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
-use link::message::ExecExit;
+use messages::ExecExit;
 use node::limits::STREAM_FRAME_MAX;
 use node::runtime::{BoxDuplex, RuntimeError};
 use serde_json::Value;

@@ -4,7 +4,7 @@ use super::client::{call, describe};
 use super::messages::{NoFields, NodeGetInfoResponse, PluginInfo, RegistrationStatus};
 use crate::limits::{CSI_REGISTRATION_PAUSE_MAX, CSI_REGISTRATION_WAIT, CSI_SEARCH_EVERY};
 use crate::volume::layout::{KUBELET_DIR, Layout, path_component};
-use link::message::CsiNodeDriver;
+use messages::CsiNodeDriver;
 use model::backoff::doubling;
 use node::volume::DriverError;
 use std::collections::BTreeMap;

@@ -1,0 +1,16 @@
+//! The interface to a cloud provider, the decisions about its machines and load balancers, and the
+//! example provider `local` (upstream: cloud-controller-manager and cluster-autoscaler). The leader
+//! runs the decisions in `control/src/cloud_manager.rs`.
+pub mod calls;
+pub mod description;
+pub mod grpc;
+pub mod instances;
+pub mod limits;
+pub mod load_balancers;
+pub mod local;
+pub mod messages;
+pub mod observer;
+pub mod provider;
+pub mod scaling;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,266 @@
+//! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of
+//! Kubernetes' bootstrap tokens, but with a keyed hash instead of the secret.
+use api::status::Status;
+use api::typed::core_v1::Secret;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use consensus::Member;
+use link::error::LinkError;
+use model::command::{Change, Condition, Outcome, Write};
+use model::object::key::Key;
+use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
+use model::revision::Millis;
+use pki::authority::Authority;
+use pki::error::PkiError;
+use pki::token::{Role, StoredToken, Token};
+use serde_json::{Value, json};
+use store::view::View;
+
+use crate::submit::{Actor, command, submit};
+
+const NAMESPACE: &str = "kube-system";
+/// Keys for the name and the public key hash of the machine that used the token.
+const USED_BY: &str = "used-by";
+const USED_KEY: &str = "used-key";
+/// The key that marks a token whose machine has registered its Node.
+const REGISTERED: &str = "registered";
+
+fn key(id: &str) -> Key {
+    Key::new(Secret::RESOURCE, NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
+}
+
+/// Creates the tokens of new nodes, for code that may otherwise write only as the leader.
+#[derive(Clone)]
+pub(crate) struct NodeTokens(Member);
+
+impl NodeTokens {
+    pub(crate) fn new(member: Member) -> Self {
+        Self(member)
+    }
+
+    pub(crate) async fn create(
+        &self,
+        by: Actor<'_>,
+        authority: &Authority,
+        valid_ms: u64,
+    ) -> Result<Token, Status> {
+        create(&self.0, by, authority, Role::Node, valid_ms, None).await
+    }
+
+    /// The link addresses at which a token is accepted.
+    pub(crate) fn members(&self) -> Vec<String> {
+        self.0.members().into_iter().map(|entry| entry.info.link).collect()
+    }
+}
+
+/// Creates a token and stores its hash. `replaces` is the ID of the member that the new one
+/// replaces.
+///
+/// # Errors
+/// If the write cannot be committed.
+pub(crate) async fn create(
+    member: &Member,
+    by: Actor<'_>,
+    authority: &Authority,
+    role: Role,
+    valid_ms: u64,
+    replaces: Option<u64>,
+) -> Result<Token, Status> {
+    let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
+    let expires = Millis(member.now().0.saturating_add(valid_ms));
+    // All 128 bits must be unpredictable.
+    let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
+    let token = Token::new(role, secret, rt::random(), expires, pin);
+    let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
+    let body = api::kinds::body(Secret::RESOURCE, &object)
+        .map_err(|why| Status::internal(why.to_string()))?;
+    let writes = vec![Write {
+        key: key(&token.id),
+        condition: Condition::Absent,
+        change: Change::Put(body),
+    }];
+    let read = member.view().revision();
+    match submit(member, by, read, writes).await {
+        Ok(Outcome::Done { .. }) => Ok(token),
+        Ok(Outcome::Refused { .. }) => {
+            Err(Status::unavailable("another token has the same random ID; retry"))
+        }
+        Err(error) => Err(Status::unavailable(format!("cannot store the token: {error}"))),
+    }
+}
+
+fn object(token: &Token, kept: &StoredToken) -> Value {
+    let data = |text: &str| STANDARD.encode(text);
+    let mut object = json!({
+        "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
+        "metadata": {"namespace": NAMESPACE, "name": &*key(&token.id).name},
+        "data": {
+            "token-id": data(&token.id), JOIN_TOKEN_HASH: data(&kept.hash),
+            "role": data(kept.role.text()), "expiration": data(&kept.expires.rfc3339()),
+        },
+    });
+    if let Some(id) = kept.replaces {
+        Secret::FIELD.data().insert(&mut object, "replaces", data(&id.to_string()));
+    }
+    object
+}
+
+/// Decodes one entry of the Secret's data.
+fn decoded(secret: Secret<'_>, key: &str) -> Option<String> {
+    String::from_utf8(STANDARD.decode(secret.data().get(key)?).ok()?).ok()
+}
+
+/// The stored record of a token.
+pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
+    let secret = view.get_key(&key(id))?.value();
+    let secret = Secret::new(&secret);
+    Some(StoredToken {
+        role: Role::parse(&decoded(secret, "role")?)?,
+        expires: Millis::parse(&decoded(secret, "expiration")?)?,
+        replaces: decoded(secret, "replaces").and_then(|id| id.parse().ok()),
+        hash: decoded(secret, JOIN_TOKEN_HASH)?,
+    })
+}
+
+/// Marks the token as used by `name` with this public key (PEM). The same machine may retry,
+/// because the first response may be lost.
+///
+/// # Errors
+/// If another machine has used the token, or the write cannot be committed.
+pub(crate) async fn redeem(
+    member: &Member,
+    view: &View,
+    token: &Token,
+    name: &str,
+    public_pem: &str,
+) -> Result<(), LinkError> {
+    let used = |by: &str| {
+        LinkError::Pki(PkiError::Token(format!(
+            "it was used by {by}; make a new one with `rutter token`"
+        )))
+    };
+    let key = key(&token.id);
+    let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
+    let (mut value, fingerprint) =
+        (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
+    if let Some(by) = decoded(Secret::new(&value), USED_BY) {
+        let same =
+            by == name && decoded(Secret::new(&value), USED_KEY).as_deref() == Some(&fingerprint);
+        let same = same && is_registered(view, &token.id) != Some(true);
+        return if same { Ok(()) } else { Err(used(&by)) };
+    }
+    Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
+    Secret::FIELD.data().insert(&mut value, USED_KEY, STANDARD.encode(fingerprint));
+    let body = api::kinds::body(Secret::RESOURCE, &value)
+        .map_err(|error| LinkError::Refused(error.to_string()))?;
+    let writes = vec![Write {
+        key,
+        condition: Condition::Revision(secret.revision),
+        change: Change::Put(body),
+    }];
+    let (actor, role) = (format!("system:bootstrap:{}", token.id), token.role.text());
+    let by = Actor { actor: &actor, agent: "rutter" };
+    match command(member, by, view.revision(), &format!("{role} {name} joins"), writes).await {
+        Ok(Outcome::Done { .. }) => Ok(()),
+        Ok(Outcome::Refused { .. }) => Err(used("another machine at the same moment")),
+        Err(error) => Err(LinkError::Refused(format!(
+            "the log cannot be written at the moment ({error}); try again"
+        ))),
+    }
+}
+
+/// Whether the token's machine has registered its Node; `None` if the token does not exist.
+pub(crate) fn is_registered(view: &View, id: &str) -> Option<bool> {
+    let secret = view.get_key(&key(id))?.value();
+    Some(Secret::new(&secret).data().get(REGISTERED).is_some())
+}
+
+/// The write after which the token and its certificate cannot create a Node again; `None` if none
+/// is needed.
+pub(crate) fn mark_registered(view: &View, id: &str) -> Option<Write> {
+    if is_registered(view, id)? {
+        return None;
+    }
+    let secret = view.get_key(&key(id))?;
+    let mut value = secret.value();
+    Secret::FIELD.data().insert(&mut value, REGISTERED, STANDARD.encode("true"));
+    let change = Change::Put(api::kinds::body(Secret::RESOURCE, &value).ok()?);
+    Some(Write { key: key(id), condition: Condition::Revision(secret.revision), change })
+}
+
+/// Lists the stored tokens without their hashes.
+pub(crate) fn list(view: &View) -> Vec<Value> {
+    let names = view
+        .list(Secret::RESOURCE, Some(NAMESPACE))
+        .filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
+    let shown = |id: &str| {
+        let kept = kept(view, id)?;
+        let used = decoded(Secret::new(&view.get_key(&key(id))?.value()), USED_BY);
+        Some(json!({
+            "id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(),
+            "usedBy": used,
+        }))
+    };
+    names.filter_map(shown).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BY: Actor<'_> = Actor { actor: "ann", agent: "a test" };
+
+    #[tokio::test]
+    async fn a_token_is_stored_without_its_secret_and_verifies() {
+        let (member, now) = (Member::standalone(), rt::wall());
+        let authority = Authority::generate("c", now).expect("founds");
+        let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
+        let replacement =
+            create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
+        let (view, secret) = (member.view(), authority.token_key());
+        assert_eq!(kept(&view, &replacement.id).expect("kept").replaces, Some(7));
+        assert_eq!(
+            replacement.check(kept(&view, &replacement.id).as_ref(), &secret, Role::Member, now),
+            Ok(())
+        );
+        assert_eq!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Node, now), Ok(()));
+        assert!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Member, now).is_err());
+        let printed = token.to_string();
+        let secret = printed.split('.').nth(3).expect("a secret");
+        let stored = String::from_utf8_lossy(&view.get_key(&key(&token.id)).expect("kept").bytes)
+            .into_owned();
+        assert!(!stored.contains(secret) && !stored.contains(&STANDARD.encode(secret)));
+        let shown = json!({
+            "id": token.id, "role": "node", "expires": token.expires.rfc3339(), "usedBy": null,
+        });
+        assert!(list(&view).contains(&shown));
+        assert_eq!(kept(&view, "zzzzzz"), None);
+    }
+
+    #[tokio::test]
+    async fn a_token_admits_only_one_machine() {
+        let member = Member::standalone();
+        let authority = Authority::generate("c", rt::wall()).expect("founds");
+        let token =
+            create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
+        let before = member.view();
+        let spend = async |view: &View, name: &str, key: &str| {
+            redeem(&member, view, &token, name, key).await
+        };
+        assert_eq!(spend(&before, "m2", "a key").await, Ok(()));
+        assert_eq!(
+            spend(&member.view(), "m2", "a key").await,
+            Ok(()),
+            "the answer may have been lost"
+        );
+        // Another name, another key, and a view from before the token was used.
+        for (view, name, key) in
+            [(&member.view(), "m3", "a key"), (&member.view(), "m2", "b"), (&before, "m3", "b")]
+        {
+            let message = spend(view, name, key).await.expect_err("it is used").to_string();
+            assert!(message.contains("it was used by"), "{message}");
+        }
+        let list = list(&member.view());
+        assert_eq!(list[0]["usedBy"], "m2");
+    }
+}

@@ -1,0 +1,74 @@
+//! The loop in which all work of the leader runs: controllers, scheduler, node liveness, bootstrap,
+//! certificates, encryption, metrics for autoscalers, and the cloud.
+use crate::limits::RESTART_PAUSE;
+use crate::submit::Actor;
+use consensus::{Leader, Member};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use model::revision::Revision;
+use reconciler::MEMBER_ACTOR;
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+
+/// Runs `task` whenever this member leads, and never returns. `name` is for log messages.
+///
+/// The task must end soon after its term, and may end earlier; it then starts again. It keeps its
+/// state in its future, so nothing that it has learned outlasts the term or a panic.
+pub(crate) async fn while_leading<'a>(
+    member: &Member,
+    name: &str,
+    task: &(dyn Fn(Leader) -> BoxFuture<'a, ()> + Sync),
+) {
+    let mut leadership = member.leadership();
+    loop {
+        let Some(leader) = member.as_leader() else {
+            leadership.changed().await;
+            continue;
+        };
+        let term = leader.term();
+        if let Err(panic) = AssertUnwindSafe(task(leader)).catch_unwind().await {
+            let error = panic_message(&*panic);
+            tracing::error!(term, error, "restarting the {name} after a panic");
+        }
+        // A task that ends at once must not occupy its thread.
+        rt::sleep(RESTART_PAUSE).await;
+    }
+}
+
+/// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
+/// the same time.
+pub(crate) async fn tick(leader: &Leader) {
+    let by = Actor { actor: MEMBER_ACTOR, agent: "tick" };
+    // If this fails, the next iteration of the loop retries.
+    let _ = leader.submit(by.command(Revision(0), Vec::new())).await;
+}
+
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("the panic has no message")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    #[tokio::test]
+    async fn a_task_starts_again_after_a_panic_and_after_its_end() {
+        let starts = &AtomicU32::new(0);
+        let third_start = &tokio::sync::Notify::new();
+        let task = |_| {
+            async move {
+                match starts.fetch_add(1, Ordering::Relaxed) {
+                    0 => panic!("a bug"),
+                    1 => {}
+                    _ => third_start.notify_one(),
+                }
+            }
+            .boxed()
+        };
+        rt::race(while_leading(&Member::standalone(), "task", &task), third_start.notified()).await;
+        assert_eq!(starts.load(Ordering::Relaxed), 3);
+    }
+}

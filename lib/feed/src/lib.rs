@@ -1,0 +1,11 @@
+//! Decides which objects a node receives, and turns its reports into writes. This crate is pure:
+//! `control` owns the sessions, and submits the writes.
+pub mod frames;
+mod limits;
+pub mod newest_services;
+pub mod policies;
+pub mod report;
+pub mod shared;
+pub mod updates;
+mod validation;
+pub mod volumes;

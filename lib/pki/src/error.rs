@@ -1,0 +1,14 @@
+//! Errors of certificates and join tokens. Each message is one line.
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PkiError {
+    /// A local certificate or key cannot be used.
+    #[error("the certificate cannot be used: {0}; join again with a new token")]
+    Certificate(String),
+    /// The name of a member or node is invalid.
+    #[error("{0}")]
+    Name(String),
+    /// A join token that cannot be used.
+    #[error("the join token cannot be used: {0}")]
+    Token(String),
+}

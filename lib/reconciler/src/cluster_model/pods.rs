@@ -1,0 +1,101 @@
+//! What a node of the model reports about its pods.
+use api::kinds::conditions::{self, StatusCondition};
+use api::kinds::core::pod::conditions::{CONTAINERS_READY, INITIALIZED, POD_READY};
+use api::typed::PodPhase;
+use api::typed::core_v1::{Node, Pod};
+use controllers::framework::writes::{remove, replace};
+use model::command::Write;
+use model::object::Object;
+use model::revision::Millis;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use store::view::View;
+
+/// The program in the commands of nodes.
+pub const AGENT: &str = "rutter-node/model";
+
+/// Returns the name of the node to which a pod is bound.
+#[must_use]
+pub fn node_of(pod: &Object) -> Option<&str> {
+    pod.facet.field("spec.nodeName").filter(|name| !name.is_empty())
+}
+
+#[must_use]
+pub fn phase(pod: &Object) -> PodPhase {
+    PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default())
+}
+
+#[must_use]
+pub fn is_node_ready(node: &Object) -> bool {
+    conditions::is_true(&node.value(), "Ready")
+}
+
+/// Returns the write that makes a pod running and ready; `None` if it has ended.
+#[must_use]
+pub fn start(view: &View, pod: &Object, now: Millis) -> Option<Write> {
+    if phase(pod).is_terminal() {
+        return None;
+    }
+    let running = json!({
+        "ready": true, "started": true, "restartCount": 0,
+        "state": {"running": {"startedAt": now.rfc3339()}},
+    });
+    // A pod that is too large for a status stays as it is.
+    replace(pod, &with_containers(view, pod, &running, now)).ok().flatten()
+}
+
+/// Returns `pod` as a running pod in which each container has the fields of `status`.
+#[must_use]
+pub fn with_containers(view: &View, pod: &Object, status: &Value, now: Millis) -> Value {
+    let mut value = pod.value();
+    let fields = Pod::FIELD.status();
+    let statuses = Pod::new(&value).spec().containers().iter().map(|container| {
+        let mut status = status.clone();
+        status["name"] = container.name().into();
+        status["image"] = container.image().into();
+        status
+    });
+    let statuses = statuses.collect();
+    fields.container_statuses().set_items(&mut value, statuses);
+    fields.phase().set(&mut value, PodPhase::Running);
+
+    if Pod::new(&value).status().pod_ip().is_empty() {
+        let address = free_address(view, pod);
+        fields.pod_ips().set_items(&mut value, vec![json!({"ip": address})]);
+        fields.pod_ip().set(&mut value, address.as_str());
+        value["status"]["startTime"] = now.rfc3339().into();
+    }
+    let ready = if status["ready"] == true { "True" } else { "False" };
+    for (kind, status) in [(INITIALIZED, "True"), (POD_READY, ready), (CONTAINERS_READY, ready)] {
+        let condition = StatusCondition { kind, status, reason: "", message: "" };
+        conditions::put(&mut value, condition, now, false);
+    }
+    value
+}
+
+/// Returns the write that removes a terminating pod, or that ends it if it has a finalizer.
+pub fn stop(pod: &Object) -> Option<Write> {
+    if !pod.facet.finalizers {
+        return Some(remove(pod));
+    }
+    let mut value = pod.value();
+    Pod::FIELD.metadata().deletion_grace_period_seconds().set(&mut value, 0);
+    if !phase(pod).is_terminal() {
+        Pod::FIELD.status().phase().set(&mut value, PodPhase::Failed);
+    }
+    // A pod that is too large for these fields stays as it is.
+    replace(pod, &value).ok().flatten()
+}
+
+/// Returns an address at the start of the node's range that none of its pods has.
+fn free_address(view: &View, pod: &Object) -> String {
+    let name = node_of(pod).unwrap_or_default();
+    let node = view.get(Node::RESOURCE, "", name).map(|node| node.value()).unwrap_or_default();
+    let range = Node::new(&node).spec().pod_cidr();
+    let network = range.rsplit_once('.').map_or("10.255.255", |(network, _)| network);
+
+    let neighbours = view.list_by_field(Pod::RESOURCE, "spec.nodeName", name);
+    let used: BTreeSet<_> = neighbours.filter_map(|pod| pod.facet.field("status.podIP")).collect();
+    let mut addresses = (2..u8::MAX).map(|host| format!("{network}.{host}"));
+    addresses.find(|address| !used.contains(&**address)).unwrap_or_else(|| format!("{network}.1"))
+}

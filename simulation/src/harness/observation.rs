@@ -1,0 +1,107 @@
+//! Collects the evidence about the members: their logs, states and processes.
+use super::Harness;
+use crate::evidence::log::{FinalState, MemberLog};
+use crate::evidence::log_calls::ObservedState;
+use crate::evidence::member_logs::{between, committed};
+use crate::evidence::{ProcessEvent, Transition};
+use crate::faults::FaultTarget;
+use crate::harness::addresses::name;
+use crate::world::trace::Node;
+use consensus::{Health, Member};
+
+impl Harness {
+    /// Records the member's current state, role and newly committed records.
+    pub(crate) fn observe(&self, node: Node) {
+        let Some(member) = self.member(node) else { return };
+        let view = member.view();
+        let (index, revision, hash) = (view.index(), view.revision(), view.hash());
+        let (time, life) = (self.world.time(), self.world.incarnation(node));
+        self.recorder.with(|history| {
+            history.observe(ObservedState { time, member: node, life, index, revision, hash })
+        });
+        let leads = member.leading();
+        let led = self.lock().led.insert(node, leads).unwrap_or_default();
+        let next = self.lock().observed_records.last().map(|last| last.index + 1);
+        let next = next.unwrap_or_else(|| self.first_index());
+        if next <= index {
+            self.observe_versions(&member);
+            let records = between(&member, next, index);
+            self.lock().observed_records.extend(records);
+        }
+        if led != leads {
+            self.record_event(node, leads.map_or(Transition::Follows, Transition::Leads));
+        }
+    }
+
+    /// Records that a process has started, stopped or changed its role.
+    pub(crate) fn record_event(&self, node: Node, what: Transition) {
+        let mark = ProcessEvent { time: self.world.time(), process: name(node), what };
+        self.lock().process_events.push(mark);
+    }
+
+    pub(crate) fn process_events(&self) -> Vec<ProcessEvent> {
+        self.lock().process_events.clone()
+    }
+
+    /// Records the members that report a state hash mismatch.
+    pub(crate) fn record_divergence(&self) {
+        for node in self.members() {
+            let health = self.member(node).map(|member| member.status().health);
+            if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) =
+                health
+            {
+                self.lock().diverged.push(format!("member {} at index {index}: {reason}", node.0));
+            }
+        }
+    }
+
+    pub(crate) fn diverged(&self) -> Vec<String> {
+        self.lock().diverged.clone()
+    }
+
+    /// The state and health of each member.
+    pub(crate) fn final_states(&self) -> Vec<FinalState> {
+        let one = |node: Node| {
+            let member = self.member(node);
+            let view = member.as_ref().map(Member::view).unwrap_or_default();
+            let unhealthy_reason = match member.map(|member| member.status().health) {
+                Some(Health::Healthy) => None,
+                Some(other) => Some(format!("{other:?}")),
+                None => Some(
+                    self.lock()
+                        .failed
+                        .get(&node)
+                        .cloned()
+                        .unwrap_or_else(|| "the process is not running".into()),
+                ),
+            };
+            let (index, revision, hash) = (view.index(), view.revision().0, view.hash());
+            FinalState { member: node, index, revision, hash, unhealthy_reason }
+        };
+        self.members().into_iter().map(one).collect()
+    }
+
+    /// Whether all members serve the same state.
+    pub(crate) fn equal(&self) -> bool {
+        let states = self.final_states();
+        states.windows(2).all(|pair| (pair[0].index, pair[0].hash) == (pair[1].index, pair[1].hash))
+            && states.iter().all(|after| after.unhealthy_reason.is_none())
+    }
+
+    /// Returns the committed log of each running member, then all observed records as the log of
+    /// member 0.
+    pub(crate) fn logs(&self) -> Vec<MemberLog> {
+        let log = |node: Node| {
+            Some(MemberLog {
+                member: node,
+                records: committed(&self.member(node)?, self.first_index()),
+            })
+        };
+        let observed_records = MemberLog {
+            member: Node::default(),
+            records: std::mem::take(&mut self.lock().observed_records),
+        };
+        // It comes last because `max_by_key` picks the last of equally long logs.
+        self.members().into_iter().filter_map(log).chain([observed_records]).collect()
+    }
+}
