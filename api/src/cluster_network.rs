@@ -84,6 +84,8 @@ impl NetworkChoice {
         Ok(network)
     }
 
+    /// Checks that the chosen ranges and domain are the cluster's.
+    ///
     /// # Errors
     /// Names the first flag that differs from the cluster's setting.
     pub fn check_against(&self, cluster: &ClusterNetwork) -> Result<(), String> {

@@ -54,6 +54,8 @@ const BINARY: [(&str, u32); 6] =
 const DIGITS_MAX: usize = 128;
 
 impl Quantity {
+    /// Parses a quantity such as `100m` or `2Gi`.
+    ///
     /// # Errors
     /// If `text` is not a number with a known unit.
     pub fn parse(text: &str) -> Result<Self, QuantityError> {

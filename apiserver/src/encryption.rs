@@ -148,6 +148,8 @@ impl<'a> OpeningReader<'a> {
         Self { view, keys, missing: Cell::new(None) }
     }
 
+    /// Checks that every Secret that was read could be decrypted.
+    ///
     /// # Errors
     /// If a Secret was left out, so that the result of the reader's user does not count.
     pub(crate) fn finish(self) -> Result<(), MissingKey> {

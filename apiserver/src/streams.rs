@@ -35,6 +35,8 @@ pub fn is_stream(target: &RequestInfo) -> bool {
         )
 }
 
+/// Dispatches a request for a streaming subresource.
+///
 /// # Errors
 /// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
 pub async fn serve(mut request: ResourceRequest) -> Result<Response, Status> {

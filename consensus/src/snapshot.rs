@@ -71,6 +71,8 @@ impl StateSnapshot {
         Ok(serde_json::to_vec(&note)?)
     }
 
+    /// Joins a state with the encoded Raft metadata in `note`.
+    ///
     /// # Errors
     /// If the metadata is invalid or belongs to another state.
     pub(crate) fn of(state: State, chain: ChainHash, note: &[u8]) -> io::Result<Self> {
@@ -113,6 +115,8 @@ impl StateSnapshot {
         snapshot::write(&self.state, self.chain, out)
     }
 
+    /// Decodes a snapshot with its Raft metadata.
+    ///
     /// # Errors
     /// If the snapshot is damaged, or a later version of Rutter wrote it.
     pub(crate) fn read(input: &mut dyn Read) -> io::Result<Self> {

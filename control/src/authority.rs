@@ -28,12 +28,18 @@ pub(crate) const NODE_AUTHORITY: &str = "rutter.dev/authority";
 
 /// Where a member keeps its keys. Each write is atomic and durable.
 pub trait AuthorityStore: Send + Sync {
+    /// Saves the CA durably.
+    ///
     /// # Errors
     /// If it cannot be written.
     fn save_authority(&self, authority: &Authority) -> Result<(), ControlError>;
+    /// Reads the members' keys; `None` if none were saved.
+    ///
     /// # Errors
     /// If they cannot be read.
     fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError>;
+    /// Saves the members' keys durably.
+    ///
     /// # Errors
     /// If they cannot be written.
     fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError>;

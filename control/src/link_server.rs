@@ -140,6 +140,8 @@ impl LinkServer {
         })
     }
 
+    /// Returns the node sessions and the CA.
+    ///
     /// # Errors
     /// If this member has not joined the cluster yet.
     pub fn node_services(&self) -> Result<&NodeServices, LinkError> {

@@ -41,6 +41,8 @@ use text::{command, shorten};
 
 type Chain = Vec<(RecordedChange, Certainty)>;
 
+/// Finds the cause of an object's state or of a change.
+///
 /// # Errors
 /// 400 for an invalid question. 404 if the object or the revision never existed, or the caller may
 /// not read it.

@@ -7,6 +7,8 @@ use model::json::parse_nested;
 use model::json::parsed::Parsed;
 use model::limits::STRICT_ERRORS_MAX;
 
+/// Parses a JSON body.
+///
 /// # Errors
 /// 400 if `bytes` are not one JSON value, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {

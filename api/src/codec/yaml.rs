@@ -10,6 +10,8 @@ use model::json::parsed::Parsed;
 use model::limits::{YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_NODES_MAX};
 use serde_json::Value;
 
+/// Parses a YAML body.
+///
 /// # Errors
 /// 400 if `bytes` are not one YAML document, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
@@ -69,6 +71,8 @@ fn first_document(text: &str) -> &str {
     text
 }
 
+/// Encodes a value as YAML.
+///
 /// # Errors
 /// 500 if the value has no YAML form.
 pub fn print(value: &Value) -> Result<String, Status> {

@@ -6,6 +6,8 @@ use model::json::depth;
 use model::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use serde_json::Value;
 
+/// Applies a JSON Patch (RFC 6902).
+///
 /// # Errors
 /// 400 for a malformed patch, 413 for too many operations, 422 if an operation fails (RFC 6902,
 /// section 5).

@@ -2,6 +2,8 @@
 use crate::status::Status;
 use serde_json::Value;
 
+/// Applies a JSON Merge Patch (RFC 7396).
+///
 /// # Errors
 /// 400 if the patch is not an object, because it would replace the whole object.
 pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {

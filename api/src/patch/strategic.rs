@@ -27,6 +27,8 @@ enum PatchSchema {
     Untyped,
 }
 
+/// Applies a strategic merge patch.
+///
 /// # Errors
 /// 400 for a malformed directive, 422 for an unknown one or a list item without its merge key.
 pub fn apply(message: &'static Message, old: &Value, patch: &Value) -> Result<Value, Status> {

@@ -4,6 +4,8 @@ use crate::status::{Cause, Status};
 use crate::validation::errors::FieldErrors;
 
 impl FieldErrors {
+    /// Ends the validation of the object `name`.
+    ///
     /// # Errors
     /// 422 if any error was recorded.
     pub fn into_result(self, kind: &Kind, name: &str) -> Result<(), Status> {

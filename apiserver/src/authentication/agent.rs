@@ -143,6 +143,8 @@ impl Agent {
         self.certificate.check(node, member.now())
     }
 
+    /// Checks the agent's certificate against its Node.
+    ///
     /// # Errors
     /// 401 if the certificate no longer counts, and 503 if the member cannot tell.
     pub(crate) async fn check(&self, member: &Member) -> Result<(), Status> {

@@ -30,6 +30,8 @@ pub struct ClaimExpression {
 const RESERVED_DOMAINS: [&str; 3] = ["k8s.io", "kubernetes.io", "rutter.dev"];
 
 impl ClaimExpressions {
+    /// Compiles the CEL expressions of one issuer.
+    ///
     /// # Errors
     /// A description of the invalid field.
     pub fn parse(jwt: &Value) -> Result<Self, String> {
@@ -73,6 +75,8 @@ impl ClaimExpression {
         Ok(Self { variable, source: source.to_owned(), program })
     }
 
+    /// Evaluates the expression on a token's claims.
+    ///
     /// # Errors
     /// If the expression fails, or its result is not a string.
     pub fn string(&self, claims: &Value, effort: &Effort) -> Result<String, String> {
@@ -126,6 +130,8 @@ impl ClaimExpression {
     }
 }
 
+/// Evaluates the validation rules of an issuer.
+///
 /// # Errors
 /// The first rule that fails or is not true for `value`.
 pub fn check_rules(

@@ -26,6 +26,8 @@ pub fn configuration(issuer: &str) -> Response {
         .with(CACHE_CONTROL, CACHE_POLICY)
 }
 
+/// Serves the public keys of service account tokens.
+///
 /// # Errors
 /// 406 if the client does not accept a JWK set.
 pub fn key_set(accept: Option<&str>, keys: &ClusterKeys) -> Result<Response, Status> {

@@ -56,6 +56,8 @@ pub fn is_review(method: &Method, target: &RequestInfo) -> bool {
     *method == Method::POST && REVIEW_GROUPS.contains(&&*target.group)
 }
 
+/// Checks that a request for the past only reads.
+///
 /// # Errors
 /// 405 for a request that would change the past.
 pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
@@ -70,6 +72,8 @@ pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
     ))
 }
 
+/// Authorizes a read of the past.
+///
 /// # Errors
 /// 403 if `user` may not read the history of the requested namespace. The message names the missing
 /// permission.
@@ -249,6 +253,8 @@ pub struct WatchBounds {
     pub hidden_through: Revision,
 }
 
+/// Returns how much of the past a user's watch may read.
+///
 /// # Errors
 /// 503 if a denial cannot be confirmed.
 pub async fn watch_bounds(
@@ -305,6 +311,8 @@ impl<'a> SecretRedactor<'a> {
         Self { request, present: is_past.then_some(present), is_old }
     }
 
+    /// Returns the object as the user may see it.
+    ///
     /// # Errors
     /// 503 if this member lacks the key of a current Secret. 410 if the key of a replaced one is
     /// forgotten, so that a client lists again instead of using empty values.

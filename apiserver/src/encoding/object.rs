@@ -199,6 +199,8 @@ pub struct ProtobufEncoder {
 }
 
 impl ProtobufEncoder {
+    /// Returns the encoder for the request's kind.
+    ///
     /// # Errors
     /// 500 for a kind without a protobuf message. Content negotiation prevents this.
     pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
@@ -220,12 +222,16 @@ impl ProtobufEncoder {
         Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind })
     }
 
+    /// Encodes a stored object.
+    ///
     /// # Errors
     /// 500 if the object cannot be read.
     pub fn object(&self, object: &Object) -> Result<Vec<u8>, Status> {
         self.json(&self.version.bytes(object))
     }
 
+    /// Encodes an object that is given as JSON.
+    ///
     /// # Errors
     /// 500 if `json` is not an object.
     pub fn json(&self, json: &[u8]) -> Result<Vec<u8>, Status> {
@@ -258,6 +264,8 @@ impl ProtobufEncoder {
     }
 }
 
+/// Builds a response with a YAML body.
+///
 /// # Errors
 /// 500 if the value has no YAML form.
 pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
@@ -294,6 +302,8 @@ pub enum IncludeObject {
 }
 
 impl IncludeObject {
+    /// Reads the parameter `includeObject`.
+    ///
     /// # Errors
     /// 400 for an unknown value.
     pub fn of(request: &ResourceRequest) -> Result<Self, Status> {

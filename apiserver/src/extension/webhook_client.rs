@@ -39,6 +39,8 @@ impl WebhookClient {
         Self::of(&ClientConfig::new(WebhookClientConfig::new(client_config)))
     }
 
+    /// Reads where a webhook is, and which CAs it has.
+    ///
     /// # Errors
     /// If the URL is invalid.
     pub fn of(config: &ClientConfig) -> Result<Self, CallError> {

@@ -5,6 +5,8 @@ use api::format::duration;
 use api::status::Status;
 use std::time::Duration;
 
+/// Returns the timeout of a request.
+///
 /// # Errors
 /// 400 with Kubernetes' message if `timeout` is not a duration.
 pub fn of(query: &Parameters) -> Result<Duration, Status> {
@@ -17,6 +19,8 @@ pub fn of(query: &Parameters) -> Result<Duration, Status> {
     Ok(requested.map_or(REQUEST_MAX, |requested| requested.min(REQUEST_MAX)))
 }
 
+/// Runs `work` under the request's timeout.
+///
 /// # Errors
 /// Kubernetes' 504 if `work` times out. A write that it has submitted may still be applied.
 pub async fn within<T>(

@@ -15,6 +15,8 @@ use std::sync::Arc;
 /// The names that clients expect from Kubernetes.
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
+/// Gets or lists ComponentStatuses.
+///
 /// # Errors
 /// 404 for an unknown component, 503 without a quorum.
 pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {

@@ -18,6 +18,8 @@ use model::object::Object;
 use std::sync::Arc;
 use store::view::View;
 
+/// Evicts a pod, within its PodDisruptionBudget.
+///
 /// # Errors
 /// 404; 429 while a budget does not allow it.
 pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {

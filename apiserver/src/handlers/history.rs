@@ -9,6 +9,8 @@ use crate::http::request::Response;
 use crate::request::resource::{ResourceRequest, not_allowed};
 use api::status::Status;
 
+/// Dispatches a request for one of the debugger's kinds.
+///
 /// # Errors
 /// 405 for a verb that the kind lacks, or the handler's error.
 pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {

@@ -25,6 +25,8 @@ pub fn serves(kind: &Kind) -> bool {
     &*kind.group == GROUP && !kind.has("create")
 }
 
+/// Gets or lists the usage of nodes or pods.
+///
 /// # Errors
 /// 404 for an object without a recent sample, 400 for a read of the past, 405 for other verbs than
 /// get and list, 503 without a leader.

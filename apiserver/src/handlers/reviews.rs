@@ -9,6 +9,8 @@ use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use serde_json::{Value, json};
 
+/// Answers a review, which is not stored.
+///
 /// # Errors
 /// 400 for a body that is not a review, 422 for an invalid spec.
 pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {

@@ -19,6 +19,8 @@ use serde_json::{Value, json};
 
 const MESSAGE: &str = "api.autoscaling.v1.Scale";
 
+/// Reads or changes the subresource `scale`.
+///
 /// # Errors
 /// As get, update and patch of the object itself.
 pub async fn scale(request: &ResourceRequest) -> Result<Response, Status> {

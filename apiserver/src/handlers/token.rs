@@ -12,6 +12,8 @@ use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::{Value, json};
 
+/// Answers a TokenRequest for a service account.
+///
 /// # Errors
 /// 404 if the account does not exist; 400, 409 or 422 for an invalid request.
 pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {

@@ -9,6 +9,8 @@ use crate::state::consistency;
 use api::status::Status;
 use model::revision::Revision;
 
+/// Serves one object.
+///
 /// # Errors
 /// 404, or as `consistency::view` and `conversion::object`.
 pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {

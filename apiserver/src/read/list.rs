@@ -29,6 +29,8 @@ pub(crate) struct ListPage {
     remaining: Option<usize>,
 }
 
+/// Serves a list, or one page of it.
+///
 /// # Errors
 /// As `Selection::new` and `consistency::view`; 410 for an expired continue token.
 pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
@@ -151,6 +153,8 @@ fn candidates<'a>(
     Box::new(view.list_after(resource, selection.namespace(), after))
 }
 
+/// Selects the objects of one page.
+///
 /// # Errors
 /// As `list`.
 pub(crate) async fn page(

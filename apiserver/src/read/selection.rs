@@ -47,6 +47,8 @@ impl CustomFields {
 }
 
 impl Selection {
+    /// Reads the selectors of a list or watch.
+    ///
     /// # Errors
     /// 400 for a selector that cannot be read or names an unknown field.
     pub fn new(request: &ResourceRequest, options: &ListOptions) -> Result<Self, Status> {

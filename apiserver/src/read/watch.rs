@@ -42,6 +42,8 @@ use std::time::Duration;
 use store::watch::{Batch, RevisionTooOld};
 use tokio_tungstenite::tungstenite::Message;
 
+/// Starts a watch, whose events are the response's body.
+///
 /// # Errors
 /// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event,
 /// as in Kubernetes.

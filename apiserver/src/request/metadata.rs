@@ -109,6 +109,8 @@ pub fn set_namespace(request: &ResourceRequest, value: &mut Value) -> Result<(),
     Ok(())
 }
 
+/// Compares the name in the body with that in the URL.
+///
 /// # Errors
 /// 400 if the object's name is not that of the URL.
 pub fn check_name(request: &ResourceRequest, value: &Value) -> Result<(), Status> {
@@ -121,6 +123,8 @@ pub fn check_name(request: &ResourceRequest, value: &Value) -> Result<(), Status
     )))
 }
 
+/// Checks that the body names its object.
+///
 /// # Errors
 /// 400 if the body of a PUT has no name.
 pub fn require_name(request: &ResourceRequest, value: &Value) -> Result<(), Status> {
@@ -261,6 +265,8 @@ pub fn can_be_removed(kind: &Kind, value: &Value) -> bool {
         && !(kinds::strategy(kind).delete.is_blocked)(value)
 }
 
+/// Compares the finalizers of an update with the old ones.
+///
 /// # Errors
 /// 422 if an update adds a finalizer to an object that is being deleted.
 pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<(), Status> {

@@ -13,6 +13,8 @@ use serde_json::Value;
 pub struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
+    /// Decodes the query of a URL.
+    ///
     /// # Errors
     /// 400 if an escape is broken or there are too many.
     pub fn parse(query: Option<&str>) -> Result<Self, Status> {
@@ -282,6 +284,8 @@ pub(crate) struct ListOptions {
     pub fields: String,
 }
 
+/// Reads and validates the options of a list or watch.
+///
 /// # Errors
 /// 400 or 422 with Kubernetes' message.
 pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {

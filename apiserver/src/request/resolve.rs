@@ -46,6 +46,8 @@ pub fn kind_in(state: &ServerState, view: &View, target: &RequestInfo) -> Option
     state.kinds(view).get(&target.group, &target.version, &target.resource).cloned()
 }
 
+/// Negotiates the format of the response.
+///
 /// # Errors
 /// 406 if the client accepts none of the formats of this kind and verb.
 pub fn response_format(
@@ -77,6 +79,8 @@ pub fn response_format(
     negotiation::response_format(accept, supported)
 }
 
+/// Validates the namespace and the name in a request's path.
+///
 /// # Errors
 /// 404 or 405 if the path does not match the kind's scope, 400 for a name that no object can have.
 pub fn check_path(kind: &Kind, target: &RequestInfo, verb: &str) -> Result<(), Status> {

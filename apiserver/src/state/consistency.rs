@@ -10,6 +10,8 @@ use std::sync::Arc;
 use store::history::query::{Point, Scope};
 use store::view::View;
 
+/// Returns the view that a read with this consistency must see.
+///
 /// # Errors
 /// 503 without a quorum, 504 for a future revision, 410 for one that is no longer retained.
 pub async fn view(

@@ -32,6 +32,8 @@ pub enum OperationOutput {
 }
 
 pub trait Operator: Send + Sync {
+    /// Carries out an authorized operation.
+    ///
     /// # Errors
     /// 404 for an unknown verb, or the operation's error.
     fn call(&self, operation: Operation) -> BoxFuture<'static, Result<OperationOutput, Status>>;

@@ -19,6 +19,8 @@ pub(super) struct ExecRequest {
     pub(super) tty: bool,
 }
 
+/// Reads the options of an exec or attach, and finds its container.
+///
 /// # Errors
 /// 404 if the pod does not exist, 400 for invalid options or a completed pod.
 pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Status> {

@@ -33,6 +33,8 @@ const PROTOCOLS: [&str; 6] = [
     "",
 ];
 
+/// Serves an exec or attach over WebSocket.
+///
 /// # Errors
 /// 403 if the client offers no supported subprotocol.
 pub(super) async fn upgrade(

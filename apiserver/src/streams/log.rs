@@ -20,6 +20,8 @@ const BASE64: &str = "base64.binary.k8s.io";
 /// WebSocket subprotocols: raw bytes or base64.
 const PROTOCOLS: [&str; 3] = ["", "binary.k8s.io", BASE64];
 
+/// Streams a container's log.
+///
 /// # Errors
 /// 400, 403 for an unsupported subprotocol, 404, 422 for invalid options, or the node's error.
 pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {

@@ -18,6 +18,8 @@ use store::view::View;
 const PORT: &str = "10250";
 const PROMETHEUS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4");
 
+/// Serves the subresource `proxy` of a Node.
+///
 /// # Errors
 /// 404 for an unknown node or an unsupported endpoint, 503 for an unreachable node.
 pub(super) async fn serve(

@@ -26,6 +26,8 @@ const TUNNELED: &str = "SPDY/3.1+portforward.k8s.io";
 /// Concurrent connections in one port-forward session.
 const CONNECTIONS_MAX: usize = 1_024;
 
+/// Serves a port-forward over SPDY.
+///
 /// # Errors
 /// 400 for an unsupported upgrade or a pod that is not running.
 pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status> {

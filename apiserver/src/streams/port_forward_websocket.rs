@@ -26,6 +26,8 @@ pub(super) fn is_requested(request: &ResourceRequest) -> bool {
     Handshake::of(&request.http).is_some_and(|handshake| handshake.choose(&PROTOCOLS).is_ok())
 }
 
+/// Serves a port-forward over WebSocket.
+///
 /// # Errors
 /// 400 without ports or for a pod that does not run.
 pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status> {

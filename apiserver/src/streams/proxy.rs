@@ -28,6 +28,8 @@ use store::view::View;
 
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
+/// Forwards an HTTP request to a pod or Service.
+///
 /// # Errors
 /// 400 for an invalid name, 404, or 503 without a reachable endpoint.
 pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> {

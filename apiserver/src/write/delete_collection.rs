@@ -16,6 +16,8 @@ use model::object::Object;
 use serde_json::json;
 use std::sync::Arc;
 
+/// Deletes the objects that the selectors match.
+///
 /// # Errors
 /// As list and delete. Objects that were deleted before an error stay deleted.
 pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, Status> {

@@ -37,6 +37,8 @@ pub enum DeleteOutcome {
 }
 
 impl DeleteOutcome {
+    /// Returns the writes that carry out the deletion.
+    ///
     /// # Errors
     /// 413 if the marked object is too large.
     pub fn into_writes(
@@ -69,6 +71,8 @@ pub fn read_options(request: &ResourceRequest) -> Result<DeleteOptions, Status> 
     delete_options(&request.query, decoded.map(|decoded| decoded.value).as_ref())
 }
 
+/// Checks the preconditions of a deletion.
+///
 /// # Errors
 /// 409 if the `uid` or `resourceVersion` of the options differs from the object's.
 pub fn check_preconditions(

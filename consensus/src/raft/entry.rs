@@ -4,6 +4,8 @@ use crate::rpc::codec::decode_payload;
 use std::io;
 use store::log::frame::{Frame, Kind};
 
+/// Decodes a frame of the log as a Raft entry.
+///
 /// # Errors
 /// If the frame's payload is not a Raft payload.
 pub(crate) fn entry_of(frame: Frame) -> io::Result<Entry> {

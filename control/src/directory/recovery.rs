@@ -24,6 +24,8 @@ pub(crate) fn log_options(cluster: &str) -> store::log::Options {
     store::log::Options { cluster: Some(u128::from_le_bytes(id)), ..Default::default() }
 }
 
+/// Reads the CA from a member's key files.
+///
 /// # Errors
 /// If the files have no valid CA.
 pub(crate) fn authority_of(files: &KeyFiles) -> Result<Authority, ControlError> {

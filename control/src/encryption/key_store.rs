@@ -47,6 +47,8 @@ pub(super) struct HeldKeys {
 }
 
 impl KeyStore {
+    /// Loads the member's own keys and those that the operator provides.
+    ///
     /// # Errors
     /// If a file cannot be read or is invalid.
     pub fn open(

@@ -32,6 +32,8 @@ pub(super) struct NodeGuard {
 }
 
 impl NodeGuard {
+    /// Reads the certificate of a new session.
+    ///
     /// # Errors
     /// If the certificate is not an agent's, such as one from a CertificateSigningRequest.
     pub(super) fn new(member: &Member, session: &Session, node: &str) -> Result<Self, LinkError> {

@@ -49,6 +49,8 @@ pub(crate) fn allowed_count(
 pub(super) struct Created(BTreeMap<Arc<str>, Vec<Arc<Object>>>);
 
 impl Created {
+    /// Charges one more new object to the quotas of its namespace.
+    ///
     /// # Errors
     /// The reason why this object does not fit beside the others.
     pub(super) fn add(&mut self, view: &View, key: &Key, new: &Value) -> Result<(), String> {

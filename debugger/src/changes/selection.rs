@@ -62,6 +62,8 @@ pub(super) struct Subjects<'r> {
 }
 
 impl Selection {
+    /// Parses a field selector for changes.
+    ///
     /// # Errors
     /// 400 for an unknown or negated term, or an invalid value.
     pub fn parse(selector: &str) -> Result<Self, Status> {
@@ -164,6 +166,8 @@ pub(super) fn invalid_token() -> Status {
 }
 
 impl<'r> Subjects<'r> {
+    /// Finds the objects that a request is about.
+    ///
     /// # Errors
     /// 404 for an unknown kind, object or namespace.
     pub(super) fn of(past: Past<'_>, request: &'r ListRequest) -> Result<Self, Status> {

@@ -22,6 +22,8 @@ pub struct Minute {
     pub warnings: u64,
 }
 
+/// Counts the changes in each minute.
+///
 /// # Errors
 /// 400 for other terms than `since` and `until`, and the errors of `moment::resolve`.
 pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Minute>, Status> {

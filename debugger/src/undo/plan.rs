@@ -57,6 +57,8 @@ pub struct Link {
 }
 
 impl Plan {
+    /// Plans the server-side apply of several objects.
+    ///
     /// # Errors
     /// 413 for too many objects.
     pub fn apply(kinds: &KindRegistry, mut configurations: Vec<Value>) -> Result<Self, Status> {

@@ -24,6 +24,8 @@ struct Evaluation<'e, 'a> {
 }
 
 impl Program {
+    /// Evaluates the expression under a meter.
+    ///
     /// # Errors
     /// If the expression fails, or a limit is exceeded.
     pub fn evaluate<'a>(
@@ -34,6 +36,8 @@ impl Program {
         budget.measure(|meter| run(&self.root, bindings, meter))
     }
 
+    /// Evaluates an expression whose result is a bool.
+    ///
     /// # Errors
     /// As [`Program::evaluate`], or if the result is not a bool.
     pub fn evaluate_bool(
@@ -47,6 +51,8 @@ impl Program {
         }
     }
 
+    /// Evaluates an expression whose result is a string.
+    ///
     /// # Errors
     /// As [`Program::evaluate`], or if the result is not a string.
     pub fn evaluate_string(

@@ -96,6 +96,8 @@ impl<'e> Budget<'e> {
 }
 
 impl Meter {
+    /// Adds `cost` to the cost of the evaluation.
+    ///
     /// # Errors
     /// If a limit is exceeded. The caller must return the error.
     #[inline]

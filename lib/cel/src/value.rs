@@ -136,6 +136,8 @@ impl<'a> Value<'a> {
         Ok(Self::string(text))
     }
 
+    /// Returns the text of a string.
+    ///
     /// # Errors
     /// [`Error::NoSuchOverload`] if this is not a string.
     pub fn as_str(&self) -> Result<&str, Error> {
@@ -145,6 +147,8 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Returns the content of an opaque value.
+    ///
     /// # Errors
     /// [`Error::NoSuchOverload`] if this is not an opaque value of the type `T`.
     pub fn downcast<T: Any>(&self) -> Result<&T, Error> {

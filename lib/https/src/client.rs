@@ -45,6 +45,8 @@ impl Client {
         Self { proxies: Some(Matcher::from_env()), ..self }
     }
 
+    /// Sends a request, and returns when the response's head has arrived.
+    ///
     /// # Errors
     /// If no response head arrives. The error's source has the reason.
     pub async fn request(

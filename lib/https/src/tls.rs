@@ -52,6 +52,8 @@ pub enum TlsError {
 pub struct Tls(pub(crate) Arc<ClientConfig>);
 
 impl Tls {
+    /// Builds the settings of a client.
+    ///
     /// # Errors
     /// If the given CAs or the identity are not usable.
     pub fn new(trust: Trust<'_>, identity: Option<Identity<'_>>) -> Result<Self, TlsError> {

@@ -92,6 +92,8 @@ pub struct CertificateRequest {
 }
 
 impl CertificateRequest {
+    /// Parses a PKCS #10 request (RFC 2986).
+    ///
     /// # Errors
     /// If `pem` is not a certificate request.
     pub fn read(pem: &[u8]) -> Result<Self, PkiError> {

@@ -55,6 +55,8 @@ struct ProxyServer {
 }
 
 impl EmbeddedProxy {
+    /// Creates a proxy without routes.
+    ///
     /// # Errors
     /// If the default certificate cannot be generated.
     pub fn new(listen: ListenAddresses) -> Result<Self, ProxyError> {

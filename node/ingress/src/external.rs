@@ -67,6 +67,8 @@ struct ReloadHistory {
 }
 
 impl ExternalProxy {
+    /// Prepares the directory of an external proxy program.
+    ///
     /// # Errors
     /// If the program is not installed, or no directory can be created in `dir`.
     pub fn new(

@@ -265,6 +265,8 @@ async fn open_agent(
     Ok((agent.with_moves(served.moves), served.running))
 }
 
+/// Checks the address that the operator has chosen for the node.
+///
 /// # Errors
 /// If the machine does not have the address.
 pub fn check_node_ip(ip: IpAddr) -> Result<(), AgentError> {

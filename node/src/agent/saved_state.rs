@@ -47,6 +47,8 @@ impl SavedState {
         Ok(content.into_bytes())
     }
 
+    /// Reads the content of a state file.
+    ///
     /// # Errors
     /// If any byte differs from what [`Self::encode`] returned.
     pub(crate) fn decode(content: &[u8]) -> Result<Self, String> {

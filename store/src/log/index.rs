@@ -147,6 +147,8 @@ pub(crate) struct LogIndex {
 }
 
 impl LogIndex {
+    /// Checks that the log may still be written.
+    ///
     /// # Errors
     /// `Failed` if an earlier write failed.
     pub(crate) fn healthy(&self) -> Result<(), LogError> {

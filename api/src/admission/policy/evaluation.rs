@@ -36,6 +36,8 @@ pub(super) struct BindingBudgets<'a> {
 pub(super) type Params = Option<Arc<Object>>;
 
 impl<'a> PolicyEvaluation<'a> {
+    /// Prepares the evaluation of one policy.
+    ///
     /// # Errors
     /// If the policy cannot be used for any request.
     pub(super) fn new(

@@ -69,6 +69,8 @@ fn validate_binding(
     }
 }
 
+/// Runs a validating policy on a request.
+///
 /// # Errors
 /// If the match conditions fail, or the budget is spent.
 fn invoke(

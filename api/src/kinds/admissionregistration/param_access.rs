@@ -11,6 +11,8 @@ use crate::user::UserInfo;
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
+/// Checks that the author of a policy may read its parameters.
+///
 /// # Errors
 /// 422 if `paramKind` changes, and the user may not get all objects of that kind.
 pub(super) fn authorize_policy(

@@ -12,12 +12,16 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;
 
+/// Checks that a new role or binding grants nothing that its author lacks.
+///
 /// # Errors
 /// 403 that lists the missing permissions; 404 if the bound role does not exist.
 pub fn create(request: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
     check(request, view, None, new)
 }
 
+/// Checks that a changed role or binding grants nothing that its author lacks.
+///
 /// # Errors
 /// As `create`. Changes to owners and finalizers, as the garbage collector makes them, are always
 /// allowed.
@@ -129,6 +133,8 @@ fn check_binding(request: &ResourceRequest, view: &View, new: &Value) -> Result<
     check_rules_held(request, view, new, &Rule::all_of(&role.value()))
 }
 
+/// Checks that the user has the permissions that are to be granted.
+///
 /// # Errors
 /// 403 if the user does not have all of `rules` in the request's namespace.
 fn check_rules_held(

@@ -30,6 +30,8 @@ pub(crate) struct Forwarded<'a> {
     pub limit: Duration,
 }
 
+/// Checks that a path is safe to forward.
+///
 /// # Errors
 /// 400 if the server could read the path as another one than that which was authorized.
 pub(crate) fn check_path(path: &str, target: Option<&RequestInfo>) -> Result<(), Status> {
@@ -45,6 +47,8 @@ pub(crate) fn check_path(path: &str, target: Option<&RequestInfo>) -> Result<(),
     Ok(())
 }
 
+/// Sends a request to an aggregated API server, and returns its response.
+///
 /// # Errors
 /// 429 at the server's limit, 502 for a redirect, 503 if the server is unavailable or cannot be
 /// reached, 504 if it is slow.

@@ -160,6 +160,8 @@ impl RemoteApi {
         format!("/apis/{}/{}", self.group, self.version)
     }
 
+    /// Checks that requests may be sent to the server.
+    ///
     /// # Errors
     /// 503 unless the condition `Available` is true.
     pub(super) fn check_available(&self) -> Result<(), Status> {

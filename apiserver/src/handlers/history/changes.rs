@@ -20,6 +20,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+/// Answers a request for the changes of the past.
+///
 /// # Errors
 /// 400 for an invalid selector, and the errors of `with_past`.
 pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {

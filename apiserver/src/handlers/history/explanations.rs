@@ -8,6 +8,8 @@ use api::status::Status;
 use debugger::why::answer::Question;
 use serde_json::json;
 
+/// Answers a question of `rutter why`.
+///
 /// # Errors
 /// 400 for an invalid spec, 404 for an unknown object or revision, or as `with_past`.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {

@@ -11,6 +11,8 @@ use debugger::limits::FORECAST_TIME_MAX;
 use debugger::past::Past;
 use serde_json::Value;
 
+/// Answers a question of `rutter forecast`.
+///
 /// # Errors
 /// 400 for the spec, 404 for its object, or the refusal of an object to apply.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {

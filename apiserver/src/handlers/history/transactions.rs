@@ -28,6 +28,8 @@ use store::view::View;
 /// With this manager, `rutter apply` and `kubectl apply` can take turns without conflicts.
 const DEFAULT_MANAGER: &str = "kubectl";
 
+/// Plans a Transaction, and writes it as one command.
+///
 /// # Errors
 /// 409 for conflicts, or the error of the plan or of the first object that is refused.
 pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, Status> {
@@ -54,6 +56,8 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
     respond(request, &name, &run(request, options, spec.expect.as_deref(), plan).await?)
 }
 
+/// Plans a Restore, and writes its objects.
+///
 /// # Errors
 /// As `create_transaction`.
 pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Status> {

@@ -34,6 +34,8 @@ pub(super) struct EventEncoder {
 }
 
 impl EventEncoder {
+    /// Returns the encoder for the request's format.
+    ///
     /// # Errors
     /// 400 for an unknown `includeObject`, 500 if the kind does not support the negotiated format.
     pub(super) fn of(request: &ResourceRequest) -> Result<Self, Status> {

@@ -33,6 +33,8 @@ impl Leader {
         !pins(authority).iter().all(|pin| trusted.contains(pin))
     }
 
+    /// Sends a question of the kubelet port to the leader.
+    ///
     /// # Errors
     /// If there is no session, or the leader refuses the request or does not answer in time.
     pub(super) async fn ask(&self, request: &PortRequest) -> Result<PortResponse, LinkError> {

@@ -11,6 +11,8 @@ use std::path::Path;
 /// it.
 const STICKY: u32 = 0o1000;
 
+/// Creates an emptyDir volume.
+///
 /// # Errors
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
 pub(super) fn make(

@@ -7,6 +7,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Component, Path};
 
+/// Checks that a hostPath has the type that the pod asks for.
+///
 /// # Errors
 /// The kubelet's message if the path has another type.
 pub(super) fn check(host: &HostPath) -> Result<(), HostPathError> {

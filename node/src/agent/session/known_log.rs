@@ -44,6 +44,8 @@ impl KnownLog {
         Self { file, generation, saved: generation, ..Self::default() }
     }
 
+    /// Checks that the node may follow a member.
+    ///
     /// # Errors
     /// If a member of this generation is from before a recovery that the node knows.
     pub(crate) fn check(&self, generation: u64) -> Result<(), LinkError> {

@@ -34,6 +34,8 @@ pub fn all_passed() -> bool {
     !FAILED.load(Ordering::Relaxed)
 }
 
+/// Compares a result with the expected value.
+///
 /// # Errors
 /// If the values differ.
 pub fn equal<T: PartialEq + std::fmt::Debug>(got: T, wanted: T) -> Answer {

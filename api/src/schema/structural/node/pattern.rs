@@ -5,6 +5,8 @@ use regex::{Regex, RegexBuilder};
 /// Bytes a compiled pattern may take.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
+/// Compiles the `pattern` of a schema.
+///
 /// # Errors
 /// If the pattern is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
