@@ -120,6 +120,7 @@ async fn propose(
 ) -> Result<(), ChangeBlocked> {
     // A member that loses its vote is removed, and does not stay as a learner.
     let retain = matches!(changes, ChangeMembers::AddNodes(_));
+    // The caller's checks hold only for the membership that it has read.
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *seen.log_id() };
     match raft.change_membership_if(changes, retain, [unchanged]).await {
         Ok(_) => Ok(()),
@@ -169,10 +170,13 @@ async fn add_learner(
             let error = format!("id {} belongs to member {}: use a free id", info.id, there.name);
             return Err(ChangeError::Refused(error).into());
         }
+        // The member repeats an interrupted join, perhaps from another address.
         Some(_) => {
             update(raft, info).await?;
             return Ok(wait_until_caught_up(raft, info.id).await?);
         }
+        // A new member with an old id has forgotten that id's votes, and could vote twice in a
+        // term.
         None if info.id <= shared.highest_member() => {
             let error = format!(
                 "id {} was used before; the next free one is {}",
@@ -208,6 +212,7 @@ async fn wait_until_caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
 }
 
 async fn add(raft: &Raft, shared: &MemberState, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
+    // A voter with an empty log would raise the quorum without helping to reach it.
     add_learner(raft, shared, info, &BTreeSet::new()).await?;
     let voters = ChangeMembers::AddVoterIds(BTreeSet::from([info.id]));
     propose(raft, &current(raft), voters).await?;
@@ -232,6 +237,7 @@ async fn update(raft: &Raft, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
 
 async fn remove(raft: &Raft, id: u64) -> Result<u64, ChangeBlocked> {
     let membership = current(raft);
+    // The caller may repeat a removal whose answer was lost.
     if !membership.nodes().any(|(other, _)| *other == id) {
         return Ok(id);
     }
@@ -277,6 +283,7 @@ async fn replace(
     }
     add_learner(raft, shared, new, &leaving).await?;
     let membership = current(raft);
+    // One joint change exchanges both, so the cluster never tolerates fewer failures than before.
     let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
     voters.remove(&old);
     voters.insert(new.id);

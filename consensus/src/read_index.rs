@@ -45,11 +45,13 @@ impl ReadIndexClient {
             if let Some(reason) = self.shared.unhealthy_reason() {
                 return Err(Unavailable(reason));
             }
+            // A change of leader during this attempt must end the pause below at once.
             leaderships.borrow_and_update();
             let error = match rt::timeout(deadline.since(rt::now()), self.index()).await {
                 None => "no leader confirmed in time".to_owned(),
                 Some(Err(error)) => error,
                 Some(Ok(index)) => {
+                    // The entry is committed, but this member may not have applied it yet.
                     return match rt::timeout(
                         deadline.since(rt::now()),
                         self.shared.applied.wait(index),
@@ -116,6 +118,7 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Res
             Ok(shared.published.view().index())
         }
         _ if lead.here => {
+            // Another member may have been elected without this one's knowledge.
             let confirmed = raft.get_read_linearizer(ReadPolicy::ReadIndex);
             match rt::timeout(READ_ROUND_MAX, confirmed).await {
                 None => Err("no majority confirmed in time".into()),
@@ -124,6 +127,7 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Res
             }
         }
         None => Err("there is no leader".into()),
+        // Until it has applied an entry of its term, a leader does not know what is committed.
         Some(leader) if leader == me => Err("the leader is not ready yet".into()),
         Some(leader) => {
             let response = shared

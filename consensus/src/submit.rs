@@ -177,8 +177,11 @@ impl Submitter {
         let bytes = commands().map(checked_size).sum::<Result<usize, _>>()?;
         let stored = as_stored(commands(), &self.shared.published.view());
         let deadline = rt::now().after(SUBMIT_TIMEOUT);
+        // The wait begins before the first attempt, so that no outcome is missed.
         let mut waiter = self.shared.pending.wait(command.id);
         let mut leaderships = self.shared.leaderships();
+        // Once an attempt may have reached the log, no later refusal proves that the command
+        // failed.
         let mut unknown = None;
         let mut refusal = "there is no leader".to_owned();
         loop {
@@ -222,6 +225,7 @@ impl Submitter {
             if left.is_zero() {
                 return Err(give_up(unknown, refusal));
             }
+            // An earlier attempt may still be committed during the pause.
             let outcome = (&mut waiter.outcome).map(Result::ok);
             let pause = rt::race(outcome, leaderships.changed().map(|_| None));
             if let Some(Some(outcome)) = rt::timeout(left.min(RETRY_PAUSE), pause).await {
@@ -464,6 +468,7 @@ impl Batcher {
         let entry = self.timestamps.entry(&self.shared, term, commands);
         let bytes = record::encode(&entry);
         let (responder, receiver) = ProgressResponder::<Types, _>::complete_only();
+        // Raft refuses the entry in a later term, in which its commands may be out of date.
         let write = self
             .raft
             .write(Record { time: entry.time, bytes })
@@ -508,6 +513,7 @@ impl Batcher {
             self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
         let shared = self.shared.clone();
         let flight = async move {
+            // A dead leader never answers, and the callers can retry as soon as there is a new one.
             let response = shared.until_leader_changes(lead, response).await;
             let result = match response
                 .unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into())))

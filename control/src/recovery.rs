@@ -77,10 +77,12 @@ impl Plan {
     #[must_use]
     pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
         let (view, newest, members) = (recovery.view(), recovery.newest(), recovery.members());
+        // This machine's clock may be behind, and the log's time must not go back.
         let time = now.max(newest.time());
         // What runs ahead of the clock could be above the values of the next recovery.
         let used =
             recovery.highest_member().max(newest.revision().0 / FLOOR_REVISIONS_A_MILLISECOND);
+        // Members may have been added after the end of this log, and their ids must be lower too.
         let generation = time.0.max(used + UNKNOWN_MEMBER_IDS_MAX);
         let floor = Revision(generation.saturating_mul(FLOOR_REVISIONS_A_MILLISECOND));
         assert!(floor > newest.revision(), "a recovery raises the revision");
@@ -90,6 +92,7 @@ impl Plan {
 
         let format = newest.cluster().format;
         let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
+        // Former members may return as a majority, so the new cluster calls them to stop them.
         let links = members.into_iter().map(|member| member.link);
         let mut former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);
         match survivor {
@@ -111,6 +114,7 @@ impl Plan {
 
         let entry = |writes| Entry::new(time, 0, vec![command(writes)]);
         let mut entries = vec![Entry { floor, ..entry(writes) }];
+        // There may be more corrections than one command can hold.
         let corrections = Corrections::new(&view, &newest).writes;
         entries.extend(corrections.chunks(CORRECTIONS_AN_ENTRY).map(|part| entry(part.to_vec())));
         Self { founder, floor, entries }

@@ -60,9 +60,12 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
     state.view.index = index;
     if entry.sets_time {
         state.view.time = entry.time;
+        // Outcomes expire by age. After a jump they would expire while their commands are retried.
         state.outcomes.renew(entry.time);
     }
+    // A new leader's clock may be behind, and only a jump may set the time back.
     state.view.time = state.view.time.max(entry.time);
+    // A recovery skips the revisions that clients may have seen for writes that are lost.
     state.view.revision = state.view.revision.max(entry.floor);
     let revision_before = state.view.revision;
 
@@ -122,13 +125,16 @@ fn command_once(
     command: &Command,
     events: &mut Vec<Arc<WatchEvent>>,
 ) -> Outcome {
+    // A caller that got no answer submits the command again, so the log may have it twice.
     if let Some(first) = outcome(state, command.id) {
         return first;
     }
+    // All conditions are checked before the first write, so a refusal has nothing to undo.
     let outcome = match check(state, command) {
         Err((write, refusal)) => Outcome::Refused { write, refusal },
         Ok(checked) => perform(state, (index, number), command, checked, events),
     };
+    // Refusals are kept too: a late copy must not succeed after its caller was told that it failed.
     let kept = match &outcome {
         Outcome::Done { first, last, .. } => StoredOutcome::Done { first: *first, last: *last },
         Outcome::Refused { write, refusal } => {
@@ -152,6 +158,8 @@ fn check(state: &State, command: &Command) -> Result<Vec<CheckedWrite>, (u32, Re
     let mut seen = BTreeSet::new();
     let mut checked = Vec::with_capacity(command.writes.len());
     for (number, write) in (0..).zip(&command.writes) {
+        // Each condition is checked against the state before the command, which the first write of
+        // a key would change.
         if command.writes.len() > 1 && !seen.insert(&write.key) {
             return Err((number, Refusal::Malformed("one command writes one key twice".into())));
         }
@@ -180,6 +188,7 @@ fn check(state: &State, command: &Command) -> Result<Vec<CheckedWrite>, (u32, Re
 /// Returns the body that a splice yields, or `None` for any other change.
 fn spliced(write: &Write, current: Option<&Arc<Object>>) -> Result<Option<Body>, Refusal> {
     let Change::Splice(splice) = &write.change else { return Ok(None) };
+    // A splice has offsets into one version, so it fits no other.
     let (Condition::Revision(_), Some(current)) = (write.condition, current) else {
         return Err(Refusal::Malformed("a splice does not name a revision".into()));
     };
@@ -215,6 +224,7 @@ fn perform(
                 let (uid, created) = before
                     .as_ref()
                     .map_or_else(new_identity, |before| (before.uid, before.created));
+                // Keys share their texts, which saves memory for each object.
                 let key = before
                     .as_ref()
                     .map_or_else(|| state.shared(&write.key), |before| before.key.clone());
@@ -226,6 +236,7 @@ fn perform(
                 // A deletion or a check with the condition `Absent` has no object. It does nothing.
                 let Some(before) = &before else { continue };
                 state.remove(before);
+                // A watcher resumes from the event's object, so it has the deletion's revision.
                 (EventType::Deleted, Arc::new(before.at(revision)))
             }
         };
@@ -258,5 +269,6 @@ pub(crate) fn uid(time: Millis, index: u64, number: usize, position: usize) -> U
     let mut half = [0; 16];
     half.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
     let number = u128::from_be_bytes(half);
+    // These bits are the UUID's version and variant.
     Uid(number & !(0xf << 76) & !(0x3 << 62) | (0x8 << 76) | (0x2 << 62))
 }

@@ -136,6 +136,7 @@ impl Recovery {
         disk: &Arc<dyn Disk>,
         checkpoint: Option<Checkpoint>,
     ) -> Result<Self, RecoveryError> {
+        // A recovery would make this member's wrong state that of the whole cluster.
         if let Some(reason) = marker::read(&**disk)? {
             return Err(RecoveryError::Diverged(reason));
         }
@@ -144,6 +145,7 @@ impl Recovery {
             Some(kept) => StateSnapshot::of(kept.state, kept.chain, &kept.note).ok(),
             None => Checkpoints::new(disk.clone(), None).newest()?,
         };
+        // A missing last segment must count as damage, so that the operator learns of the loss.
         let guarded = Options { guards_end: true, ..Options::default() };
         let intact = Source::open(disk, guarded, checkpoint.clone()).and_then(|source| {
             let (start, newest) = source.newest(source.log.reader().next())?;
@@ -170,11 +172,13 @@ impl Recovery {
         let options = Options { cluster, ..Options::default() };
         let (source, intact) = match Source::open(disk, options, checkpoint.clone()) {
             Ok(source) => {
+                // Later entries are from a write that the backup has not finished.
                 let committed = source.log.committed().max(source.log.purged());
                 let next = committed.map_or(0, |last| last.index + 1).max(extent.next_min);
                 let intact = source.newest(next);
                 (Ok(source), intact)
             }
+            // The newest state may still be salvaged, but no earlier moment can be.
             Err(error) => (Err(error.clone()), Err(error)),
         };
         let mut recovery = match intact {
@@ -198,6 +202,7 @@ impl Recovery {
         let fits = |view: &View| match extent.until {
             Some(Moment::Revision(revision)) => view.revision() <= revision,
             Some(Moment::Time(time)) => {
+                // Times are ordered only between two jumps of the clock.
                 (range_of(view), view.time()) <= (jumps.range_at(time), time)
             }
             None => true,
@@ -299,6 +304,7 @@ impl Recovery {
         assert!(self.damage.is_none(), "a damaged log is not continued");
         let end = self.recovered.end();
         move |log| {
+            // The log was unlocked for a moment, in which a member may have run.
             if LogEnd::of(log)? != end {
                 return Err(RecoveryError::Other("the log has changed since it was read".into()));
             }
@@ -348,6 +354,7 @@ fn found(log: &Log, founder: &MemberInfo, entries: Vec<Entry>) -> Result<(), Rec
     let (_, _, membership) = encode_payload(&Payload::Membership(alone.map_err(io::Error::other)?));
     // A backup has no vote.
     let voted = decode_vote(log.vote().into()).map_or(0, |vote| vote.leader_id.term);
+    // In a known term, a former member could have other entries with the same ids.
     let term = log.reader().last().map_or(0, |last| last.term).max(voted) + 1;
     let frame = |index, kind, time, payload: Bytes| Frame {
         index,
@@ -368,6 +375,7 @@ fn found(log: &Log, founder: &MemberInfo, entries: Vec<Entry>) -> Result<(), Rec
     }
     log.append(&frames)?;
     log.save_vote(&encode_vote(&Vote::new(term, founder.id)))?;
+    // The founder is a majority by itself, so all that it has is committed.
     log.save_committed(log.reader().last())?;
     Ok(log.flush()?)
 }
@@ -400,6 +408,7 @@ impl Source {
 
     pub(crate) fn of(log: Log, checkpoint: Option<StateSnapshot>) -> Result<Self, RecoveryError> {
         let next = log.reader().next();
+        // A checkpoint beyond the log's end proves that the log has lost entries.
         if checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.end().next > next) {
             return Err(RecoveryError::Gap(format!("entry {next} is missing")));
         }
@@ -456,6 +465,7 @@ impl Source {
     ) -> Result<StateSnapshot, RecoveryError> {
         while state.end().next < end {
             for (frame, chain) in read(&self.log, state.end().next, end)? {
+                // Checksums cannot show that a snapshot and the entries are of different logs.
                 if state.chain.then(&frame) != chain {
                     return Err(HistoryError::Chain { index: frame.index }.into());
                 }

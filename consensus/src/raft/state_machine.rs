@@ -374,12 +374,14 @@ impl StateMachine {
         };
         let (commands, applied) =
             apply_entry(&mut self.state, id.index, record.as_ref()).map_err(|error| {
+                // Skipping the entry would make this member's state differ, so it must stop.
                 let is_later = matches!(error, RecordError::Version(_));
                 let error = format!("entry {} of the log cannot be read: {error}", id.index);
                 let health = if is_later { Health::Outdated } else { Health::Disk };
                 self.shared.mark_unhealthy(health(error.clone()));
                 io::Error::new(io::ErrorKind::InvalidData, error)
             })?;
+        // Only such an event can raise the format, and reading it for each entry would cost time.
         if applied.events.iter().any(|event| &*event.object.key.resource == cluster::RESOURCE) {
             self.check_format()?;
         }
@@ -429,6 +431,7 @@ impl StateMachine {
         }
         self.shared.applied.raise(applied.index);
         self.shared.revision.raise(revision.0);
+        // A new leader waits for this, because it then has all entries of earlier terms.
         self.shared.applied_term.send_if_modified(|term| {
             let grown = *term < term_of(&applied);
             *term = term_of(&applied);
@@ -476,6 +479,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let mut total_bytes = 0;
         while let Some(first) = entries.next().await {
             let (mut batch, mut bytes) = (Vec::new(), 0);
+            // Entries that are ready share one published view, but none waits for a later one.
             let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
             for next in std::iter::once(first).chain(ready).take(APPLY_BATCH_ENTRIES_MAX) {
                 let (entry, responder) = next?;
@@ -487,6 +491,8 @@ impl RaftStateMachine<Types> for StateMachine {
             }
 
             total_bytes += bytes;
+            // A change of thread costs more than a small batch. A large one would delay other
+            // tasks.
             if total_bytes <= INLINE_APPLY_BYTES_MAX {
                 self.apply_batch(batch)?;
             } else {
@@ -518,6 +524,7 @@ impl RaftStateMachine<Types> for StateMachine {
         snapshot: StateSnapshot,
     ) -> Result<(), io::Error> {
         let snapshot = StateSnapshot { meta: meta.clone(), ..snapshot };
+        // Raft deletes the entries that the snapshot covers, so it must be durable first.
         let saved = self.snapshots.save_received(snapshot.clone(), self.shared.clone()).await;
         saved.inspect_err(|error| {
             self.shared.mark_unhealthy(Health::Disk(format!(

@@ -227,6 +227,7 @@ impl Prepared {
         let _log = match &origin {
             Origin::Backup(files) => {
                 check_target(path)?;
+                // This mark keeps a member from starting if the recovery is interrupted.
                 directory.begin_recovery(FROM_BACKUP)?;
                 directory.reset()?;
                 let log = open_log(open("log"))?;
@@ -236,11 +237,14 @@ impl Prepared {
             }
             Origin::Member { .. } if recovery.damage().is_some() => {
                 directory.begin_recovery(IN_PLACE)?;
+                // An interrupted recovery may have left a part of a new log.
                 directory.remove_folder(NEW_LOG)?;
                 let log = open_log(open(NEW_LOG))?;
                 recovery.write(&log, &plan.founder, plan.entries.clone())?;
+                // The damaged log is kept, because it may have the only copy of later writes.
                 directory.rename("log", &format!("log.damaged-{}", plan.founder.id))?;
                 directory.rename(NEW_LOG, "log")?;
+                // The checkpoint and the index may describe entries that the new log lacks.
                 directory.remove_folder("state")?;
                 directory.remove_folder("index")?;
                 log
@@ -248,6 +252,7 @@ impl Prepared {
             Origin::Member { .. } => {
                 directory.begin_recovery(IN_PLACE)?;
                 let append = recovery.in_place(plan.founder.clone(), plan.entries.clone());
+                // The lock for reading must end before the log can be opened for writing.
                 drop(disk);
                 let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
                 let log = open_log(retry_while_in_use(locked, || open("log")).await)?;
@@ -267,6 +272,7 @@ impl Prepared {
         };
         directory.save(&identity, &Credentials::Authority(authority))?;
         directory.require_format(model::cluster::Format::V2)?;
+        // Root may run the recovery, while the member has a user of its own.
         directory.restore_owner()?;
         directory.end_recovery()?;
         Ok(plan)

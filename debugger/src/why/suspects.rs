@@ -113,6 +113,8 @@ impl Search<'_> {
 
         let is_repaired = suspects.reverted.is_some() && self.diagnosis.problem.is_some();
         let ranked = &mut suspects.ranked;
+        // Age counts from the newest related change, so the answer does not depend on when the user
+        // asks.
         let newest = ranked.iter().filter(|one| one.relation > Relation::Neighbour);
         let newest = newest.map(|one| one.change.event.time).max().unwrap_or_default();
         for candidate in &mut *ranked {
@@ -123,9 +125,11 @@ impl Search<'_> {
             };
             candidate.score = self.score(candidate) - age;
         }
+        // Confirming a change takes a trial, so the most likely ones come first.
         ranked.sort_by_key(|candidate| Reverse((candidate.score, candidate.revision())));
 
         self.confirm(ranked);
+        // The following rules are guesses, so none of them removes a confirmed change.
         ranked.retain(|one| one.is_confirmed || self.is_plausible(one));
         let readers = Readers::new(self.diagnosis);
         for one in &mut *ranked {
@@ -141,6 +145,7 @@ impl Search<'_> {
             Reverse((one.is_confirmed, !one.is_harmless, one.score, one.revision()))
         });
 
+        // Weak suspects are shown only if there is no better answer.
         if ranked.first().is_some_and(|best| best.is_confirmed) {
             ranked.retain(|one| one.is_confirmed || one.relation > Relation::Neighbour);
         } else if is_repaired || ranked.first().is_some_and(|best| !best.is_harmless) {

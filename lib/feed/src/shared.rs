@@ -95,6 +95,7 @@ impl SharedObjects {
 
         let mut changes = Vec::new();
         for (version, is_of_one_node) in versions {
+            // One node's slice is not shared, but nodes must drop an earlier version that was.
             if !is_of_one_node || self.by_key.contains_key(&version.key) {
                 changes.push(self.insert(version));
             }
@@ -115,6 +116,8 @@ impl SharedObjects {
         let changed = changed.map(|one| SharedVersion::new(&one.key, one.revision, Some(one)));
 
         let versions: Vec<_> = deleted.chain(changed).collect();
+        // An object may have come and gone during the missed events, and another leader may have
+        // sent it.
         self.complete_after = view.revision();
         versions.into_iter().map(|version| self.insert(version)).collect()
     }
@@ -128,6 +131,7 @@ impl SharedObjects {
         self.by_revision.insert(position, version.clone());
         self.by_key.insert(version.key.clone(), version.clone());
 
+        // Memory stays bounded. A node that is older than a forgotten deletion gets all objects.
         if self.deletions.len() > SHARED_DELETIONS_MAX
             && let Some((revision, key)) = self.deletions.pop_first()
         {
@@ -154,6 +158,7 @@ impl SharedObjects {
     /// The `count` objects that have changed or were deleted last, in the order of their keys.
     pub fn newest(&self, count: usize) -> Vec<Arc<SharedVersion>> {
         let mut newest: Vec<_> = self.by_revision.values().rev().take(count).cloned().collect();
+        // Neighbouring keys have similar texts, which compress better.
         newest.sort_by(|left, right| left.key.cmp(&right.key));
         newest
     }

@@ -1,4 +1,4 @@
-//! Computes the updates of one node's own objects from a view and the changed keys. Pure. A node
+//! Computes the updates of one node's own objects from a view and the changed keys. A node
 //! receives the current state of its objects, not each intermediate version.
 use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
 use api::kinds::core::pod::references::{excerpt, needed_by_node};
@@ -122,6 +122,7 @@ impl Feed {
         let mut affected = keys;
         let mut naming: BTreeSet<Key> =
             affected.iter().filter(|key| has_references(key)).cloned().collect();
+        // References form chains: a new pod needs its claim, then the volume, then its Secrets.
         while let Some(key) = naming.pop_first() {
             let touched = self
                 .track_references(&key, view.get_key(&key).filter(|object| self.concerns(object)));
@@ -144,6 +145,7 @@ impl Feed {
                 None | Some(_) => {}
             }
         }
+        // In this order, the node never has a pod without the objects that the pod needs.
         sets.append(&mut pods);
         sets.append(&mut deleted_pods);
         sets.append(&mut deleted);
@@ -176,6 +178,7 @@ impl Feed {
     /// Records the references of the pod or claim at `key`, and returns those that were added or
     /// removed.
     fn track_references(&mut self, key: &Key, object: Option<&Arc<Object>>) -> BTreeSet<Key> {
+        // Most changes of a pod are its status, and parsing its references is expensive.
         if &*key.resource == PODS && !self.track_spec(key, object) {
             return BTreeSet::new();
         }
@@ -184,6 +187,7 @@ impl Feed {
         let before: BTreeSet<Key> = self.named.remove(key).into_iter().flatten().collect();
         for named in now.difference(&before) {
             let count = self.counts.entry(named.clone()).or_default();
+            // Only the first and the last reference change what the session must watch.
             self.references_changed |= *count == 0;
             *count += 1;
         }
@@ -212,6 +216,7 @@ impl Feed {
         if before.is_none_or(|(uid, _)| uid != pod.uid) {
             self.new_namespaces.insert(key.namespace.clone());
         }
+        // Without a generation, a change of the spec cannot be seen.
         before != Some(spec) || pod.facet.generation == 0
     }
 }
