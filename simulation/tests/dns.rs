@@ -1,5 +1,5 @@
 //! The simulated DNS server passes the contract test of the real one.
-use crate::dns_contract::{self, DnsFixture};
+use contracts::dns::DnsFixture;
 use futures::FutureExt as _;
 use node::dns::DnsError;
 use node::dns::zone::{Lookup, RecordData, Zone};
@@ -38,7 +38,7 @@ impl DnsFixture for Simulated {
 
 #[test]
 fn the_simulated_server_passes_the_contract_test() {
-    dns_contract::check(&Simulated(Applied::default()))
+    contracts::dns::check(&Simulated(Applied::default()))
         .now_or_never()
         .expect("the call does not block");
 }

@@ -1,5 +1,5 @@
 //! The simulated ingress proxy passes the contract test of the real ones.
-use crate::ingress_contract::{self, ProxyFixture};
+use contracts::ingress::ProxyFixture;
 use futures::future::BoxFuture;
 use node_ingress::IngressProxy;
 use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
@@ -11,29 +11,40 @@ use simulation::adapters::ingress::SimulatedIngress;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-impl ProxyFixture for SimulatedIngress {
+fn endpoints() -> [SocketAddr; 3] {
+    [1, 2, 3].map(|host| ([10, 244, 0, host], 80).into())
+}
+
+struct Proxy(SimulatedIngress);
+
+impl ProxyFixture for Proxy {
     fn proxy(&self) -> &dyn IngressProxy {
-        self
+        &self.0
     }
 
     fn endpoints(&self) -> [SocketAddr; 3] {
-        [1, 2, 3].map(|host| ([10, 244, 0, host], 80).into())
+        endpoints()
     }
 
     async fn get(&self, client: usize, host: &str, target: &str) -> Result<SocketAddr, u16> {
         tokio::task::yield_now().await;
         let path = target.split('?').next().unwrap_or(target);
-        self.send(RouteRequest { host, path, client: [127, 0, 0, 1].into(), tls: client % 2 == 1 })
+        self.0.send(RouteRequest {
+            host,
+            path,
+            client: [127, 0, 0, 1].into(),
+            tls: client % 2 == 1,
+        })
     }
 
     async fn presents(&self, host: &str, certificate: &TlsCertificate) -> bool {
-        self.certificate(host).as_ref() == Some(certificate)
+        self.0.certificate(host).as_ref() == Some(certificate)
     }
 }
 
 #[tokio::test]
 async fn the_simulated_ingress_proxy_passes_the_contract_test() {
-    ingress_contract::check(&SimulatedIngress::default()).await;
+    contracts::ingress::check(&Proxy(SimulatedIngress::default())).await;
 }
 
 struct NoMembers;
@@ -52,13 +63,13 @@ impl ClusterApi for NoMembers {
 async fn a_restarted_proxy_serves_its_saved_configuration_without_members() {
     let (pod, mut config) = (SimulatedIngress::default(), ProxyConfig::default());
     let certificate = TlsCertificate::self_signed("web.test").expect("a certificate");
-    ingress_contract::add_route(&mut config, "web.test", "", false, &pod.endpoints()[..1]);
-    ingress_contract::add_certificate(&mut config, "web.test", &certificate);
+    contracts::ingress::add_route(&mut config, "web.test", "", false, &endpoints()[..1]);
+    contracts::ingress::add_certificate(&mut config, "web.test", &certificate);
     pod.save(&config).await.expect("there are no faults");
     rt::timeout(Duration::from_millis(300), node_ingress::sync::run(&NoMembers, &pod, &pod, true))
         .await;
     assert_eq!(
         (pod.get("web.test", "/"), pod.certificate("web.test")),
-        (Ok(pod.endpoints()[0]), Some(certificate))
+        (Ok(endpoints()[0]), Some(certificate))
     );
 }

@@ -1,5 +1,5 @@
 //! The simulated pod network passes the contract test of addresses.
-use crate::addresses::{self, Addresses};
+use contracts::addresses::{self, Addresses};
 use futures::FutureExt as _;
 use node::network::PodNetwork as _;
 use node::runtime::SandboxSpec;

@@ -1,5 +1,5 @@
 //! The simulated filter of NetworkPolicies passes the contract test of the real one.
-use crate::policy_contract::{self, PolicyFixture};
+use contracts::policy::PolicyFixture;
 use futures::FutureExt as _;
 use node::network::policy::{Connection, PolicyFilter as _, PolicyTable};
 use simulation::adapters::policies::SimulatedPolicies;
@@ -26,5 +26,5 @@ impl PolicyFixture for Simulated {
 #[test]
 fn the_simulated_filter_passes_the_contract_test() {
     let filter = SimulatedPolicies { rules: Applied::default(), machine: None };
-    policy_contract::check(&mut Simulated(filter));
+    contracts::policy::check(&mut Simulated(filter));
 }

@@ -1,5 +1,5 @@
 //! The simulated routes pass the contract test of the real ones.
-use crate::routes_contract::{self, RoutesFixture, range};
+use contracts::routes::{RoutesFixture, range};
 use futures::FutureExt as _;
 use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, RouteChanges, Routes as _};
@@ -36,5 +36,5 @@ impl RoutesFixture for Simulated {
 
 #[test]
 fn the_simulated_routes_pass_the_contract_test() {
-    routes_contract::check(&Simulated(Applied::default()));
+    contracts::routes::check(&Simulated(Applied::default()));
 }

@@ -1,5 +1,5 @@
 //! The simulated container runtime passes the contract test of the real ones.
-use crate::runtime_contract::{self, Host};
+use contracts::runtime::Host;
 use node::network::PodNetwork as _;
 use node::runtime::{ContainerSpec, Runtime, SandboxSpec};
 use simulation::adapters::machine::{FailureRates, Machine};
@@ -51,7 +51,7 @@ fn the_simulated_runtime_passes_the_contract_test() {
     let (passed, result) = tokio::sync::mpsc::unbounded_channel();
     world.spawn_on(Node(1), "test", async move {
         host.connect().await.pull(IMAGE, None).await.expect("pulls");
-        runtime_contract::check(&host).await;
+        contracts::runtime::check(&host).await;
         passed.send(()).expect("the receiver outlives the world");
     });
     world.run(RUN_NANOS_MAX, |_| result.is_closed());

@@ -1,5 +1,5 @@
 //! The simulated Service proxy passes the contract test of the real ones.
-use crate::service_contract::{self, Client, NODE, OUTSIDE, Objects, ProxyFixture};
+use contracts::service::{Client, NODE, OUTSIDE, Objects, ProxyFixture};
 use futures::FutureExt as _;
 use node::service_proxy::{ServiceProxy as _, UnservedPort};
 use simulation::adapters::services::{SimulatedServices, Source};
@@ -53,6 +53,6 @@ impl ProxyFixture for Simulated {
 #[test]
 fn the_simulated_proxy_passes_the_contract_test() {
     let mut proxy = Simulated(SimulatedServices::default());
-    service_contract::check(&mut proxy);
-    service_contract::check_cluster_ips_and_node_ports(&proxy);
+    contracts::service::check(&mut proxy);
+    contracts::service::check_cluster_ips_and_node_ports(&proxy);
 }

@@ -1,6 +1,6 @@
 //! The three real ingress proxies: their contract, and the behaviour that needs sockets.
-use crate::ingress_contract::{self, ProxyFixture, add_route, apply};
 use bytes::Bytes;
+use contracts::ingress::{ProxyFixture, add_route, apply};
 use futures::channel::mpsc;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -71,7 +71,7 @@ async fn check(name: &'static str, port: u16) {
     let endpoints = [start_endpoint().await, start_endpoint().await, start_endpoint().await];
     let connections = RefCell::default();
     let real = RealProxy { proxy, name, dir: dir.path().into(), listen, endpoints, connections };
-    ingress_contract::check(&real).await;
+    contracts::ingress::check(&real).await;
     let (mut config, closed) = (ProxyConfig::default(), ([127, 0, 0, 1], 1).into());
     add_route(&mut config, "", "/grpc", false, &endpoints[..1]);
     add_route(&mut config, "", "/retry", false, &[closed, endpoints[0]]);

@@ -1,8 +1,8 @@
 //! Queries the real DNS server process from a pod, the node and an external host. Each test has its
 //! own namespaces. Needs root, nft and ip.
-use crate::dns_contract::{self, DnsFixture, OWN};
 use crate::test_network;
 use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
+use contracts::dns::{DnsFixture, OWN};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::Pid;
@@ -199,7 +199,7 @@ fn the_dns_server_passes_the_contract() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
     run(&net, async {
-        dns_contract::check(&Server { net: &net, node: &node, names: node.names() }).await
+        contracts::dns::check(&Server { net: &net, node: &node, names: node.names() }).await
     });
 }
 

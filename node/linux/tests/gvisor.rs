@@ -1,7 +1,7 @@
 //! Runs pods with gVisor's `runsc` as their runtime handler.
-use crate::runtime_contract::until;
 use crate::runtime_fixture::{self, RuntimeFixture};
 use crate::runtimes::{exec, output, run, sandbox, shell};
+use contracts::runtime::until;
 use node::pod::resources::Limits;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec};

@@ -3,10 +3,10 @@
 mod archive;
 mod stacks;
 
-use crate::runtime_contract::until;
 use crate::runtime_fixture::{RuntimeFixture, shim};
 use crate::runtimes::{sandbox, shell};
 use archive::{Entry, Layout, directory, file, layer, symlink};
+use contracts::runtime::until;
 use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::runtime::{ContainerSpec, Runtime};

@@ -1,8 +1,8 @@
 //! Stock kube-proxy in its nftables mode, with a scripted API server.
 //! `cli/tests/network/proxies.rs` runs it against a member.
 use crate::cni::Daemon;
-use crate::service_contract::{NODE, Objects};
 use crate::test_network::thread;
+use contracts::service::{NODE, Objects};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -1,7 +1,7 @@
 //! Mounts each type of volume inside each other type in a real container.
-use crate::runtime_contract::until;
 use crate::runtime_fixture::RuntimeFixture;
 use crate::runtimes::{sandbox, shell};
+use contracts::runtime::until;
 use node::pod::env::Sources;
 use node::pod::spec::Pod;
 use node::runtime::{ContainerSpec, Runtime};

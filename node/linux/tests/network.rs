@@ -1,12 +1,12 @@
 //! The contract test of pod networks: the built-in one, and Debian's CNI plug-ins, which containerd
 //! or the agent executes. Each step uses a new agent, so only state on the host carries over. Needs
 //! root, nft and ip.
-use crate::addresses::{self, Addresses};
 use crate::cni::{Dhcp, Plugins};
 use crate::runtime_fixture::containerd::Containerd;
 use crate::test_network::Answer;
 use crate::test_network::netns::{NetworkNamespace, must};
 use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
+use contracts::addresses::{self, Addresses};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
 use node::network::routes::{DesiredRoutes, NoRoutes, Routes as _};

@@ -2,11 +2,11 @@
 use crate::forged_traffic::{
     BROADCAST, IPV4, IPV6, Receiver, checksum, eth0, ip_packet, send_frame,
 };
-use crate::policy_contract::{
-    self, CLIENT, NODE, OTHER, OUTSIDE, PolicyFixture, SERVER, app, egress, ingress, table,
-};
 use crate::test_network::netns::must;
 use crate::test_network::{self, TestNetwork, wait};
+use contracts::policy::{
+    CLIENT, NODE, OTHER, OUTSIDE, PolicyFixture, SERVER, app, egress, ingress, table,
+};
 use node::network::policy::{Connection, PolicyFilter as _, PolicyTable};
 use node::service_proxy::table::Protocol;
 use node_linux::network::policy::NftablesPolicies;
@@ -92,7 +92,7 @@ impl PolicyFixture for Fixture {
 #[test]
 fn nftables_passes_the_contract_test() {
     let Some(mut fixture) = Fixture::open() else { return };
-    policy_contract::check(&mut fixture);
+    contracts::policy::check(&mut fixture);
     assert!(!fixture.net.nft(&["list", "tables"]).contains("rutter_policies"));
 }
 

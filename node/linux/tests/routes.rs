@@ -2,9 +2,9 @@
 //! addresses and cleanup. Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
 use crate::forged_traffic::Receiver;
-use crate::routes_contract::{self, RoutesFixture, address, range, route};
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
+use contracts::routes::{RoutesFixture, address, range, route};
 use node::network::PodNetwork as _;
 use node::network::address::Cidr;
 use node::network::routes::RoutesError;
@@ -206,7 +206,7 @@ fn all_reach_all(hosts: &[Host]) {
 fn vxlan_and_direct_routes_pass_the_contract() {
     for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
         let Some((_switch, hosts)) = hosts(3, mode) else { return };
-        routes_contract::check(&hosts[0]);
+        contracts::routes::check(&hosts[0]);
     }
 }
 

@@ -1,8 +1,8 @@
 //! The part of the contract of `Runtime` that needs real processes with input: exec, attach,
 //! terminals and the rotation of logs. All real runtimes must behave alike.
-use crate::runtime_contract::view;
 use crate::runtime_fixture::RuntimeFixture;
 use crate::runtimes::{exec, sandbox, shell};
+use contracts::runtime::view;
 use messages::ExecExit;
 use node::runtime::exec_output::collect;
 use node::runtime::{BoxDuplex, ContainerSpec, ExecSpec, Runtime, container_log};

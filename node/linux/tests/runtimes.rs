@@ -3,10 +3,10 @@
 //! message.
 
 use crate::isolation;
-use crate::runtime_contract::{self, Host, until, view};
 use crate::runtime_fixture;
 use crate::runtime_fixture::RuntimeFixture;
 use crate::runtime_streams;
+use contracts::runtime::{Host, until, view};
 use node::pod::resources::Limits;
 use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
@@ -90,8 +90,7 @@ async fn usage(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     // A child of the first process does the work.
     let busy = shell(fixture, "busy", "(held=$(yes | head -c 8100000); while :; do :; done); exit");
     let sandbox = sandbox(fixture, &format!("usage-{}", std::process::id()));
-    crate::usage_contract::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600"))
-        .await;
+    contracts::usage::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600")).await;
 }
 
 async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
@@ -423,7 +422,7 @@ async fn writable_files(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
 }
 
 async fn check_runtime(fixture: RuntimeFixture, port: u16) {
-    runtime_contract::check(&fixture).await;
+    contracts::runtime::check(&fixture).await;
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
     runtime_streams::check(&fixture, &runtime).await;
     output_and_signals(&fixture, &*runtime).await;

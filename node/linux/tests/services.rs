@@ -3,11 +3,11 @@
 
 use crate::cni::until;
 use crate::kube_proxy::KubeProxy;
-use crate::service_contract::{self, Client, Objects, ProxyFixture};
 use crate::test_network;
 use crate::test_network::netns::must;
 use crate::test_network::{NFTABLES, OpenProxy, TestNetwork, answers, ask_tcp, ask_udp, count};
 use api::kinds::core::service::cluster_ips::{MEMBER_LOOPBACK, MEMBERS_MANAGER};
+use contracts::service::{Client, Objects, ProxyFixture};
 use node::runtime::{HostPort, SandboxSpec};
 use node::service_proxy::table::service_ports;
 use node::service_proxy::{ServiceProxy, UnservedPort};
@@ -592,7 +592,7 @@ impl RealProxy {
     fn open(proxy: Box<dyn ServiceProxy>) -> Option<Self> {
         let net = TestNetwork::open(2)?;
         assert_eq!(
-            (service_contract::NODE, service_contract::OUTSIDE),
+            (contracts::service::NODE, contracts::service::OUTSIDE),
             (test_network::NODE, test_network::EXTERNAL)
         );
         let runtime = net.in_node(tokio::runtime::Runtime::new).expect("a runtime");
@@ -600,8 +600,8 @@ impl RealProxy {
     }
 
     fn check_contract(mut self) {
-        service_contract::check(&mut self);
-        service_contract::check_cluster_ips_and_node_ports(&self);
+        contracts::service::check(&mut self);
+        contracts::service::check_cluster_ips_and_node_ports(&self);
     }
 
     /// Returns when kube-proxy, if there is one, serves exactly these objects.
@@ -632,7 +632,7 @@ fn the_iptables_proxy_passes_the_contract_with_both_back_ends() {
 #[test]
 fn the_userspace_proxy_passes_the_contract() {
     let Some(mut proxy) = RealProxy::open(Box::new(Userspace::new())) else { return };
-    service_contract::check(&mut proxy);
+    contracts::service::check(&mut proxy);
 }
 
 #[test]

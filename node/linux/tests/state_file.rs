@@ -1,6 +1,6 @@
 //! Runs the contract test of `StateFile` on a real disk.
 #![allow(clippy::disallowed_methods, reason = "the test fills a real file system")]
-use crate::state_file_contract::check_contract;
+use contracts::state_file::check_contract;
 use node_linux::state_file::DiskStateFile;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

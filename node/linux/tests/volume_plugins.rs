@@ -2,7 +2,7 @@
 //! the place of `mount`. `make cgroup2` also runs NFS with a server.
 mod csi_driver;
 
-use crate::plugin_contract::{self, Host, request};
+use contracts::plugin::{Host, request};
 use csi_driver::CsiDriver;
 use nix::mount::{MntFlags, umount2};
 use node::volume::plugin::VolumePlugin;
@@ -134,7 +134,7 @@ async fn the_example_flex_driver_passes_the_contract_and_keeps_the_data() {
         format!("if [ -e $dir/lose -a $1 = mountdevice ]; then {run} >$dir/out; {lose}; fi\n{run}");
     machine.script("exec/example.com~loop/loop", &body);
     let spec = json!({"flexVolume": {"driver": "example.com/loop", "options": {"mebibytes": "8"}}});
-    plugin_contract::check(&machine, |_| spec.clone()).await;
+    contracts::plugin::check(&machine, |_| spec.clone()).await;
 
     let volumes = machine.open().await;
     let mut writer = request("a", &spec, "writer");
@@ -192,7 +192,7 @@ async fn nfs_passes_the_contract_and_gives_mount_its_options() {
         let source = json!({"server": server, "path": "/export"});
         json!({"nfs": source, "mountOptions": ["vers=4.1"]})
     };
-    plugin_contract::check(&machine, |_| spec("files.example")).await;
+    contracts::plugin::check(&machine, |_| spec("files.example")).await;
 
     let (volumes, mut reader) = (machine.open().await, request("v", &spec("fd00::1"), "u"));
     reader.read_only = true;
@@ -222,7 +222,7 @@ async fn nfs_passes_the_contract_with_a_server_and_unmounts_without_it() {
         json!({"nfs": source, "mountOptions": options})
     };
     fs::create_dir("/export/data").expect("the export exists");
-    plugin_contract::check(&machine, |_| spec("localhost", "/data")).await;
+    contracts::plugin::check(&machine, |_| spec("localhost", "/data")).await;
 
     let volumes = machine.open().await;
     let writer = request("v", &spec("127.0.0.1", "/data"), "writer");
@@ -260,7 +260,7 @@ async fn the_example_csi_driver_passes_the_contract_and_gets_the_paths_of_a_kube
     for name in ["a", "b", "h"] {
         driver.create(name);
     }
-    plugin_contract::check(&machine, spec).await;
+    contracts::plugin::check(&machine, spec).await;
 
     let (volumes, mut wanted) = (machine.open().await, request("pv", &spec("h"), "u"));
     wanted.publish_secrets.insert("key".into(), b"secret".into());

@@ -1,8 +1,8 @@
 //! Tests the driver of local volumes: the contract, `fsGroup`, container mounts, and what it
 //! refuses to delete.
-use crate::volume_contract::{self, Storage, directory_volumes, pod};
 use api::kinds::core::persistent_volume::{DELETED_DATA_KEPT, RESTORED};
 use api::volume_binding::local_path::KEEP_DELETED_DATA;
+use contracts::volume::{Storage, directory_volumes, pod};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::volume::Volumes as _;
@@ -84,7 +84,7 @@ impl Storage for Disk {
 async fn provisioned_local_and_host_path_volumes_pass_the_contract() {
     for index in 0..3 {
         let disk = Disk::new();
-        volume_contract::check(&disk, &directory_volumes(disk.dir.path())[index]).await;
+        contracts::volume::check(&disk, &directory_volumes(disk.dir.path())[index]).await;
     }
 }
 

@@ -423,9 +423,10 @@ fn kinds_by_literal() -> BTreeMap<String, &'static str> {
     literals.collect()
 }
 
-/// Reads all production code but the simulator, which tests the cluster.
+/// Reads all production code but the simulator and the contracts, which test the cluster.
 fn production_sources() -> Vec<Source> {
-    let folders = crate_folders().into_iter().filter(|folder| folder != "simulation");
+    let is_test = |folder: &str| ["simulation", "tools/contracts"].contains(&folder);
+    let folders = crate_folders().into_iter().filter(|folder| !is_test(folder));
     let paths = folders.flat_map(|folder| repository::production_sources(&folder));
     paths.map(|path| Source::parse(&relative(&path), &read(&path))).collect()
 }

@@ -45,6 +45,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
          simulation pki cloud",
     ),
     ("tools/bench", "model api rt store link pki messages debugger control node node-linux cli"),
+    ("tools/contracts", "api rt node node-ingress"),
     ("tools/testing", ""),
 ];
 

@@ -41,11 +41,12 @@ pub fn sources(below: &Path) -> Vec<PathBuf> {
     files(below).into_iter().filter(|path| has_extension(path, "rs")).collect()
 }
 
-/// Lists the folders of Rutter's crates, relative to the root. Two of them are in `tools/`.
+/// Lists the folders of Rutter's crates, relative to the root. Three of them are in `tools/`.
 pub fn crate_folders() -> Vec<String> {
     let manifests = files(&root()).into_iter().map(|path| relative(&path));
     let folders = manifests.filter_map(|path| Some(path.strip_suffix("/Cargo.toml")?.to_owned()));
-    let is_checked_tool = |folder: &str| ["tools/bench", "tools/testing"].contains(&folder);
+    let is_checked_tool =
+        |folder: &str| ["tools/bench", "tools/contracts", "tools/testing"].contains(&folder);
     folders.filter(|folder| !folder.starts_with("tools/") || is_checked_tool(folder)).collect()
 }
 

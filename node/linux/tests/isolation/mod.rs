@@ -2,9 +2,9 @@
 pub(crate) mod host_files;
 pub(crate) mod programs;
 
-use crate::runtime_contract::until;
 use crate::runtime_fixture::{RuntimeFixture, cgroup_file, cgroup_value};
 use crate::runtimes::{exec, sandbox, shell};
+use contracts::runtime::until;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
 use node::pod::resources::Limits;

@@ -1,8 +1,8 @@
 //! Tests what programs expect of a container runtime, although no specification asks for it.
 use super::run_script;
-use crate::runtime_contract::until;
 use crate::runtime_fixture::RuntimeFixture;
 use crate::runtimes::{exec, output, run, sandbox, shell};
+use contracts::runtime::until;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, ExecSpec, Mount, Runtime};
 use std::os::unix::fs::PermissionsExt as _;

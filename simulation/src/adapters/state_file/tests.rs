@@ -1,9 +1,6 @@
 //! Runs the contract test of `StateFile` on the simulated implementation.
-#[path = "../../../../node/tests/state_file_contract.rs"]
-mod contract;
-
 use super::SimulatedStateFile;
-use contract::check_contract;
+use contracts::state_file::check_contract;
 
 #[tokio::test]
 async fn simulated_state_file_passes_the_contract() {

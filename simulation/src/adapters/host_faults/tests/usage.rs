@@ -1,8 +1,5 @@
 //! Follows a simulated load through the runtime, the agent, the leader, `metrics.k8s.io` and the
 //! autoscaler.
-#[path = "../../../../../node/tests/usage_contract.rs"]
-mod contract;
-
 use super::{ApiResponse, HostCall, Node, TestCluster, simulate, sleep};
 use crate::adapters::pod_network::SimulatedPodNetwork;
 use crate::adapters::runtime::SimulatedRuntime;
@@ -69,7 +66,7 @@ fn the_simulated_runtime_meets_the_usage_contract() {
             command: vec!["serve".into(), "1000".into()],
             ..idle.clone()
         };
-        contract::check(&runtime, sandbox, busy, idle).await;
+        contracts::usage::check(&runtime, sandbox, busy, idle).await;
     });
 }
 

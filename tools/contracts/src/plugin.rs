@@ -1,6 +1,6 @@
 //! The contract of `VolumePlugin`, together with the records of `PluginVolumes`. It runs on the CSI
 //! client, on flex and NFS, and on the simulated plug-in.
-use crate::volume_contract::pod;
+use crate::volume::pod;
 use node::volume::plugin::{AttachedStorage, VolumeRequest};
 use node::volume::plugin_volumes::PluginVolumes;
 use serde_json::{Value, json};

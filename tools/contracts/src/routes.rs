@@ -5,7 +5,7 @@ use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Route, RouteChanges};
 
 /// The routes of machine 1.
-pub(crate) trait RoutesFixture {
+pub trait RoutesFixture {
     fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError>;
     fn update(&self, changed: &RouteChanges) -> Result<bool, RoutesError>;
     fn remove(&self) -> Result<(), RoutesError>;
@@ -15,15 +15,15 @@ pub(crate) trait RoutesFixture {
     fn next_hop(&self, pods: u8) -> Option<String>;
 }
 
-pub(crate) fn range(number: u8) -> Cidr {
+pub fn range(number: u8) -> Cidr {
     Cidr::parse(&format!("10.244.{number}.0/24")).expect("a range")
 }
 
-pub(crate) fn address(number: u8) -> String {
+pub fn address(number: u8) -> String {
     format!("10.201.0.{number}")
 }
 
-pub(crate) fn route(pods: u8, machine: u8) -> Route {
+pub fn route(pods: u8, machine: u8) -> Route {
     Route {
         node: format!("n{pods}"),
         range: range(pods),
@@ -31,7 +31,7 @@ pub(crate) fn route(pods: u8, machine: u8) -> Route {
     }
 }
 
-pub(crate) fn check(routes: &dyn RoutesFixture) {
+pub fn check(routes: &dyn RoutesFixture) {
     let apply = |others: &[Route]| {
         routes.apply(&DesiredRoutes {
             own: Some(range(1)),

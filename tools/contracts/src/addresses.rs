@@ -3,7 +3,7 @@
 use node::network::address::Cidr;
 
 /// A pod network, driven by an agent that restarts before each call.
-pub(crate) trait Addresses {
+pub trait Addresses {
     /// Starts a pod while the pod CIDR is `range`, and returns its address.
     fn attach(&mut self, range: &'static str, pod: &str) -> String;
     /// Ends the pod that started last.
@@ -12,7 +12,7 @@ pub(crate) trait Addresses {
 
 /// Addresses lie in the node's range, are unique, and are free again when their pods end. No pod
 /// may run at the start.
-pub(crate) fn check(network: &mut impl Addresses) {
+pub fn check(network: &mut impl Addresses) {
     // Each CIDR has five pod addresses.
     for (round, range) in ["10.244.204.0/29", "10.244.205.0/29"].into_iter().enumerate() {
         let staying = network.attach(range, &format!("stays-{round}"));

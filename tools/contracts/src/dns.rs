@@ -7,9 +7,9 @@ use node::service_objects::{ServiceMap, service_map};
 use serde_json::json;
 
 /// The node's address in its pod range.
-pub(crate) const OWN: &str = "10.244.201.1";
+pub const OWN: &str = "10.244.201.1";
 
-pub(crate) trait DnsFixture {
+pub trait DnsFixture {
     async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError>;
     async fn update(&self, changed: &ServiceMap) -> Result<Option<String>, DnsError>;
     async fn remove(&self) -> Result<(), DnsError>;
@@ -43,7 +43,7 @@ fn inputs(name: &str, host: u8) -> DnsInputs {
     }
 }
 
-pub(crate) async fn check(dns: &impl DnsFixture) {
+pub async fn check(dns: &impl DnsFixture) {
     let resolve = |name| dns.resolve(&format!("{name}.shop.svc.cluster.local"));
     let answers =
         || ["old", "new", "db-0.db"].map(|name| resolve(name).expect("the server answers"));

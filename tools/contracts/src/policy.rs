@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-pub(crate) const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 1);
-pub(crate) const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 2);
-pub(crate) const SERVER: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 3);
-pub(crate) const OTHER: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 4);
-pub(crate) const OUTSIDE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+pub const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 1);
+pub const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 2);
+pub const SERVER: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 3);
+pub const OTHER: Ipv4Addr = Ipv4Addr::new(10, 244, 201, 4);
+pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 
-pub(crate) trait PolicyFixture {
+pub trait PolicyFixture {
     fn apply(&self, table: &PolicyTable);
     /// Deletes the rules, as another program may.
     fn flush(&self);
@@ -25,7 +25,7 @@ pub(crate) trait PolicyFixture {
 
 /// The table for three pods, whose label `app` is `client`, `server` and `other`. Only the server
 /// has a named port.
-pub(crate) fn table(specs: &[Value]) -> PolicyTable {
+pub fn table(specs: &[Value]) -> PolicyTable {
     let pod = |(app, address)| {
         let ports = json!([{"name": "web", "containerPort": 8080, "protocol": "TCP"}]);
         let containers = if address == SERVER { json!([{"ports": ports}]) } else { json!([]) };
@@ -47,18 +47,18 @@ pub(crate) fn table(specs: &[Value]) -> PolicyTable {
     policy_table(&inputs).0
 }
 
-pub(crate) fn app(name: &str) -> Value {
+pub fn app(name: &str) -> Value {
     json!({"podSelector": {"matchLabels": {"app": name}}})
 }
 
 /// Isolates the server, except for these rules.
-pub(crate) fn ingress(rules: Value) -> Value {
+pub fn ingress(rules: Value) -> Value {
     let server = &app("server")["podSelector"];
     json!({"podSelector": server, "policyTypes": ["Ingress"], "ingress": rules})
 }
 
 /// Isolates the client, except for these rules.
-pub(crate) fn egress(rules: Value) -> Value {
+pub fn egress(rules: Value) -> Value {
     json!({"podSelector": app("client")["podSelector"], "policyTypes": ["Egress"], "egress": rules})
 }
 
@@ -71,7 +71,7 @@ fn expect(filter: &dyn PolicyFixture, when: &str, probes: &[Probe]) {
     }
 }
 
-pub(crate) fn check(filter: &mut dyn PolicyFixture) {
+pub fn check(filter: &mut dyn PolicyFixture) {
     check_ingress(filter);
     check_egress(filter);
 

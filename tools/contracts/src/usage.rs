@@ -7,7 +7,7 @@ const BUSY_MEMORY_BYTES: u64 = 8_000_000;
 const BUSY_CPU_NANOS: u64 = 300_000_000;
 
 /// `busy` holds at least `BUSY_MEMORY_BYTES` and computes on one core. `idle` does neither.
-pub(crate) async fn check(
+pub async fn check(
     runtime: &dyn Runtime,
     sandbox: SandboxSpec,
     busy: ContainerSpec,

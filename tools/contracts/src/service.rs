@@ -5,15 +5,15 @@ use node::service_proxy::table::{Host, PortTable, ServicePort, service_ports};
 use serde_json::{Value, json};
 use std::slice::from_ref;
 
-pub(crate) const NODE: &str = "192.0.2.1";
-pub(crate) const OUTSIDE: &str = "192.0.2.2";
+pub const NODE: &str = "192.0.2.1";
+pub const OUTSIDE: &str = "192.0.2.2";
 const CLUSTER_IP: &str = "10.96.0.7";
 const NODE_PORT: u16 = 30_080;
 const HEALTH_CHECK: u16 = 31_000;
 const NO_POD: [usize; 0] = [];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Client {
+pub enum Client {
     /// A process of the node's machine.
     Node,
     /// Another machine, with the address `OUTSIDE`.
@@ -21,19 +21,19 @@ pub(crate) enum Client {
 }
 
 /// A Service and its EndpointSlice.
-pub(crate) struct Objects {
-    pub(crate) service: Value,
-    pub(crate) slice: Value,
+pub struct Objects {
+    pub service: Value,
+    pub slice: Value,
 }
 
 impl Objects {
     /// The table of the node `here`.
-    pub(crate) fn table(&self) -> Vec<ServicePort> {
+    pub fn table(&self) -> Vec<ServicePort> {
         let host = Host { address: NODE.parse().ok(), ..Host::from("here") };
         service_ports(from_ref(&self.service), from_ref(&self.slice), host)
     }
 
-    pub(crate) fn changed(&self) -> PortTable {
+    pub fn changed(&self) -> PortTable {
         [("test/web".to_owned(), self.table())].into()
     }
 }
@@ -44,7 +44,7 @@ fn write(fixture: &dyn ProxyFixture, case: usize, objects: &Objects) -> Vec<Unse
 }
 
 /// A proxy on a node with the address `NODE`.
-pub(crate) trait ProxyFixture {
+pub trait ProxyFixture {
     /// The addresses of two pods that answer on TCP port 8080.
     fn pods(&self) -> [String; 2];
     fn apply(&self, objects: &Objects) -> Vec<UnservedPort>;
@@ -98,13 +98,13 @@ fn objects(fixture: &dyn ProxyFixture, mut spec: Value, conditions: [&Value; 2])
 }
 
 /// Checks the addresses of the built-in load balancer, which every proxy serves.
-pub(crate) fn check(fixture: &mut dyn ProxyFixture) {
+pub fn check(fixture: &mut dyn ProxyFixture) {
     connections_follow_the_table(fixture);
     a_process_keeps_its_port(fixture);
 }
 
 /// The userspace proxy is exempt from this part.
-pub(crate) fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
+pub fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
     let (ready, unready) = (&json!({"ready": true}), &json!({"ready": false}));
     let draining = &json!({"ready": false, "serving": true, "terminating": true});
     // The spec and the pods' conditions; then the pods behind the cluster IP and the node port.

@@ -8,7 +8,7 @@ const LIMITS: Limits =
     Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
 
 /// A machine with a runtime and one image.
-pub(crate) trait Host {
+pub trait Host {
     /// Opens the runtime, as a starting agent does.
     async fn connect(&self) -> Box<dyn Runtime>;
     /// Equal names give equal uids.
@@ -17,7 +17,7 @@ pub(crate) trait Host {
     fn container(&self, name: &str, exit_code: Option<i32>) -> ContainerSpec;
 }
 
-pub(crate) async fn check(host: &impl Host) {
+pub async fn check(host: &impl Host) {
     let runtime = host.connect().await;
     exit_codes(host, &*runtime).await;
     stopping_and_listing(host, &*runtime).await;
@@ -25,11 +25,11 @@ pub(crate) async fn check(host: &impl Host) {
     restart_of_the_agent(host, runtime).await;
 }
 
-pub(crate) async fn view(runtime: &dyn Runtime, uid: &str) -> SandboxView {
+pub async fn view(runtime: &dyn Runtime, uid: &str) -> SandboxView {
     runtime.list(Some(uid)).await.expect("lists").pop().expect("the sandbox")
 }
 
-pub(crate) async fn until(
+pub async fn until(
     runtime: &dyn Runtime,
     uid: &str,
     what: &str,
