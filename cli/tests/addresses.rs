@@ -4,7 +4,6 @@
 
 use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::topology::Topology;
-use crate::hosts::topology::netns::must;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -12,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
+use testing::netns::must;
 
 const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
 

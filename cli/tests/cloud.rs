@@ -10,36 +10,27 @@ use contract::check_contract;
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
+use testing::Process;
 
-/// A `rutter cloud local`, which is killed when it is dropped.
-struct Provider(Child);
-
-impl Provider {
-    fn start(dir: &Path) -> (Self, GrpcCloud) {
-        let mut command = Command::new(rutter());
-        command.args(["cloud", "local", "--runtime=process", "--dir"]).arg(dir);
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("the provider starts");
-        let mut line = String::new();
-        let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
-        std::io::BufRead::read_line(&mut output, &mut line).expect("the provider prints");
-        let endpoint = line.trim().rsplit(' ').next().unwrap_or_default();
-        let endpoint = CloudEndpoint::parse(endpoint, None).expect("it prints its endpoint");
-        (Self(child), GrpcCloud::new(endpoint).expect("a socket needs no files"))
-    }
-}
-
-impl Drop for Provider {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).expect("the provider ends");
-    }
+/// Starts `rutter cloud local`.
+fn start_provider(dir: &Path) -> (Process, GrpcCloud) {
+    let mut command = Command::new(rutter());
+    command.args(["cloud", "local", "--runtime=process", "--dir"]).arg(dir);
+    let mut child = command.stdout(Stdio::piped()).spawn().expect("the provider starts");
+    let mut line = String::new();
+    let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
+    std::io::BufRead::read_line(&mut output, &mut line).expect("the provider prints");
+    let endpoint = line.trim().rsplit(' ').next().unwrap_or_default();
+    let endpoint = CloudEndpoint::parse(endpoint, None).expect("it prints its endpoint");
+    (Process(child), GrpcCloud::new(endpoint).expect("a socket needs no files"))
 }
 
 #[tokio::test]
 async fn the_local_cloud_passes_the_contract() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (_provider, cloud) = Provider::start(dir.path());
+    let (_provider, cloud) = start_provider(dir.path());
     check_contract(&cloud).await;
     let left = Vec::from_iter(std::fs::read_dir(dir.path().join("nodes")).expect("a directory"));
     assert!(left.is_empty(), "deleted machines leave no files: {left:?}");
@@ -98,7 +89,7 @@ fn spec(port: u32, node_port: u32) -> LoadBalancerSpec {
 #[tokio::test]
 async fn a_local_load_balancer_checks_sources_and_health_and_a_refusal_changes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (_provider, cloud) = Provider::start(dir.path());
+    let (_provider, cloud) = start_provider(dir.path());
     let health = Arc::new(Mutex::new("HTTP/1.1 503 Service Unavailable"));
     let page = serve(Arc::new(Mutex::new("page")));
     let open = LoadBalancerSpec { health_check_port: serve(health.clone()), ..spec(18_082, page) };
@@ -131,7 +122,7 @@ async fn a_local_load_balancer_checks_sources_and_health_and_a_refusal_changes_n
 #[tokio::test]
 async fn machines_and_load_balancers_come_back_after_the_provider_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (provider, cloud) = Provider::start(dir.path());
+    let (provider, cloud) = start_provider(dir.path());
     let new = |name: &str| NewInstance {
         node_name: name.into(),
         group: "zone-b".into(),
@@ -145,14 +136,14 @@ async fn machines_and_load_balancers_come_back_after_the_provider_is_killed() {
     let address = &*balancer.addresses[0];
 
     drop(provider);
-    let (provider, _) = Provider::start(dir.path());
+    let (provider, _) = start_provider(dir.path());
     assert_eq!(cloud.list_instances("c").await, Ok(vec![machine]));
     assert_eq!(cloud.list_load_balancers("c").await, Ok(vec![balancer.clone()]));
     assert_eq!(get(address, 18_085).as_deref(), Some("page"));
 
     drop(provider);
     let taken = eventually("the port is free", || TcpListener::bind((address, 18_085)).ok());
-    let (_provider, _) = Provider::start(dir.path());
+    let (_provider, _) = start_provider(dir.path());
     assert_eq!(cloud.list_load_balancers("c").await.expect("lists")[0].digest, "", "it is down");
     drop(taken);
     assert_eq!(cloud.ensure_load_balancer("c", spec).await.as_ref(), Ok(&balancer));

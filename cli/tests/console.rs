@@ -7,13 +7,14 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use testing::Process;
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 
 /// A running `rutter console`.
 struct Console {
-    child: Child,
+    child: Process,
     host: String,
     /// The random path, with its leading slash.
     prefix: String,
@@ -39,11 +40,10 @@ impl Console {
     }
 
     fn spawn(command: &mut Command) -> Self {
-        let child = command.args(["--output", "json"]).stdout(Stdio::piped()).spawn();
-        let child = child.expect("rutter runs");
+        let child = Process::spawn(command.args(["--output", "json"]).stdout(Stdio::piped()));
         let mut console = Self { child, host: String::new(), prefix: String::new() };
         let mut line = String::new();
-        let stdout = console.child.stdout.as_mut().expect("the stream is piped");
+        let stdout = console.child.0.stdout.as_mut().expect("the stream is piped");
         BufReader::new(stdout).read_line(&mut line).expect("a line");
 
         let printed: Value = serde_json::from_str(&line).expect("the console has started");
@@ -103,14 +103,6 @@ impl Console {
             received += &text(&buffer[..count]);
             assert!(count > 0 && received.starts_with("HTTP/1.1 101"), "{received}");
         }
-    }
-}
-
-impl Drop for Console {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -8,7 +8,6 @@ mod ranges;
 
 use crate::cluster::{any_kubectl, eventually, rutter, text};
 use crate::hosts::topology::Topology;
-use crate::hosts::topology::netns::{NetworkNamespace, must};
 use cli::client;
 use cli::kubeconfig;
 use hyper::Method;
@@ -20,6 +19,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use testing::netns::{NetworkNamespace, must};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICE: &str = "10.96.7.7";

@@ -2,11 +2,11 @@
 //! host as its client.
 use crate::cluster::{Cluster, User, any_kubectl, eventually, text};
 use crate::hosts::topology::Topology;
-use crate::hosts::topology::netns::must;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
+use testing::netns::must;
 
 const PORT: u16 = 6443;
 const HELLO: &str = "on node";

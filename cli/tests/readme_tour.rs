@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use testing::{Need, require, require_for};
+use testing::{Need, Process, require, require_for};
 
 const PORT: u16 = 17443;
 
@@ -236,17 +236,6 @@ fn kill_the_leader_and_go_on(cluster: &Cluster) {
     });
 }
 
-/// A `docker-registry` process, killed on drop.
-struct Registry(Child);
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn an_image_from_a_private_registry() {
     if !require(&[Need::Containers, Need::Busybox, Need::Program("docker-registry")]) {
@@ -268,13 +257,9 @@ fn an_image_from_a_private_registry() {
         users.display()
     );
     std::fs::write(&config, text_of).expect("writes");
-    let child = Command::new("docker-registry")
-        .arg("serve")
-        .arg(&config)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    let _registry = Registry(child.expect("docker-registry runs"));
+    let mut serve = Command::new("docker-registry");
+    serve.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
+    let _registry = Process::spawn(&mut serve);
     eventually("the registry answers", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/push-image.sh");
     let pushed = Command::new("bash")

@@ -7,7 +7,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use testing::Process;
 
 const PASSPHRASE: (&str, &str) = ("RUTTER_BACKUP_PASSPHRASE", "correct horse");
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
@@ -64,21 +65,10 @@ fn general(transcript: &str) -> String {
     transcript.lines().map(line).collect()
 }
 
-/// A process that is killed with SIGKILL when this is dropped.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn follow(dir: &Path) -> Killed {
+fn follow(dir: &Path) -> Process {
     let printed = std::fs::File::create(dir.join("backup.out")).expect("a file");
     let mut command = command(dir, "backup --dir m1 --to backup --follow -o json");
-    Killed(command.stdout(printed).stderr(Stdio::inherit()).spawn().expect("rutter runs"))
+    Process::spawn(command.stdout(printed).stderr(Stdio::inherit()))
 }
 
 /// Waits until the backup says that it has the cluster's state, and returns its revision and hash.
@@ -93,7 +83,7 @@ fn await_backup(members: &Members) -> (u64, String) {
 
 /// Kills the leader in each round, and the backup in every second one, while a client writes.
 /// Returns the acknowledged names.
-fn write_under_kills(members: &mut Members, backup: &mut Killed, rounds: usize) -> Vec<String> {
+fn write_under_kills(members: &mut Members, backup: &mut Process, rounds: usize) -> Vec<String> {
     let (dir, mut acknowledged) = (members.dir.path().to_owned(), Vec::new());
     for round in 0..rounds {
         let leader = eventually("a member leads", || {
@@ -160,7 +150,7 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     members.stop("m3", true);
 
     // An interrupted recovery starts no member, and can be repeated.
-    let mut interrupted = Killed(command(dir, &restore).spawn().expect("rutter runs"));
+    let mut interrupted = Process(command(dir, &restore).spawn().expect("rutter runs"));
     while !dir.join("m4/log").exists() && interrupted.0.try_wait().expect("polls").is_none() {
         std::thread::sleep(std::time::Duration::from_micros(200));
     }
@@ -406,7 +396,7 @@ fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
     let dir = &members.dir.path().to_owned();
     std::fs::copy(members.config("m1"), dir.join("copy")).expect("copies");
     let mut backup = command(dir, "backup --kubeconfig copy --to backup --follow --max-age 5s");
-    let backup = Killed(backup.stderr(Stdio::inherit()).spawn().expect("rutter runs"));
+    let backup = Process::spawn(backup.stderr(Stdio::inherit()));
     let status = || run(dir, "status --kubeconfig copy", "");
     eventually("a backup is recorded", || {
         status().ok().filter(|text| text.contains("last backup"))

@@ -1,10 +1,7 @@
 //! Hosts as network namespaces on one bridge, with nftables rules for partitions. They are isolated
 //! from the machine's own network and from other tests.
-#[path = "../../../node/linux/tests/test_network/netns.rs"]
-pub(crate) mod netns;
-
-use netns::{NetworkNamespace, is_supported, must};
 use std::collections::BTreeMap;
+use testing::netns::{NetworkNamespace, is_supported, must};
 
 const NETWORK: &str = "10.201.0";
 
@@ -21,7 +18,7 @@ impl Topology {
         if !is_supported() {
             return None;
         }
-        let switch = NetworkNamespace::new();
+        let switch = NetworkNamespace::create();
         switch.run(|| {
             must("ip link set lo up");
             must("ip link add lan type bridge");
@@ -29,7 +26,7 @@ impl Topology {
         });
         let mut hosts = BTreeMap::new();
         for (number, name) in (11..).zip(names) {
-            let (namespace, address) = (NetworkNamespace::new(), format!("{NETWORK}.{number}"));
+            let (namespace, address) = (NetworkNamespace::create(), format!("{NETWORK}.{number}"));
             switch.run(|| {
                 must(&format!(
                     "ip link add {name} type veth peer name eth0 netns {}",

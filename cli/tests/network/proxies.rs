@@ -4,23 +4,14 @@ use crate::cluster::{eventually, text};
 use hyper::Method;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::{Child, Command};
-use testing::{Need, require};
+use std::process::Command;
+use testing::{Need, Process, require};
 
 /// Where `tools/scripts/install` puts it, below the build output.
 const KUBE_PROXY: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
 
-/// Kills the process when it is dropped.
-struct KubeProxy(Child);
-
-impl Drop for KubeProxy {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).expect("the process exits");
-    }
-}
-
 /// Starts it on `n1`, with the rights of the user `system:kube-proxy`.
-fn start_kube_proxy(machines: &Hosts, program: &Path) -> KubeProxy {
+fn start_kube_proxy(machines: &Hosts, program: &Path) -> Process {
     let kubeconfig = machines.kubectl("config view --raw --flatten -o json").expect("a kubeconfig");
     let mut kubeconfig: Value = serde_json::from_str(&kubeconfig).expect("JSON");
     kubeconfig["users"][0]["user"]["as"] = "system:kube-proxy".into();
@@ -31,7 +22,7 @@ fn start_kube_proxy(machines: &Hosts, program: &Path) -> KubeProxy {
     command.args(["--hostname-override=n1", "--detect-local-mode=NodeCIDR", "--oom-score-adj=0"]);
     // The limit of conntrack belongs to the whole machine.
     command.args(["--conntrack-max-per-core=0", "--kubeconfig"]).arg(file);
-    KubeProxy(machines.topology.run("n1", move || command.spawn()).expect("kube-proxy starts"))
+    Process(machines.topology.run("n1", move || command.spawn()).expect("kube-proxy starts"))
 }
 
 fn rules(machines: &Hosts, host: &str, line: &str) -> String {

@@ -1,9 +1,9 @@
 //! A cluster with its own ranges and domain, one of whose nodes moves while it runs.
 use super::{Hosts, answer, tcp};
 use crate::cluster::{any_kubectl, eventually, text};
-use crate::hosts::topology::netns::must;
 use std::net::TcpStream;
 use std::process::Command;
+use testing::netns::must;
 
 const FLAGS: [&str; 5] = [
     "--cluster-cidr=172.24.0.0/20",

@@ -1,6 +1,5 @@
 //! Tests how the agent executes CNI plug-ins: Debian's, and scripts that fail. `network.rs` has the
 //! contract test. Needs root, nft, ip and containernetworking-plugins.
-use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{TestNetwork, wait};
 use node::network::PodNetwork as _;
 use node::network::address::Cidr;
@@ -11,9 +10,10 @@ use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
-use testing::{Need, require};
+use testing::netns::{NetworkNamespace, is_supported, must};
+use testing::{Need, Process, require};
 
 const DEBIAN: &str = "/usr/lib/cni";
 const RANGE: &str = "10.244.206.0/24";
@@ -100,21 +100,12 @@ impl Drop for Plugins {
     }
 }
 
-/// Kills the process when it is dropped.
-pub(crate) struct Daemon(pub(crate) Child);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).expect("the process exits");
-    }
-}
-
 /// A macvlan network with BusyBox's DHCP server. The node has its own macvlan link, `test`, without
 /// which it could not reach the pods.
 pub(crate) struct Dhcp {
     dir: PathBuf,
-    _client: Daemon,
-    server: Option<(&'static str, Daemon)>,
+    _client: Process,
+    server: Option<(&'static str, Process)>,
 }
 
 impl Dhcp {
@@ -130,7 +121,7 @@ impl Dhcp {
         let mut client = Command::new(Path::new(DEBIAN).join("dhcp"));
         // The server ignores a request while all addresses were released in the current second.
         client.args(["daemon", "-timeout=1s", "-socketpath"]).arg(&socket).stderr(Stdio::null());
-        let client = Daemon(client.spawn().expect("starts"));
+        let client = Process(client.spawn().expect("starts"));
         wait(until(|| socket.exists()));
         // On a link that is down, the first request fails, and `dhcp` waits three seconds.
         plugins.script(&format!(
@@ -161,7 +152,7 @@ impl Dhcp {
         std::fs::write(&file, settings).expect("writes");
         let mut server = Command::new("busybox");
         server.args(["udhcpd", "-f", "-a", "0"]).arg(file).stderr(Stdio::null());
-        self.server = Some((range, Daemon(server.spawn().expect("starts"))));
+        self.server = Some((range, Process(server.spawn().expect("starts"))));
         let sockets = || std::fs::read_to_string("/proc/thread-self/net/udp").expect("reads");
         wait(until(|| sockets().contains(":0043 ")));
     }
@@ -179,7 +170,7 @@ pub(crate) async fn until(condition: impl Fn() -> bool) {
 /// Runs `test` in the network namespace of a new node.
 fn on_node(test: impl AsyncFnOnce(&Plugins) + Send) {
     let Some(plugins) = Plugins::open() else { return };
-    NetworkNamespace::new().run(|| wait(test(&plugins)));
+    NetworkNamespace::create().run(|| wait(test(&plugins)));
 }
 
 async fn attach_error(network: &CniNetwork) -> String {

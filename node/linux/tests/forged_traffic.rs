@@ -2,13 +2,13 @@
 //! datagram marks the end of each attempt, so no test waits for silence. Needs root, nft and ip.
 use crate::cni::Plugins;
 use crate::test_network::TestNetwork;
-use crate::test_network::netns::must;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
 use node::runtime::SandboxSpec;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
 use std::time::Duration;
+use testing::netns::must;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const GATEWAY: &str = "10.244.201.1";

@@ -1,6 +1,5 @@
 //! Stock kube-proxy in its nftables mode, with a scripted API server.
 //! `cli/tests/network/proxies.rs` runs it against a member.
-use crate::cni::Daemon;
 use crate::test_network::thread;
 use contracts::service::{NODE, Objects};
 use serde_json::{Value, json};
@@ -9,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use testing::{Need, require};
+use testing::{Need, Process, require};
 
 /// Where `tools/scripts/install` puts it, below the build output.
 const PROGRAM: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
@@ -26,7 +25,7 @@ const RESOURCES: [(&str, &str, &str); 4] = [
 type Events = Arc<(Mutex<Vec<(&'static str, Value)>>, Condvar)>;
 
 pub(crate) struct KubeProxy {
-    _process: Daemon,
+    _process: Process,
     _dir: tempfile::TempDir,
     events: Events,
     next_port: AtomicU16,
@@ -61,7 +60,7 @@ impl KubeProxy {
         std::fs::write(&file, configuration.to_string()).expect("writes");
         let process =
             Command::new(program).args(["--master", &server, "--config"]).arg(file).spawn();
-        let process = Daemon(process.expect("kube-proxy starts"));
+        let process = Process(process.expect("kube-proxy starts"));
         Some(Self { _process: process, _dir: dir, events, next_port: AtomicU16::new(32_000) })
     }
 

@@ -4,7 +4,6 @@
 use crate::cni::{Dhcp, Plugins};
 use crate::runtime_fixture::containerd::Containerd;
 use crate::test_network::Answer;
-use crate::test_network::netns::{NetworkNamespace, must};
 use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
 use contracts::addresses::{self, Addresses};
 use node::network::PodNetwork;
@@ -22,6 +21,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
+use testing::netns::{NetworkNamespace, must};
 use testing::{Need, require};
 
 /// Has five pod addresses.
@@ -51,7 +51,7 @@ struct Pod {
 
 impl Host {
     fn new() -> Self {
-        let (node, outside) = (NetworkNamespace::new(), NetworkNamespace::new());
+        let (node, outside) = (NetworkNamespace::create(), NetworkNamespace::create());
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));

@@ -2,7 +2,6 @@
 use crate::forged_traffic::{
     BROADCAST, IPV4, IPV6, Receiver, checksum, eth0, ip_packet, send_frame,
 };
-use crate::test_network::netns::must;
 use crate::test_network::{self, TestNetwork, wait};
 use contracts::policy::{
     CLIENT, NODE, OTHER, OUTSIDE, PolicyFixture, SERVER, app, egress, ingress, table,
@@ -14,6 +13,7 @@ use serde_json::json;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
 use std::time::Duration;
+use testing::netns::must;
 use testing::{Need, require};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -2,7 +2,6 @@
 //! addresses and cleanup. Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
 use crate::forged_traffic::Receiver;
-use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use contracts::routes::{RoutesFixture, address, range, route};
 use node::network::PodNetwork as _;
@@ -22,6 +21,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use testing::netns::{NetworkNamespace, is_supported, must};
 
 const LARGE: u64 = 1 << 20;
 
@@ -58,7 +58,8 @@ fn routes(number: u8, mode: RoutingMode) -> KernelRoutes {
 
 impl Host {
     fn new(switch: &NetworkNamespace, number: u8, mode: RoutingMode) -> Self {
-        let (namespace, dir) = (NetworkNamespace::new(), tempfile::tempdir().expect("a directory"));
+        let (namespace, dir) =
+            (NetworkNamespace::create(), tempfile::tempdir().expect("a directory"));
         switch.run(|| {
             must(&format!(
                 "ip link add h{number} type veth peer name eth0 netns {}",
@@ -159,7 +160,7 @@ fn hosts(count: u8, mode: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)> 
     if !is_supported() {
         return None;
     }
-    let switch = NetworkNamespace::new();
+    let switch = NetworkNamespace::create();
     switch.run(|| {
         must("ip link add lan type bridge");
         must("ip link set lan up");
@@ -344,7 +345,7 @@ fn a_neighbour_cannot_route_through_a_node_unless_its_network_is_listed() {
             must(&format!("ip route add default via {}", address(1)));
         });
         // A network behind the node that does not belong to the cluster.
-        let behind = NetworkNamespace::new();
+        let behind = NetworkNamespace::create();
         node.namespace.run(|| {
             must(&format!("ip link add other type veth peer name eth0 netns {}", behind.path()));
             must("ip address add 172.30.0.1/24 dev other");

@@ -4,7 +4,6 @@
 use crate::cni::until;
 use crate::kube_proxy::KubeProxy;
 use crate::test_network;
-use crate::test_network::netns::must;
 use crate::test_network::{NFTABLES, OpenProxy, TestNetwork, answers, ask_tcp, ask_udp, count};
 use api::kinds::core::service::cluster_ips::{MEMBER_LOOPBACK, MEMBERS_MANAGER};
 use contracts::service::{Client, Objects, ProxyFixture};
@@ -20,6 +19,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
+use testing::netns::must;
 use testing::{Need, require};
 
 const CLUSTER: &str = "10.96.0.10";

@@ -1,6 +1,11 @@
-//! The prerequisites of tests. A test may skip only through [`require`] or [`require_for`]. This
-//! crate uses no code of Rutter, so an error of Rutter cannot cause a skip.
+//! What the tests of all crates share. A test may skip only through [`require`] or [`require_for`].
+//! They call no code of Rutter, so an error of Rutter cannot cause a skip.
 #![warn(missing_docs)]
+pub mod netns;
+mod process;
+
+pub use process::Process;
+
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

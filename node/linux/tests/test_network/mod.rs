@@ -1,9 +1,6 @@
 //! A test network: a node, its pods and an external host, each in a network namespace that ends
 //! with the test. The machine's own network is not changed.
-pub(crate) mod netns;
-
 use crate::cni::Plugins;
-use netns::{NetworkNamespace, is_supported, must};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
 use node::runtime::SandboxSpec;
@@ -20,6 +17,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use testing::netns::{NetworkNamespace, is_supported, must};
 
 pub(crate) const NODE: &str = "192.0.2.1";
 pub(crate) const EXTERNAL: &str = "192.0.2.2";
@@ -67,7 +65,7 @@ impl TestNetwork {
         }
         let number = format!("{}x{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::tempdir().expect("a directory");
-        let (node, outside) = (NetworkNamespace::new(), NetworkNamespace::new());
+        let (node, outside) = (NetworkNamespace::create(), NetworkNamespace::create());
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));

@@ -1,16 +1,17 @@
 //! An unnamed network namespace that disappears with the test and its processes. The calling thread
 //! never enters it.
+use crate::{Need, require};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
-use testing::{Need, require};
 
 /// A handle that keeps a network namespace alive.
-pub(crate) struct NetworkNamespace(File);
+pub struct NetworkNamespace(File);
 
 impl NetworkNamespace {
-    pub(crate) fn new() -> Self {
+    /// Creates a namespace whose only link is the loopback link, which is down.
+    pub fn create() -> Self {
         let made = std::thread::scope(|scope| {
             let work = || {
                 unshare(CloneFlags::CLONE_NEWNET).expect("a namespace");
@@ -22,18 +23,17 @@ impl NetworkNamespace {
     }
 
     /// Wraps an existing namespace.
-    #[allow(dead_code, reason = "not every test has such")]
-    pub(crate) fn of(namespace: File) -> Self {
+    pub fn of(namespace: File) -> Self {
         Self(namespace)
     }
 
     /// The path by which other programs can open it.
-    pub(crate) fn path(&self) -> String {
+    pub fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 
     /// Runs `body` on a thread in the namespace. Child processes inherit the namespace.
-    pub(crate) fn run<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
+    pub fn run<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
         let done = std::thread::scope(|scope| {
             let work = || {
                 setns(&self.0, CloneFlags::CLONE_NEWNET).expect("enters the namespace");
@@ -46,12 +46,12 @@ impl NetworkNamespace {
 }
 
 /// Whether this machine supports namespaces and nftables. Prints a message if not.
-pub(crate) fn is_supported() -> bool {
+pub fn is_supported() -> bool {
     require(&[Need::Networks])
 }
 
 /// Runs a space-separated command, which must succeed.
-pub(crate) fn must(arguments: &str) {
+pub fn must(arguments: &str) {
     let mut arguments = arguments.split(' ');
     let output =
         Command::new(arguments.next().expect("a program")).args(arguments).output().expect("runs");
