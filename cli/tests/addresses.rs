@@ -2,7 +2,7 @@
 //! its own. `network/ranges.rs` moves a node with its pods.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{any_kubectl, eventually, rutter, text};
+use crate::cluster::{any_kubectl, rutter, text};
 use crate::hosts::topology::Topology;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
+use testing::eventually;
 use testing::netns::must;
 
 const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
@@ -61,7 +62,7 @@ impl Site {
         eventually(&format!("{object} has {field} = {expected}"), || {
             let mut command = self.command(any_kubectl(), host, &line);
             let output = self.topology.run(host, move || command.output()).expect("kubectl runs");
-            (text(&output.stdout) == expected).then_some(())
+            text(&output.stdout) == expected
         });
     }
 

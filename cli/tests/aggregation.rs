@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "the server blocks on real sockets")]
 
 use crate::cluster::members::Members;
-use crate::cluster::{eventually, text};
+use crate::cluster::text;
 use pki::authority::{Authority, CertificateSubject, Identity};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -15,6 +15,7 @@ use std::error::Error;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
+use testing::eventually;
 
 /// Trusts only the front proxy CAs that it has read last. Like `k8s.io/apiserver`, it verifies the
 /// client certificate for each request, also on a kept connection.
@@ -126,7 +127,7 @@ fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
         Err(error) if !error.contains("from server") && !error.contains("logged in") => get(),
         answer => answer,
     };
-    eventually("the server is available", || call().ok());
+    eventually("the server is available", call);
 
     let old_config = std::fs::read(members.config("m1")).ok();
     members.rutter("m1", &["authority", "rotate"]);
@@ -137,7 +138,7 @@ fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
     call().expect("the server trusts both CAs");
 
     eventually("the kubeconfig is of the new authority", || {
-        (std::fs::read(members.config("m1")).ok() != old_config).then_some(())
+        std::fs::read(members.config("m1")).ok() != old_config
     });
     members.rutter("m1", &["authority", "finish"]);
     let new = published(&members, 1);

@@ -1,8 +1,9 @@
 //! `rutter asof` with stock kubectl on a real cluster, at a revision before the objects were
 //! deleted.
 
-use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::process::{Command, Output};
+use testing::eventually;
 
 /// kubectl's arguments, the expected exit code, and text that the output must contain.
 const COMMANDS: &[(&str, i32, &str)] = &[
@@ -47,7 +48,7 @@ fn asof_runs_a_client_against_a_past_revision() {
     cluster.up();
     let revision: u64 = then.trim().parse().expect("a revision");
     eventually("the index is rebuilt", || {
-        (metric(&cluster, "rutter_history_indexed_revision") > revision).then_some(())
+        metric(&cluster, "rutter_history_indexed_revision") > revision
     });
     let kubectl = any_kubectl().display().to_string();
     for (line, code, expected) in COMMANDS {

@@ -1,9 +1,10 @@
 //! A rotation of the certificate authority in a real cluster, with stock kubectl and curl.
-use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use testing::eventually;
 
 const PORT: u16 = 18_910;
 const SECRET: &str = "{apiVersion: v1, kind: Secret, type: kubernetes.io/service-account-token, \
@@ -57,7 +58,7 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
     let spread = cluster.rutter(&["authority", "rotate", "--wait-seconds", "120"]);
     assert_eq!(spread["authority"], begun["authority"], "the command can be repeated");
     assert_eq!(spread["lackingNodes"], serde_json::json!([]));
-    eventually("both CAs are published", || (count(root() + &proxy()) == 4).then_some(()));
+    eventually("both CAs are published", || count(root() + &proxy()) == 4);
     let new_token = cluster.kubectl(&["create", "token", "default"]);
     for token in [&old_token, &old_secret, &new_token] {
         assert!(accepts(&old_root, token));
@@ -68,7 +69,7 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
     let mut events = watch.stdout.take().expect("a pipe");
     std::io::Read::read_exact(&mut events, &mut [0]).expect("the old kubeconfig works");
     eventually("`up` has the new kubeconfig", || {
-        (std::fs::read(cluster.kubeconfig()).ok() != std::fs::read(&old_config).ok()).then_some(())
+        std::fs::read(cluster.kubeconfig()).ok() != std::fs::read(&old_config).ok()
     });
 
     cluster.rutter(&["authority", "finish"]);
@@ -78,10 +79,8 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
     assert!(accepts(&old_root, &new_token), "the old CA has endorsed the new one");
     eventually("only the new CAs are published, and the Secret has a new token", || {
         let is_renewed = accepts(&old_root, &of_secret());
-        (count(root() + &proxy()) == 2 && proxy() != old_proxy && is_renewed).then_some(())
+        count(root() + &proxy()) == 2 && proxy() != old_proxy && is_renewed
     });
     assert!(!accepts(&old_root, &old_secret));
-    eventually("the node has a session", || {
-        cluster.status()["nodes"][0]["session"].is_object().then_some(())
-    });
+    eventually("the node has a session", || cluster.status()["nodes"][0]["session"].is_object());
 }

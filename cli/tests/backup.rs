@@ -2,10 +2,11 @@
 //! run under faults.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, eventually, rutter, text};
+use crate::cluster::{Cluster, rutter, text};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Output};
+use testing::eventually;
 
 fn simulate(dir: &Path, line: &str) -> Output {
     let mut command = Command::new(rutter());

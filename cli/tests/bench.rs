@@ -1,12 +1,12 @@
 //! Runs each benchmark briefly and checks the fields of its JSON output.
 
-use crate::cluster::{Cluster, eventually, rutter_bench, text};
+use crate::cluster::{Cluster, rutter_bench, text};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
-use testing::{Need, require_for};
+use testing::{Need, eventually, require_for};
 
 fn bench(arguments: &[&str]) -> Value {
     let dir = tempfile::tempdir().expect("a directory");
@@ -239,7 +239,7 @@ fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     for signal in [Signal::SIGINT, Signal::SIGHUP] {
         eventually("the port is free", || TcpStream::connect("127.0.0.1:16644").err());
         let running = start("16643");
-        eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
+        eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644"));
         kill(Pid::from_raw(running.id().cast_signed()), signal).expect("the process runs");
         assert_fails(running, "interrupted");
     }

@@ -2,7 +2,7 @@
 mod cluster;
 mod contract;
 
-use crate::cluster::{TIMEOUT, eventually, rutter};
+use crate::cluster::rutter;
 use cloud::grpc::{CloudEndpoint, GrpcCloud, TlsFiles};
 use cloud::messages::{LoadBalancerSpec, NewInstance, Port, Target};
 use cloud::provider::{CloudError, CloudProvider};
@@ -12,7 +12,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use testing::Process;
+use testing::{Process, TIMEOUT, eventually};
 
 /// Starts `rutter cloud local`.
 fn start_provider(dir: &Path) -> (Process, GrpcCloud) {
@@ -116,7 +116,7 @@ async fn a_local_load_balancer_checks_sources_and_health_and_a_refusal_changes_n
 
     ensure(spec(18_084, page)).await.expect("valid");
     assert_eq!(get(address, 18_084).as_deref(), Some("page"));
-    eventually("the old port closes", || get(address, 18_082).is_none().then_some(()));
+    eventually("the old port closes", || get(address, 18_082).is_none());
 }
 
 #[tokio::test]
@@ -142,7 +142,7 @@ async fn machines_and_load_balancers_come_back_after_the_provider_is_killed() {
     assert_eq!(get(address, 18_085).as_deref(), Some("page"));
 
     drop(provider);
-    let taken = eventually("the port is free", || TcpListener::bind((address, 18_085)).ok());
+    let taken = eventually("the port is free", || TcpListener::bind((address, 18_085)));
     let (_provider, _) = start_provider(dir.path());
     assert_eq!(cloud.list_load_balancers("c").await.expect("lists")[0].digest, "", "it is down");
     drop(taken);

@@ -1,14 +1,14 @@
 //! `rutter console`: what its proxy refuses, the loss of a member, and a simulated run.
 #![expect(clippy::disallowed_methods, reason = "a fake server runs in threads")]
 use crate::cluster::members::Members;
-use crate::cluster::{TIMEOUT, eventually, rutter, text};
+use crate::cluster::{rutter, text};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use testing::Process;
+use testing::{Process, TIMEOUT, eventually};
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 
@@ -264,9 +264,7 @@ fn every_member_serves_the_console_and_the_proxy_survives_the_loss_of_one() {
     console.watch_table();
 
     members.stop("m1", true);
-    eventually("another member answers", || {
-        (console.get(NAMESPACES, &[]).code == 200).then_some(())
-    });
+    eventually("another member answers", || console.get(NAMESPACES, &[]).code == 200);
     console.watch_table();
 
     members.stop("m2", true);

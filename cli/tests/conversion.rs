@@ -1,6 +1,7 @@
 //! The controllers of a real cluster, while the conversion webhook of a kind is down.
-use crate::cluster::{Cluster, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, any_kubectl, text};
 use serde_json::{Value, json};
+use testing::eventually;
 
 /// The version v2 is preferred, and cannot be read.
 fn definition() -> Value {
@@ -42,7 +43,7 @@ fn a_dead_conversion_webhook_stops_neither_garbage_collection_nor_namespace_dele
     };
     let await_boats = |expected: &str| {
         let line = "get boats.v1.sea.dev -A -o jsonpath={.items[*].metadata.name}";
-        eventually(expected, || (kubectl(line) == expected).then_some(()));
+        eventually(expected, || kubectl(line) == expected);
     };
     kubectl("create namespace sea");
     create(definition());

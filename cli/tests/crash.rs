@@ -2,10 +2,10 @@
 //! applied twice, no read may be stale, the watcher must see each event once and in order, and
 //! members and replays must agree.
 
-use crate::cluster::{Cluster, count_marked_processes, eventually, rutter_bench, text};
+use crate::cluster::{Cluster, count_marked_processes, rutter_bench, text};
 use serde_json::Value;
 use std::process::Command;
-use testing::{Need, require};
+use testing::{Need, eventually, require, seen};
 
 fn run_failover(port: &str, victim: &str, kills: u64) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -68,9 +68,7 @@ fn pods_keep_running_when_other_processes_are_killed() {
         assert!(killed >= verbs.len(), "{verbs:?}: {killed} processes");
         if verbs.contains(&"up") {
             // The children exit when their parent dies, which releases their directories.
-            eventually("the old processes have exited", || {
-                (cluster.kill(&["control", "node"]) == 0).then_some(())
-            });
+            eventually("the old processes have exited", || cluster.kill(&["control", "node"]) == 0);
             cluster.up();
         }
         cluster.kubectl(&["get", "configmap", &made]);
@@ -99,11 +97,11 @@ fn a_lost_shim(port: u16, runtime: &str) {
     let path =
         "jsonpath={.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}";
     eventually("it runs again", || {
-        (cluster.kubectl(&["get", "pod", "hello", "-o", path]) == "1 true").then_some(())
+        seen(cluster.kubectl(&["get", "pod", "hello", "-o", path]), |now| now == "1 true")
     });
     assert_eq!(count_marked_processes(&mark), 1, "the killed shim's container has exited");
     cluster.kubectl(&["delete", "pod", "hello"]);
-    eventually("nothing is left", || (count_marked_processes(&mark) == 0).then_some(()));
+    eventually("nothing is left", || count_marked_processes(&mark) == 0);
 }
 
 /// A killed shim's containers exit too, so the restarted pod does not run two copies.

@@ -39,13 +39,13 @@ fn a_leader_with_a_full_disk_transfers_its_leadership_and_catches_up_with_space(
     members.found();
     crate::space::fill(&members.home("m1"));
     let mut acknowledged = members.create("m2", "first", 10, 20_000);
-    cluster::eventually("another member leads", || {
+    testing::eventually("another member leads", || {
         let metrics = members.try_kubectl("m1", &["get", "--raw", "/metrics"], "");
         let metrics = cluster::text(&metrics.stdout);
         let has = |start: &str| metrics.lines().any(|line| line.starts_with(start));
-        (has("rutter_leader 0") && !has("rutter_disk_full 0")).then_some(())
+        has("rutter_leader 0") && !has("rutter_disk_full 0")
     });
-    cluster::eventually("writes are taken", || {
+    testing::eventually("writes are taken", || {
         members.create("m2", &format!("probe-{}", rt::random()), 1, 10).pop()
     });
 
@@ -228,7 +228,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
 }
 
 fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
-    cluster::eventually(&format!("{name} has shortened its log"), || {
+    testing::eventually(&format!("{name} has shortened its log"), || {
         let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
         let printed = cluster::text(&log.stderr);
         (!log.status.success())

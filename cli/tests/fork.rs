@@ -1,10 +1,11 @@
 //! `rutter forecast`, reading a backup or a stopped directory, and `rutter fork`, with one real
 //! cluster and its copy.
-use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use serde_json::{Value, json};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
+use testing::eventually;
 
 const PASSPHRASE: (&str, &str) = ("RUTTER_BACKUP_PASSPHRASE", "correct horse");
 
@@ -81,7 +82,7 @@ fn add_node_and_webhook(cluster: &Cluster, webhook: &TcpListener) {
     });
     apply(cluster, &[lease, node, configuration]);
     eventually("no taints", || {
-        cluster.kubectl(&["get", "nodes", "-o=jsonpath={..taints}"]).is_empty().then_some(())
+        cluster.kubectl(&["get", "nodes", "-o=jsonpath={..taints}"]).is_empty()
     });
 }
 
@@ -96,7 +97,7 @@ fn await_ready_on(cluster: &Cluster, node: &str) {
     eventually("two ready pods", || {
         let pods = pods(cluster);
         let counts = [";", " true;", &format!(" {node} ")].map(|part| pods.matches(part).count());
-        (counts == [2; 3]).then_some(())
+        testing::seen(counts, |now| *now == [2; 3])
     });
 }
 
@@ -197,13 +198,13 @@ fn a_fork_of_a_backup_does_what_was_forecast_and_calls_no_webhook() {
     let fork = Cluster::start_in(dir, 20753, &["--members", "1"]);
     eventually("hollow nodes", || {
         let runtimes = fork.kubectl(&["get", "nodes", "-o=jsonpath={..containerRuntimeVersion}"]);
-        (runtimes.matches("://hollow").count() == 2).then_some(())
+        runtimes.matches("://hollow").count() == 2
     });
     fork.kubectl(&["create", "configmap", "unguarded"]);
     assert!(!fork.kubectl(&["get", "namespaces"]).contains("later"));
     assert_eq!(password(&fork), "aHVudGVyMg==");
     assert_eq!(fork.kubectl(&["get", "node", "n2", "-o=jsonpath={..allocatable.cpu}"]), "2500m");
-    eventually("the pods go on", || (pods(&fork) == original).then_some(()));
+    eventually("the pods go on", || pods(&fork) == original);
     let old_user = format!("--kubeconfig={}", cluster.kubeconfig().display());
     let line = [&old_user, "--server=https://127.0.0.1:20753", "get", "nodes"];
     assert!(text(&fork.try_kubectl(&any_kubectl(), &line).stderr).contains("certificate"));

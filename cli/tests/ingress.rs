@@ -1,17 +1,19 @@
 //! Ingress in real clusters: the proxy's pod, a broken certificate, the other proxies, and a node
 //! without root.
-use crate::cluster::{Cluster, User, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, User, any_kubectl, text};
 use node_ingress::certificate::TlsCertificate;
 use serde_json::json;
 use std::process::Command;
-use testing::{Need, require};
+use testing::{Need, eventually, require, seen};
 
 fn kubectl(cluster: &Cluster, line: &str) -> String {
     cluster.kubectl(&Vec::from_iter(line.split(' ')))
 }
 
 fn await_event(cluster: &Cluster, phrase: &str) {
-    eventually(phrase, || kubectl(cluster, "describe ingress web").contains(phrase).then_some(()));
+    eventually(phrase, || {
+        seen(kubectl(cluster, "describe ingress web"), |now| now.contains(phrase))
+    });
 }
 
 fn set_certificate(cluster: &Cluster, chain: &str, key: &str) {
@@ -115,7 +117,7 @@ fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_requ
     eventually("HAProxy serves the page", || get(&cluster, &address, &certificate));
     choose(&cluster, "nginx");
     eventually("NGINX serves the page", || {
-        must_get(&cluster, &address, &certificate).contains("server: nginx").then_some(())
+        must_get(&cluster, &address, &certificate).contains("server: nginx")
     });
     let patch = r#"{"data":{"ingress-image":"localhost:1/missing"}}"#;
     kubectl(&cluster, &format!("-n kube-system patch configmap parts -p {patch}"));

@@ -1,9 +1,9 @@
 //! The metrics of nodes in a real cluster: on the kubelet port and through `nodes/proxy`.
-use crate::cluster::{Cluster, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, any_kubectl, text};
 use http_body_util::BodyExt as _;
 use https::{Client, Identity, Tls, Trust};
 use serde_json::Value;
-use testing::{Need, require_for};
+use testing::{Need, eventually, require_for, seen};
 
 /// Returns the status and the body. The server's certificate must be valid for its address.
 fn get(tls: &Tls, token: Option<&str>, url: &str) -> (u16, String) {
@@ -75,7 +75,7 @@ fn nodes_serve_their_metrics_to_authorized_clients() {
 
     let direct = |path: &str| get(&admin, None, &format!("{n1}{path}")).1;
     eventually("the pod is measured", || {
-        direct("/metrics/resource").contains(r#"container="web""#).then_some(())
+        seen(direct("/metrics/resource"), |now| now.contains(r#"container="web""#))
     });
     check_pages(direct);
     check_pages(|path| {

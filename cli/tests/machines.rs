@@ -1,11 +1,12 @@
 //! Runs `docs/getting-started/machines.md` line by line. Each machine is a loopback address with
 //! its own directory.
 
-use crate::cluster::{eventually, rutter, text};
+use crate::cluster::{rutter, text};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use testing::eventually;
 
 /// The lines of the page's first block, without comments.
 fn lines() -> Vec<String> {
@@ -193,9 +194,7 @@ fn the_documented_commands_for_several_machines_work() {
                     let status: Value =
                         serde_json::from_str(&machines.ask("rutter status --output json"))
                             .expect("JSON");
-                    (status["nodes"][0]["name"] == "n1"
-                        && status["nodes"][0]["session"].is_object())
-                    .then_some(())
+                    status["nodes"][0]["name"] == "n1" && status["nodes"][0]["session"].is_object()
                 });
             }
             ["rutter", "member", "list"] => {

@@ -2,10 +2,11 @@
 //! `rutter up`. No write may be lost, no second cluster may be founded, and a removed member must
 //! stop with a message.
 
-use crate::cluster::{Cluster, agreed, eventually, rutter, text};
+use crate::cluster::{Cluster, agreed, rutter, text};
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output};
+use testing::{eventually, seen};
 
 /// Runs `rutter` without checking its exit code.
 fn run(cluster: &Cluster, line: &str) -> Output {
@@ -85,7 +86,7 @@ fn members_are_lost_replaced_and_removed() {
     std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("the path exists");
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(founder), nix::sys::signal::Signal::SIGKILL)
         .expect("killed");
-    eventually("m1 is replaced", || ids(&cluster, 3).contains(&("m1".into(), 4)).then_some(()));
+    eventually("m1 is replaced", || ids(&cluster, 3).contains(&("m1".into(), 4)));
     cluster.kubectl(&["create", "configmap", "two"]);
     assert_exist(&cluster, &["one", "two"]);
 
@@ -108,14 +109,14 @@ fn members_are_lost_replaced_and_removed() {
     let pid = cluster.members().into_iter().find(|(name, ..)| name == "m3").expect("m3").1;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
         .expect("killed");
-    eventually("m3 is replaced", || ids(&cluster, 3).contains(&("m3".into(), 6)).then_some(()));
+    eventually("m3 is replaced", || ids(&cluster, 3).contains(&("m3".into(), 6)));
     assert_exist(&cluster, &["one", "two"]);
 
     // A removed member stops with a message and is not restarted.
     cluster.rutter(&["member", "remove", "m3"]);
     let printed = || std::fs::read_to_string(cluster.path("up.out")).unwrap_or_default();
     eventually("m3 has stopped", || {
-        printed().contains("m3 was removed from the cluster").then_some(())
+        seen(printed(), |now| now.contains("m3 was removed from the cluster"))
     });
     let log = std::fs::read_to_string(cluster.home().join("m3.log")).expect("a log");
     assert!(
@@ -140,7 +141,7 @@ fn members_are_lost_replaced_and_removed() {
     cluster.stop();
     std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("the path exists");
     cluster.up();
-    eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
+    eventually("three members", || ids(&cluster, 3).len() == 3);
     assert_exist(&cluster, &["one", "two", "three"]);
     assert_eq!(cluster.status()["cluster"], name, "it is the same cluster");
 
@@ -162,7 +163,7 @@ fn check_lost_log(cluster: &mut Cluster) {
     );
     assert_fails(cluster, &alone, 4, "the log of this member is missing");
     cluster.up();
-    eventually("three members", || (ids(cluster, 3).len() == 3).then_some(()));
+    eventually("three members", || ids(cluster, 3).len() == 3);
     assert_exist(cluster, &["one", "two", "three"]);
     // The members stop one after another, so later revisions may not reach all of them.
     let (revision, hash) = eventually("all members agree", || agreed(&cluster.status(), 3));

@@ -1,11 +1,11 @@
 //! The alert rules and their runbooks, and what `rutter status`, the metrics and the members'
 //! output say when members die.
 use crate::cluster::members::Members;
-use crate::cluster::{eventually, text};
+use crate::cluster::text;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 fn file(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -88,7 +88,7 @@ fn dead_members_show_in_the_status_the_metrics_and_the_output() {
     assert!(status["problems"][0]["remedy"].to_string().contains("rutter member replace m3"));
     let any = |members: &Members, read: fn(&Members, &str) -> String, wanted: &str| {
         let has = |name: &&str| read(members, name).contains(wanted);
-        eventually(wanted, || ["m1", "m2"].iter().any(has).then_some(()));
+        eventually(wanted, || ["m1", "m2"].iter().any(has));
     };
     any(&members, metrics, "rutter_peer_up{peer=\"m3\"} 0\n");
     any(&members, Members::printed, "a member has stopped answering");

@@ -6,7 +6,7 @@ mod cni;
 mod proxies;
 mod ranges;
 
-use crate::cluster::{any_kubectl, eventually, rutter, text};
+use crate::cluster::{any_kubectl, rutter, text};
 use crate::hosts::topology::Topology;
 use cli::client;
 use cli::kubeconfig;
@@ -19,6 +19,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use testing::eventually;
 use testing::netns::{NetworkNamespace, must};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -226,7 +227,7 @@ impl Hosts {
             eventually("the Service leads to both", || {
                 let answers = (0..20).map_while(|_| self.in_pod(pod, || udp(SERVICE, 80)).ok());
                 let names: BTreeSet<String> = answers.map(|answer| answer.0).collect();
-                (names.len() == 2).then_some(())
+                names.len() == 2
             });
         }
     }
@@ -404,7 +405,7 @@ fn pods_of_all_hosts_share_one_network() {
     eventually("the Service leads to the new pod", || {
         let answers: Vec<Answer> =
             (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
-        answers.into_iter().flatten().any(|answer| answer.0 == "three").then_some(())
+        answers.into_iter().flatten().any(|answer| answer.0 == "three")
     });
     machines.assert_connectivity("on another machine", [("one", "n1"), ("three", "n3")]);
     println!("{:?}: another machine has the name", started.elapsed());

@@ -1,11 +1,12 @@
 //! Load balancers and the ConfigMap `kube-system/parts` under `rutter up`, on a host with a second
 //! host as its client.
-use crate::cluster::{Cluster, User, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, User, any_kubectl, text};
 use crate::hosts::topology::Topology;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
+use testing::eventually;
 use testing::netns::must;
 
 const PORT: u16 = 6443;
@@ -115,7 +116,7 @@ fn check_load_balancer(topology: &Topology, cluster: &Cluster, node: &str, port:
         "belongs to the Service kube-system/web",
     );
     select(cluster, &json!({"load-balancer": "off"})).expect("a valid value");
-    eventually("the port closes", || get(address, port).is_none().then_some(()));
+    eventually("the port closes", || get(address, port).is_none());
 }
 
 /// Switches DNS on, and then to the pod `web`, which answers HTTP on the DNS port.
@@ -127,7 +128,7 @@ fn check_dns_switch(cluster: &Cluster) {
     assert!(has_server());
     let printed = select(cluster, &json!({"dns": "coredns"})).expect("a valid value");
     assert!(printed.contains("does not run coredns: install it yourself"), "{printed}");
-    eventually("the DNS server stops", || (!has_server()).then_some(()));
+    eventually("the DNS server stops", || !has_server());
     await_output(
         cluster,
         "-n kube-system expose pod web --name=kube-dns --port=53 --target-port=8080",
@@ -160,9 +161,7 @@ fn a_load_balancer_answers_and_parts_are_switched() {
         check_dns_switch(&cluster);
         cluster.stop();
         cluster.up();
-        eventually("--disable changes an existing cluster", || {
-            (parts(&cluster) == ["off"; 3]).then_some(())
-        });
+        eventually("--disable changes an existing cluster", || parts(&cluster) == ["off"; 3]);
     });
 }
 

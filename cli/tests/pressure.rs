@@ -1,10 +1,10 @@
 //! Pods that fill the small disk of a real node in every way that they have.
 use crate::cluster::members::tool;
-use crate::cluster::{Cluster, eventually, rutter, text};
+use crate::cluster::{Cluster, rutter, text};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 const BUSYBOX: &str = "/usr/bin/busybox";
 

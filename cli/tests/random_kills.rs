@@ -2,13 +2,14 @@
 //! write may be lost or applied twice, and the members and their replays must agree.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, agreed, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, agreed, any_kubectl, text};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use testing::eventually;
 
 const WRITERS: usize = 4;
 /// On a busy machine the writers are slow, and a round of kills may interrupt no write.
@@ -46,7 +47,7 @@ impl Writer {
             let made = self.kubectl(&["create", "configmap", name, "--validate=false"], "");
             let there = text(&made.stderr).contains("already exists");
             self.unknown_outcomes += u64::from(!made.status.success());
-            (made.status.success() || there).then_some(())
+            made.status.success() || there
         });
         self.acknowledged.push(name.to_owned());
     }
@@ -125,7 +126,7 @@ fn kill_at_random(cluster: &mut Cluster, random: &mut Random) {
                 assert!(cluster.kill(verbs) >= verbs.len());
                 // The children exit when their parent dies, which releases their directories.
                 eventually("the old processes have exited", || {
-                    (cluster.kill(&["control", "node"]) == 0).then_some(())
+                    cluster.kill(&["control", "node"]) == 0
                 });
                 cluster.up();
             }

@@ -1,15 +1,13 @@
 //! Runs the README's tour on a real cluster, then kills the leader and checks that no data is lost.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{
-    Cluster, PLAIN_PROCESSES, User, agreed, any_kubectl, eventually, rutter, text,
-};
+use crate::cluster::{Cluster, PLAIN_PROCESSES, User, agreed, any_kubectl, rutter, text};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use testing::{Need, Process, require, require_for};
+use testing::{Need, Process, eventually, require, require_for, seen};
 
 const PORT: u16 = 17443;
 
@@ -95,7 +93,7 @@ fn take_the_tour(cluster: &Cluster) {
         let out = terminal.run(line);
         if line.starts_with("rutter why") {
             eventually("the answer names the change", || {
-                terminal.run(line).contains("data.PORT: 8080 -> eighty").then_some(())
+                seen(terminal.run(line), |now| now.contains("data.PORT: 8080 -> eighty"))
             });
         }
         if line.starts_with("rutter undo") {
@@ -105,7 +103,7 @@ fn take_the_tour(cluster: &Cluster) {
             assert!(out.contains(" Ready "), "{out}");
         }
         if line.contains("kubectl scale") {
-            eventually("three pods run", || (running(cluster) == 3).then_some(()));
+            eventually("three pods run", || running(cluster) == 3);
         }
         if line.starts_with("rutter replay") {
             assert!(out.contains("state hash"), "{out}");
@@ -121,7 +119,7 @@ fn take_the_tour(cluster: &Cluster) {
             let kubectl = any_kubectl();
             eventually("a pod finds the Service by its name", || {
                 let ask = ["exec", "deployment/hello", "--", "rutter", "hello", "hello"];
-                text(&cluster.try_kubectl(&kubectl, &ask).stdout).contains("hello-").then_some(())
+                text(&cluster.try_kubectl(&kubectl, &ask).stdout).contains("hello-")
             });
         }
     }
@@ -225,14 +223,10 @@ fn kill_the_leader_and_go_on(cluster: &Cluster) {
     eventually("kubectl can write again", || {
         let output =
             cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);
-        (output.status.success() || text(&output.stderr).contains("already exists")).then_some(())
+        output.status.success() || text(&output.stderr).contains("already exists")
     });
     eventually("the member comes back", || {
-        cluster
-            .members()
-            .iter()
-            .any(|(other, new, _)| *other == name && *new != pid && *new != 0)
-            .then_some(())
+        cluster.members().iter().any(|(other, new, _)| *other == name && *new != pid && *new != 0)
     });
 }
 
@@ -260,7 +254,7 @@ fn an_image_from_a_private_registry() {
     let mut serve = Command::new("docker-registry");
     serve.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
     let _registry = Process::spawn(&mut serve);
-    eventually("the registry answers", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
+    eventually("the registry answers", || std::net::TcpStream::connect(("127.0.0.1", port)));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/push-image.sh");
     let pushed = Command::new("bash")
         .arg(script)
@@ -277,7 +271,6 @@ fn an_image_from_a_private_registry() {
             .try_kubectl(&any_kubectl(), &["patch", "serviceaccount", "default", "-p", pull])
             .status
             .success()
-            .then_some(())
     });
     cluster.kubectl(&[
         "create",

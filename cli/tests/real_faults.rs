@@ -4,7 +4,6 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster;
-use crate::cluster::eventually;
 use crate::hosts::client::{Client, Recording};
 use crate::hosts::faults::FaultSequence;
 use crate::hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
@@ -20,6 +19,7 @@ use simulation::workloads::COUNTER;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use testing::eventually;
 
 const SILENCE: Duration = Duration::from_secs(2);
 
@@ -78,7 +78,7 @@ fn await_convergence(
 ) -> Value {
     let mut last = Client::new(targets, 1, record);
     eventually("a last write", || {
-        block_on(processes.topology, || workload::replicas(&mut last, 3)).then_some(())
+        block_on(processes.topology, || workload::replicas(&mut last, 3))
     });
     eventually("the cluster has converged", || {
         let before = converged_status(processes, targets, record)?;

@@ -2,13 +2,13 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::members::{Members, replay};
-use crate::cluster::{Cluster, count_marked_processes, eventually, rutter, text};
+use crate::cluster::{Cluster, count_marked_processes, rutter, text};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use testing::Process;
+use testing::{Process, eventually, seen};
 
 const PASSPHRASE: (&str, &str) = ("RUTTER_BACKUP_PASSPHRASE", "correct horse");
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
@@ -273,14 +273,12 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
     let old_config = std::fs::read(members.config("m1")).ok();
     members.rutter("m1", &["authority", "rotate"]);
     eventually("the kubeconfig is of the new authority", || {
-        (std::fs::read(members.config("m1")).ok() != old_config).then_some(())
+        std::fs::read(members.config("m1")).ok() != old_config
     });
     refuses(dir, "backup --dir m1 --to second", "is being rotated", &["second"]);
     members.rutter("m1", &["authority", "finish"]);
     let key = std::fs::read(dir.join("m1/authority.key")).ok();
-    eventually("the member hands out the new key", || {
-        run(dir, "backup --dir m1 --to second", "").ok()
-    });
+    eventually("the member hands out the new key", || run(dir, "backup --dir m1 --to second", ""));
     // The keys are stored before the entries of this write.
     assert_eq!(members.create("m1", "last", 1, 10).len(), 1);
     let (revision, _) = members.agree("m1", 1);
@@ -313,7 +311,7 @@ fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
     let back_up = || run(dir, "backup --dir m1 --to backup", "").ok();
     eventually("a backup begins", back_up);
     eventually("a rotation begins", || {
-        members.try_rutter("m1", &["authority", "rotate"]).status.success().then_some(())
+        members.try_rutter("m1", &["authority", "rotate"]).status.success()
     });
     eventually("the backup continues with the old key", back_up);
     members.stop("m1", true);
@@ -321,15 +319,15 @@ fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
     json(dir, "recover --from backup --to m2 --name m2 --yes");
     members.begin("m2", &[]);
     let status = || text(&members.try_rutter("m2", &["status"]).stdout);
-    eventually("the member lacks the key", || status().contains("authority-behind").then_some(()));
+    eventually("the member lacks the key", || {
+        seen(status(), |now| now.contains("authority-behind"))
+    });
     for step in ["rotate", "finish"] {
-        eventually(step, || {
-            members.try_rutter("m2", &["authority", step]).status.success().then_some(())
-        });
+        eventually(step, || members.try_rutter("m2", &["authority", step]).status.success());
     }
     eventually("the member has the key", || {
         let status = status();
-        (status.contains("m2") && !status.contains("authority-behind")).then_some(())
+        status.contains("m2") && !status.contains("authority-behind")
     });
 }
 
@@ -340,7 +338,7 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     let mark = |name: &str| format!("MARK={name}-{}", std::process::id());
     let run_pod = |cluster: &Cluster, name: &str| {
         cluster.kubectl(&["run", name, "--image=rutter.dev/hello", "--env", &mark(name)]);
-        eventually("the pod runs", || (count_marked_processes(&mark(name)) == 1).then_some(()));
+        eventually("the pod runs", || count_marked_processes(&mark(name)) == 1);
     };
     run_pod(&cluster, "kept");
     refuses(dir, "recover --dir home", "`rutter up` is running", &[]);
@@ -368,7 +366,7 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     let status = cluster.rutter(&["member", "list"]);
     let ids = status["members"].as_array().into_iter().flatten().map(|one| one["id"].as_u64());
     assert_eq!(ids.filter(|id| *id >= generation).count(), 3, "no old member runs: {status}");
-    eventually("the lost pod ends", || (count_marked_processes(&mark("lost")) == 0).then_some(()));
+    eventually("the lost pod ends", || count_marked_processes(&mark("lost")) == 0);
     assert_eq!(cluster.kubectl(&["get", "pods", "-o", "name"]), "pod/kept\n");
     assert_eq!(count_marked_processes(&mark("kept")), 1);
 }
@@ -378,7 +376,7 @@ fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
     let mut members = Members::new(21_390, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
-    eventually("a backup begins", || run(dir, "backup --dir m1 --to backup", "").ok());
+    eventually("a backup begins", || run(dir, "backup --dir m1 --to backup", ""));
     let earlier = files(&dir.join("backup/log"));
     members.create("m1", "later", 1, 10);
     let reached = json(dir, "backup --dir m1 --to backup")["revision"].clone();
@@ -406,14 +404,14 @@ fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
     members.rutter("m1", &["authority", "rotate"]);
     let old = keys();
     members.rutter("m1", &["authority", "finish"]);
-    eventually("the backup has the new key", || (keys() != old).then_some(()));
+    eventually("the backup has the new key", || keys() != old);
     drop(backup);
 
     members.stop("m1", true);
     members.begin("m1", &[]);
     eventually("it is missed", || status().err().filter(|text| text.contains("no backup was")));
     json(dir, "backup --kubeconfig copy --to backup --max-age 0s");
-    eventually("no backup is expected", || status().ok());
+    eventually("no backup is expected", status);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! RuntimeClasses in a real cluster: a pod in gVisor beside one of runc.
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
 use serde_json::json;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use testing::{Need, require};
+use testing::{Need, eventually, require, seen};
 
 /// The page of the Service `name`, through its cluster IP.
 fn page(cluster: &Cluster, name: &str) -> String {
@@ -53,7 +53,7 @@ fn a_runtime_class_selects_the_handler_of_a_pod() {
         cluster.kubectl(&["wait", "--for=condition=Ready", &pod, "--timeout=90s"]);
         assert!(page(&cluster, name).contains(&format!("Hello from pod {name}")));
         eventually("the pod logs its start", || {
-            cluster.kubectl(&["logs", name]).contains("hello from pod").then_some(())
+            seen(cluster.kubectl(&["logs", name]), |now| now.contains("hello from pod"))
         });
         assert!(cluster.kubectl(&["exec", name, "--", "rutter", "--version"]).contains("rutter"));
     }
@@ -61,6 +61,6 @@ fn a_runtime_class_selects_the_handler_of_a_pod() {
     assert_eq!(sandboxes.flatten().filter(|dir| dir.path().join("gvisor").exists()).count(), 1);
     eventually("the status names the missing handler", || {
         let message = get("pod/kata", "{.status.containerStatuses[0].state.waiting.message}");
-        message.contains("--runtime-handler kata=COMMAND").then_some(())
+        message.contains("--runtime-handler kata=COMMAND")
     });
 }

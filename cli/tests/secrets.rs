@@ -1,10 +1,11 @@
 //! Secrets at rest with real processes: rotation and forgetting while members die, are down and
 //! join, and the operator's own keys.
 use crate::cluster::members::{Members, replay};
-use crate::cluster::{eventually, text};
+use crate::cluster::text;
 use api::format::base64::encode;
 use serde_json::{Value, json};
 use std::path::Path;
+use testing::eventually;
 
 const PASSWORD: &str = "correct-horse-battery";
 
@@ -77,9 +78,7 @@ fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
     let first = forgotten["forgotten"][0].as_str().expect("an id");
     for name in ["m1", "m2", "m3", "m4"] {
         await_passwords(&members, name, 20);
-        eventually("the key is deleted", || {
-            (!key_file(&members, name).contains(first)).then_some(())
-        });
+        eventually("the key is deleted", || !key_file(&members, name).contains(first));
         assert!(key_file(&members, name).contains(key.as_str().expect("an id")));
     }
     let path = format!("/asof/{revision}/api/v1/namespaces/default/secrets/s0");

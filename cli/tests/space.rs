@@ -1,9 +1,9 @@
 //! Members on a disk that another program fills, a log that outgrows its disk, the limit of a
 //! namespace, and the only member with damaged history.
 use crate::cluster::members::{Members, replay};
-use crate::cluster::{eventually, rutter, text};
+use crate::cluster::{rutter, text};
 use std::path::Path;
-use testing::{Need, require};
+use testing::{Need, eventually, require, seen};
 
 /// Starts m1 alone on a file system of this size, of which the returned file takes `used_bytes`.
 /// Returns `None` without root.
@@ -40,9 +40,7 @@ fn a_member_on_a_full_disk_serves_reads_and_deletions_and_then_all_writes_again(
     kubectl(&members, finalizer).expect("patches");
 
     fill(&members.home("m1"));
-    eventually("a creation is refused", || {
-        members.create("m1", "b", 10, 20_000).is_empty().then_some(())
-    });
+    eventually("a creation is refused", || members.create("m1", "b", 10, 20_000).is_empty());
     let refusal = eventually("the refusal is explained", || {
         kubectl(&members, &format!("create configmap c{}", rt::random())).err()
     });
@@ -64,7 +62,7 @@ fn a_member_on_a_full_disk_serves_reads_and_deletions_and_then_all_writes_again(
     assert_eq!(names.iter().filter(|name| name.starts_with("a-")).collect::<Vec<_>>(), ["a-2"]);
 
     std::fs::remove_file(members.home("m1").join("hog")).expect("it exists");
-    eventually("writes succeed again", || kubectl(&members, "create configmap d").ok());
+    eventually("writes succeed again", || kubectl(&members, "create configmap d"));
     assert_eq!(members.ended("m1"), None);
 }
 
@@ -80,11 +78,7 @@ fn a_log_that_outgrows_its_disk_loses_its_oldest_history() {
         eventually("the write is taken", || {
             kubectl(&members, "delete configmap large --ignore-not-found").expect("deletes");
             let arguments = ["create", "--validate=false", "-f", "-"];
-            members
-                .try_kubectl("m1", &arguments, &object.to_string())
-                .status
-                .success()
-                .then_some(())
+            members.try_kubectl("m1", &arguments, &object.to_string()).status.success()
         });
     }
     let error =
@@ -111,7 +105,7 @@ fn the_limit_of_a_namespace_stops_its_controllers_and_no_other_namespace() {
     assert!(created.status.success(), "{}", text(&created.stderr));
 
     eventually("the controller is refused", || {
-        members.printed("m1").contains("namespace default would exceed").then_some(())
+        seen(members.printed("m1"), |now| now.contains("namespace default would exceed"))
     });
     let event = eventually("an Event says why", || {
         let line = "get events --field-selector involvedObject.name=large --no-headers";

@@ -2,10 +2,10 @@
 //! projected volume. A pod's token must become invalid when the pod is deleted.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, any_kubectl, eventually, text};
+use crate::cluster::{Cluster, any_kubectl, text};
 use serde_json::Value;
 use std::process::Command;
-use testing::{Need, require_for};
+use testing::{Need, eventually, require_for};
 
 /// A pod that mounts the host's programs, because the built-in image has none.
 const POD: &str = "apiVersion: v1
@@ -104,6 +104,6 @@ fn tokens_authenticate_pods_and_users() {
     );
     cluster.kubectl(&["delete", "pod", "client", "--wait=true", "--timeout=60s"]);
     eventually("the pod's token ends with the pod", || {
-        (review_user(&cluster, own.trim())["code"] == 401).then_some(())
+        review_user(&cluster, own.trim())["code"] == 401
     });
 }

@@ -1,8 +1,8 @@
 //! A node finds out whether its machine can start pods, and falls back or is not Ready.
-use crate::cluster::{Cluster, PLAIN_PROCESSES, User, any_kubectl, eventually, rutter, text};
+use crate::cluster::{Cluster, PLAIN_PROCESSES, User, any_kubectl, rutter, text};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 const BROKEN_NFT: User = User::RootAfter("mount --bind /bin/false $(command -v nft)");
 const READ_ONLY_CGROUPS: User = User::RootAfter(
@@ -86,6 +86,6 @@ fn await_ready_condition(cluster: &Cluster, beginning: &str) {
     let path = r#"jsonpath={.status.conditions[?(@.type=="Ready")]['status','message']}"#;
     eventually(beginning, || {
         let output = cluster.try_kubectl(&any_kubectl(), &["get", "node", "n1", "-o", path]);
-        text(&output.stdout).starts_with(beginning).then_some(())
+        text(&output.stdout).starts_with(beginning)
     });
 }

@@ -1,11 +1,12 @@
 //! `rutter apply`, `undo` and `restore` on a real cluster, with stock kubectl and helm.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::{Cluster, eventually, rutter, text};
+use crate::cluster::{Cluster, rutter, text};
 use crate::helm::helm;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use testing::eventually;
 
 const SHOP: &str = "
 {apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {MODE: good, LOG_LEVEL: info}}
@@ -132,9 +133,7 @@ fn restore_a_namespace_with_its_data(cluster: &Cluster) {
     std::fs::write(&file, "42").expect("the volume exists");
     let before = kept();
     kubectl(cluster, "delete namespace shop");
-    eventually("the volume is deleted", || {
-        kubectl(cluster, "get pv -o name").is_empty().then_some(())
-    });
+    eventually("the volume is deleted", || kubectl(cluster, "get pv -o name").is_empty());
     assert!(!file.exists());
 
     let restored = transcript(cluster, "restore -n shop namespace/shop", "y\n");

@@ -3,8 +3,9 @@
 //! `directories/format-1.tar.gz` is never written again. It has the only member of a cluster with a
 //! ConfigMap, a Secret and a Deployment. Its authority serves only this test, and expires in 2035.
 use crate::cluster::members::{Members, replay, tool};
-use crate::cluster::{eventually, text};
+use crate::cluster::text;
 use serde_json::{Value, json};
+use testing::eventually;
 
 /// What the old program's `rutter replay` printed.
 const OLD_REVISION: &str = "211";

@@ -1,10 +1,10 @@
 //! Volumes in a real cluster: a flex volume that moves between nodes, a block device, and the paths
 //! that a log collector reads.
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 const LOOP_DRIVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples/flex/loop");
 const BUSYBOX: &str = "/usr/bin/busybox";
@@ -55,7 +55,7 @@ fn await_log(cluster: &Cluster, pod: &str, text: &str) {
     let kubectl = crate::cluster::any_kubectl();
     eventually(&format!("pod {pod} prints {text}"), || {
         let log = cluster.try_kubectl(&kubectl, &["logs", pod]).stdout;
-        String::from_utf8_lossy(&log).contains(text).then_some(())
+        String::from_utf8_lossy(&log).contains(text)
     });
 }
 
@@ -95,7 +95,7 @@ fn a_volume_on_a_loop_device_moves_to_another_node_after_its_pod_has_ended() {
     create(&cluster, &[collector, pod("reader", "n2", claim("disk"), "cat /data/file")]);
     await_log(&cluster, "collector", "stdout F written");
     eventually("the second pod waits", || {
-        get(&cluster, "events", "{.items[*].message}").contains("Multi-Attach error").then_some(())
+        get(&cluster, "events", "{.items[*].message}").contains("Multi-Attach error")
     });
 
     // A restarted agent knows the volume, and releases it.
@@ -107,7 +107,7 @@ fn a_volume_on_a_loop_device_moves_to_another_node_after_its_pod_has_ended() {
     let image = dir.path().join("disk.img");
     eventually("nothing stays attached", || {
         let attachments = get(&cluster, "volumeattachments", "{.items[*].spec.nodeName}");
-        (attachments.is_empty() && devices_of(&image).is_empty()).then_some(())
+        attachments.is_empty() && devices_of(&image).is_empty()
     });
 
     check_block_volume(&cluster, &image);

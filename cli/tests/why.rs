@@ -1,7 +1,8 @@
 //! `rutter why`, `rutter verify` and preemption, with stock kubectl on a real cluster.
-use crate::cluster::{Cluster, any_kubectl, eventually, rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use serde_json::{Value, json};
 use std::process::Command;
+use testing::{eventually, seen};
 
 fn create(cluster: &Cluster, objects: &[Value]) {
     let path = cluster.path("objects.json");
@@ -24,7 +25,7 @@ fn pod(name: &str, cpu: &str, mut spec: Value) -> Value {
 fn await_field(cluster: &Cluster, pod: &str, path: &str, value: &str) {
     let output = format!("--output=jsonpath={{{path}}}");
     eventually(&format!("{pod}{path} is {value}"), || {
-        (cluster.kubectl(&["get", "pod", pod, &output]) == value).then_some(())
+        cluster.kubectl(&["get", "pod", pod, &output]) == value
     });
 }
 
@@ -69,7 +70,7 @@ fn bound_and_pending_pods_are_explained_to_authorized_users() {
     });
     create(&cluster, &nodes);
     eventually("no taints", || {
-        cluster.kubectl(&["get", "nodes", "-o=jsonpath={..taints}"]).is_empty().then_some(())
+        cluster.kubectl(&["get", "nodes", "-o=jsonpath={..taints}"]).is_empty()
     });
     let objects = [
         pod("web", "2", json!({})),
@@ -200,7 +201,7 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
         r#"{"metadata":{"finalizers":null}}"#,
     ]);
     eventually("the victim is deleted", || {
-        (cluster.kubectl(&["get", "pods", "-o=name"]) == "pod/high\n").then_some(())
+        seen(cluster.kubectl(&["get", "pods", "-o=name"]), |now| now == "pod/high\n")
     });
     assert_why(
         &cluster,

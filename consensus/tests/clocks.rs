@@ -5,6 +5,7 @@ use model::cluster::{Cluster, Format};
 use model::command::{Command, Condition};
 use std::time::Duration;
 use store::time_jumps::{CLOCK_TOLERANCE, range_of};
+use testing::eventually_async;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_jump_back_is_repeated_if_raft_refused_its_entry() {
@@ -17,14 +18,10 @@ async fn a_jump_back_is_repeated_if_raft_refused_its_entry() {
     let here = ClockReading::here();
     let ahead = ClockReading { time: here.time + Duration::from_secs(3_600), ..here };
     member.set_peer_clocks(vec![ahead, ahead]);
-    while member.now() < ahead.time {
-        rt::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async("the time follows the peers", async || member.now() >= ahead.time).await;
     member.submit(put(2, "a", "1", Condition::Absent)).await.expect("applies");
     member.set_peer_clocks(Vec::new());
-    while !member.must_set_time_back() {
-        rt::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async("the time is ahead", async || member.must_set_time_back()).await;
     let jumps = range_of(&member.view());
 
     // Without followers the leader's lease expires, and Raft refuses entries in the same term.

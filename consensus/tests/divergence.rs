@@ -4,20 +4,14 @@ use crate::net::{Network, Setup, done, leader, put};
 use consensus::{Health, Member, StartError, Tuning};
 use model::command::Condition;
 use model::injected_bugs::Bug;
-use std::time::Duration;
 use store::disk::memory::MemoryDisk;
+use testing::{eventually_async, seen};
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
 async fn wait_until_unhealthy(member: &Member) -> Health {
-    for _ in 0..1_000 {
-        let health = member.status().health;
-        if health != Health::Healthy {
-            return health;
-        }
-        rt::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the member is still healthy: {:?}", member.status());
+    let status = async || seen(member.status(), |status| status.health != Health::Healthy);
+    eventually_async("the member is unhealthy", status).await.health
 }
 
 /// Submits commands, and then retries one of them.
@@ -38,9 +32,7 @@ async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     if leads {
         members[0].transfer_leadership(Some(3)).await.expect("it is asked");
-        while leader(&members).await != 2 {
-            rt::sleep(Duration::from_millis(10)).await;
-        }
+        eventually_async("the third member leads", async || leader(&members).await == 2).await;
     }
     let writer = if leads { 0 } else { 1 };
     twice(&members[writer]).await;

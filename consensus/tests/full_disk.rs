@@ -1,6 +1,6 @@
 //! A member whose disk has no space for the leader's snapshot stays healthy, and waits for space.
 use crate::net::Network;
-use crate::retention::{eventually, small, write};
+use crate::retention::{small, write};
 use consensus::Health;
 use model::revision::Revision;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::disk::{Disk, DiskError, DiskSpace};
+use testing::eventually_async;
 
 /// Until it is freed, it takes no base snapshot. The log goes on, as in its reserve.
 #[derive(Default)]
@@ -74,7 +75,10 @@ async fn a_member_on_a_full_disk_takes_the_snapshot_when_there_is_space() {
                 rt::sleep(Duration::from_secs(1)).await;
                 assert_eq!(disk.failed_writes.load(SeqCst), 0, "the snapshot is refused at once");
             } else {
-                eventually("the write is repeated", || disk.failed_writes.load(SeqCst) > 2).await;
+                eventually_async("the write is repeated", async || {
+                    disk.failed_writes.load(SeqCst) > 2
+                })
+                .await;
             }
             assert_eq!(second.status().health, Health::Healthy);
             assert_eq!(second.view().revision(), Revision(0));

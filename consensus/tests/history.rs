@@ -1,12 +1,13 @@
 //! Damage in old files costs only their history, and members fetch the history that they lack.
 use crate::net::{Network, Setup};
-use crate::retention::{eventually, left, small, write};
+use crate::retention::{left, small, write};
 use consensus::{Health, Member};
 use model::revision::Revision;
 use std::time::Duration;
 use store::disk::Disk as _;
 use store::disk::memory::MemoryDisk;
 use store::view::StateHash;
+use testing::eventually_async;
 
 /// Raft purges nothing by itself, and no checkpoint is due.
 fn keeping_all() -> Setup {
@@ -48,7 +49,7 @@ async fn the_only_member_starts_with_a_damaged_segment_and_loses_only_that_histo
     member.bootstrap().await.expect("founds");
     let mut made = write(&member, 0..200).await;
     member.checkpoint().await.expect("it is written");
-    eventually("a base snapshot is written", || count(&disk, "base-") == 1).await;
+    eventually_async("a base snapshot is written", async || count(&disk, "base-") == 1).await;
     made.extend(write(&member, 200..260).await);
     member.checkpoint().await.expect("it is written");
     network.kill(1).await;
@@ -85,8 +86,8 @@ async fn verification_finds_damage_and_another_member_sends_the_entries_again() 
     members[1].reached(made[199].0).await;
 
     flip_bit(&disks[1], "segment-", 2);
-    eventually("the entries are fetched", || count(&disks[1], "fetched-") > 0).await;
-    eventually("all can be read", || members[1].damaged_entries().is_empty()).await;
+    eventually_async("the entries are fetched", async || count(&disks[1], "fetched-") > 0).await;
+    eventually_async("all can be read", async || members[1].damaged_entries().is_empty()).await;
     assert_eq!(members[1].log(0, 200).expect("reads").len(), 201);
     assert_eq!(members[1].status().health, Health::Healthy);
 }
@@ -114,14 +115,17 @@ async fn a_replacement_gets_the_history_that_the_others_retain() {
         setup.tuning.snapshot_part_bytes = 4_096;
         let (members, _) = network.three_with(&[(); 3].map(|()| setup.clone())).await;
         let made = write(&members[0], 0..400).await;
-        eventually("retention has run", || bytes.is_none() || members[0].oldest().0 > 0).await;
+        eventually_async("retention has run", async || {
+            bytes.is_none() || members[0].oldest().0 > 0
+        })
+        .await;
 
         let (disk, setup) = (MemoryDisk::default(), small(None));
         let new = network.try_start(4, disk.clone(), &setup).await.expect("starts");
         members[0].replace(3, Network::info(4)).await.expect("joins");
         new.reached(made[399].0).await;
         let oldest = || members[0].oldest().min(members[1].oldest());
-        eventually("the history is fetched", || new.oldest() <= oldest()).await;
+        eventually_async("the history is fetched", async || new.oldest() <= oldest()).await;
         assert!(count(&disk, "fetched-") > 0);
 
         network.kill(4).await;
@@ -141,7 +145,7 @@ async fn a_checkpoint_is_written_regularly_unless_the_member_is_idle() {
     member.bootstrap().await.expect("founds");
     write(&member, 0..3).await;
     let name = format!("checkpoint-{:020}", member.view().index());
-    eventually("there is a checkpoint", || disk.contents().contains_key(&name)).await;
+    eventually_async("there is a checkpoint", async || disk.contents().contains_key(&name)).await;
 
     let segments = count(&disk, "segment-");
     rt::sleep(4 * setup.tuning.checkpoint_every).await;

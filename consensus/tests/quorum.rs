@@ -8,6 +8,7 @@ use model::command::{Condition, Outcome, Refusal};
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::watch::WatchFilter;
+use testing::{eventually_async, seen};
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
@@ -120,12 +121,8 @@ async fn heartbeats_alone_tell_a_leader_whether_a_majority_answers() {
     let (members, _) = network.three().await;
     rt::sleep(RECENT * 2).await;
     let answered = |member: &Member| member.majority_answered_within(RECENT);
-    let old = loop {
-        match members.iter().position(answered) {
-            Some(old) => break old,
-            None => rt::sleep(Duration::from_millis(10)).await,
-        }
-    };
+    let old =
+        eventually_async("a majority answers", async || members.iter().position(answered)).await;
 
     network.isolate(old as u64 + 1);
     rt::sleep(RECENT * 2).await;
@@ -201,13 +198,8 @@ async fn members_join_leave_and_are_replaced() -> Test {
 
 /// Waits until the member knows that it was removed.
 async fn removed(member: &Member) {
-    for _ in 0..1_000 {
-        if member.status().health == Health::Removed {
-            return;
-        }
-        rt::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("it never learns that it was removed: {:?}", member.status());
+    let status = async || seen(member.status(), |status| status.health == Health::Removed);
+    eventually_async("the member learns of its removal", status).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

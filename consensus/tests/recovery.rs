@@ -15,6 +15,7 @@ use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options};
 use store::time_jumps::{TimeJump, TimeJumps};
 use store::watch::WatchFilter;
+use testing::eventually_async;
 
 const FLOOR: Revision = Revision(1_000_000);
 
@@ -25,16 +26,6 @@ async fn write(member: &Member, numbers: std::ops::Range<u32>) {
             put(u128::from(number) + 1, &name, &format!("{number:0100}"), Condition::Absent);
         done(&member.submit(command).await.expect("is done"));
     }
-}
-
-async fn eventually(what: &str, check: impl Fn() -> bool) {
-    for _ in 0..6_000 {
-        if check() {
-            return;
-        }
-        rt::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{what}");
 }
 
 async fn alone(setup: &Setup) -> Member {
@@ -148,14 +139,14 @@ async fn a_backup_begins_at_a_base_snapshot_and_refuses_a_gap() {
     write(&member, 0..1).await;
     back_up(&member, &early).expect("begins");
     write(&member, 1..40).await;
-    eventually("retention deletes entries", || member.oldest() > Revision(5)).await;
+    eventually_async("retention deletes entries", async || member.oldest() > Revision(5)).await;
     member.stop().await;
 
     let before = early.contents();
     assert!(matches!(back_up(&member, &early), Err(ExportError::Gap { .. })));
     assert_eq!(early.contents(), before);
     // A retention that has begun may still end.
-    eventually("a new backup begins", || {
+    eventually_async("a new backup begins", async || {
         late.list().into_iter().flatten().for_each(|name| late.remove(&name).expect("removes"));
         back_up(&member, &late).is_ok()
     })
@@ -180,7 +171,7 @@ async fn a_member_stops_before_an_older_copy_overwrites_its_committed_entries() 
     let majority = [network.start(1, copy).await, network.start(3, disks[2].clone()).await];
     write(&majority[leader(&majority).await], 100..101).await;
     let holder = network.start(2, disks[1].clone()).await;
-    eventually("it stops", || holder.status().health != Health::Healthy).await;
+    eventually_async("it stops", async || holder.status().health != Health::Healthy).await;
     assert!(matches!(holder.status().health, Health::Ahead { .. }), "{:?}", holder.status());
 
     let disk: Arc<dyn Disk> = Arc::new(disks[1].clone());

@@ -14,6 +14,7 @@ use store::log::Options;
 use store::replay::replay;
 use store::view::StateHash;
 use store::watch::WatchFilter;
+use testing::eventually_async;
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
@@ -47,16 +48,6 @@ pub(crate) async fn write(
         made.push((revision, member.view().hash()));
     }
     made
-}
-
-pub(crate) async fn eventually(what: &str, check: impl Fn() -> bool) {
-    for _ in 0..3_000 {
-        if check() {
-            return;
-        }
-        rt::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{what}");
 }
 
 /// Whether the log is within 40 KiB, plus the segments at both ends, plus the size of a base
@@ -95,7 +86,7 @@ async fn retention_deletes_old_entries_and_later_revisions_stay_readable() -> Te
     let (members, mut disks) =
         network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let made = write(&members[0], 0..600).await;
-    eventually("the logs shrink", || disks.iter().all(shrunk)).await;
+    eventually_async("the logs shrink", async || disks.iter().all(shrunk)).await;
     for member in &members {
         member.linearizable().await?;
         let first = member.oldest();
@@ -174,7 +165,7 @@ async fn a_member_that_joined_by_snapshot_needs_no_checkpoint_to_restart() -> Te
     let setup = small(Some(40 << 10));
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     write(&members[0], 0..400).await;
-    eventually("the logs shrink", || disks.iter().all(shrunk)).await;
+    eventually_async("the logs shrink", async || disks.iter().all(shrunk)).await;
     let disk = MemoryDisk::default();
     let four = network.try_start(4, disk.clone(), &setup).await?;
     members[0].replace(3, Network::info(4)).await?;
@@ -204,7 +195,7 @@ async fn a_member_that_joined_by_snapshot_needs_no_checkpoint_to_restart() -> Te
     assert_eq!(four.members().len(), 3, "the membership is known without the checkpoint");
     // Retention also works on the new member.
     write(&four, 460..900).await;
-    eventually("the log shrinks", || shrunk(&disk)).await;
+    eventually_async("the log shrinks", async || shrunk(&disk)).await;
     network.kill(4).await;
     assert_eq!(replayed(&disk).1, members[0].linearizable().await?.hash());
     Ok(())
@@ -218,7 +209,7 @@ async fn a_lagging_follower_catches_up_from_the_log_or_a_snapshot() -> Test {
     write(&members[0], 0..50).await;
     network.kill(3).await;
     let made = write(&members[0], 50..500).await;
-    eventually("the others' logs shrink", || disks[..2].iter().all(shrunk)).await;
+    eventually_async("the others' logs shrink", async || disks[..2].iter().all(shrunk)).await;
     let disk = left(&disks[2]);
     let three = network.try_start(3, disk.clone(), &setup).await?;
     assert_eq!(three.reached(made[449].0).await.hash(), made[449].1);
@@ -239,8 +230,8 @@ async fn retention_by_age_deletes_only_old_entries() -> Test {
     rt::sleep(Duration::from_secs(5)).await;
     // Retention uses the log's timestamps, so entries expire only when new ones arrive.
     let young = write(&members[0], 300..360).await;
-    let all_gone = || members.iter().all(|member| member.oldest() > old[250].0);
-    eventually("old entries are deleted", all_gone).await;
+    let all_gone = async || members.iter().all(|member| member.oldest() > old[250].0);
+    eventually_async("old entries are deleted", all_gone).await;
     for (member, disk) in members.iter().zip(&disks) {
         member.linearizable().await?;
         assert!(member.oldest() <= young[0].0, "{} of {}", member.oldest(), young[0].0);
@@ -288,7 +279,7 @@ async fn failing_checkpoints_stop_no_member_and_lose_no_data() -> Test {
             network.three_with(&[broken.clone(), broken.clone(), broken.clone()]).await;
         let made = write(&members[0], 0..400).await;
         if bytes.is_some() {
-            eventually("the logs shrink", || disks.iter().all(shrunk)).await;
+            eventually_async("the logs shrink", async || disks.iter().all(shrunk)).await;
         }
         for member in &members {
             assert_eq!(member.reached(made[399].0).await.hash(), made[399].1);

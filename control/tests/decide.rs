@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 use store::context::Context;
 use store::view::View;
+use testing::{eventually_async, seen};
 
 fn map(name: &str, data: Value) -> Change {
     let value = json!({
@@ -219,15 +220,8 @@ async fn schedule(member: &Member, name: &str) -> Revision {
     let created =
         submit(member, vec![Write { key: key.clone(), condition: Condition::Absent, change }])
             .await;
-    let marked = async {
-        loop {
-            match member.view().get_key(&key) {
-                Some(pod) if pod.revision > created => return pod.revision,
-                _ => rt::sleep(Duration::from_millis(2)).await,
-            }
-        }
-    };
-    rt::timeout(Duration::from_secs(30), marked).await.expect("the scheduler decides")
+    let revision = || member.view().get_key(&key).map_or(created, |pod| pod.revision);
+    eventually_async("the scheduler decides", async || seen(revision(), |now| *now > created)).await
 }
 
 #[tokio::test]
@@ -299,12 +293,7 @@ async fn a_long_decision_does_not_delay_other_namespaces_again() {
     );
     // Each decision counts when it starts and when it ends.
     let counted = async |count| {
-        let waiting = async {
-            while SLOW_DECISIONS.load(SeqCst) < count {
-                rt::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        rt::timeout(Duration::from_secs(60), waiting).await.expect("the key is decided");
+        eventually_async("the key is decided", async || SLOW_DECISIONS.load(SeqCst) >= count).await;
     };
     counted(2).await;
     put(&member, "slow", json!({"x": "1"})).await;

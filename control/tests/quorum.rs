@@ -12,6 +12,7 @@ use pki::token::{Role, Token};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
+use testing::eventually_async;
 
 fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
     Config {
@@ -62,17 +63,6 @@ async fn join(name: &str, dir: &Path, at: &RunningMember) -> RunningMember {
     start(&config(name, dir, begin)).await.expect("joins")
 }
 
-async fn within<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = rt::now();
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(rt::now().since(began) < Duration::from_secs(20), "not in time: {what}");
-        rt::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_main_runtime_is_blocked_causes_no_election() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -80,7 +70,7 @@ async fn a_leader_whose_main_runtime_is_blocked_causes_no_election() {
     let founding = config("m1", dir.path(), StartMode::Found);
     let first = main_runtime.spawner().spawn("start", async move { start(&founding).await });
     let first = first.await.expect("no panic").expect("founds");
-    within("the first leads", async || first.member().leading()).await;
+    eventually_async("the first leads", async || first.member().leading()).await;
     let second = join("m2", dir.path(), &first).await;
     let third = join("m3", dir.path(), &first).await;
     let term = second.member().status().term;
@@ -102,11 +92,11 @@ async fn a_leader_whose_main_runtime_is_blocked_causes_no_election() {
 async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
-    within("the first leads", async || first.member().leading()).await;
+    eventually_async("the first leads", async || first.member().leading()).await;
     let second = join("m2", dir.path(), &first).await;
     // The third joins through a follower.
     let third = join("m3", dir.path(), &second).await;
-    let status = within("all are healthy", async || {
+    let status = eventually_async("all are healthy", async || {
         let status = ask(&third, "status", false, Value::Null).await;
         let members = status["members"].as_array().expect("members").clone();
         let healthy = |member: &Value| member["health"] == "healthy" && member["voter"] == true;
@@ -114,11 +104,11 @@ async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     })
     .await;
     assert_eq!((&status["leader"], &status["asked"]), (&json!("m1"), &json!("m3")));
-    within("the initial objects exist", async || {
+    eventually_async("the initial objects exist", async || {
         third.member().view().get("namespaces", "", "kube-system").cloned()
     })
     .await;
-    within(
+    eventually_async(
         "each namespace has an account and the authority, and the API has addresses",
         async || {
             let view = third.member().view();
@@ -157,7 +147,10 @@ async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     );
     // The remaining members elect a new leader.
     first.stop().await;
-    within("another leads", async || second.member().leading().or(third.member().leading())).await;
+    eventually_async("another leads", async || {
+        second.member().leading().or(third.member().leading())
+    })
+    .await;
     let made = token(&second, "node").await;
     let (made, key) = (Token::parse(&made).expect("reads"), Key::generate().expect("a key"));
     let joined = link::join::join(&[third.link().to_string()], &made, Role::Node, "n1", &key).await;
@@ -173,7 +166,7 @@ async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
 async fn concurrent_joins_all_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
-    within("the first leads", async || first.member().leading()).await;
+    eventually_async("the first leads", async || first.member().leading()).await;
     let mut joins = Vec::new();
     for name in ["m2", "m3", "m4"] {
         joins.push(config(name, dir.path(), with_at(&first, &token(&first, "member").await)));
@@ -208,7 +201,7 @@ async fn concurrent_joins_all_succeed() {
 async fn a_member_is_replaced_by_one_of_its_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
-    within("the first leads", async || first.member().leading()).await;
+    eventually_async("the first leads", async || first.member().leading()).await;
     let second = join("m2", dir.path(), &first).await;
     let third = join("m3", dir.path(), &first).await;
     let asked = async |force: bool, name: &str| {
@@ -241,7 +234,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     assert_eq!(new.member().id(), 4);
     assert_eq!(second.member().members().len(), 3, "the replacement is one membership change");
     // The old member learns of its removal and stops serving its data.
-    let why = within("the old one ends", async || {
+    let why = eventually_async("the old one ends", async || {
         rt::timeout(Duration::from_secs(1), third.failed()).await
     })
     .await;
@@ -353,9 +346,9 @@ fn with_at(at: &RunningMember, token: &str) -> StartMode {
 async fn a_member_resumes_from_its_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
-    within("it leads", async || first.member().leading()).await;
+    eventually_async("it leads", async || first.member().leading()).await;
     let made = token(&first, "node").await;
-    within("the initial objects exist", async || {
+    eventually_async("the initial objects exist", async || {
         first.member().view().get("namespaces", "", "default").cloned()
     })
     .await;
@@ -368,11 +361,11 @@ async fn a_member_resumes_from_its_directory() {
     assert!(twice.to_string().contains("another process uses this directory"), "{twice}");
     first.stop().await;
     // The log's thread unlocks the directory shortly after the member has stopped.
-    let again = within("it resumes", async || {
+    let again = eventually_async("it resumes", async || {
         start(&config("m1", dir.path(), StartMode::Resume)).await.ok()
     })
     .await;
-    within("it leads again", async || again.member().leading()).await;
+    eventually_async("it leads again", async || again.member().leading()).await;
     assert_eq!(again.cluster(), cluster);
     assert!(again.member().view().revision() >= revision, "acknowledged writes survive");
     let token = Token::parse(&made).expect("reads");
@@ -402,7 +395,7 @@ async fn startup_errors_have_one_line() {
         ControlError::Nothing { .. }
     ));
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
-    within("the first leads", async || first.member().leading()).await;
+    eventually_async("the first leads", async || first.member().leading()).await;
     let at = vec![first.link().to_string()];
     let with = |token: &str| StartMode::Join { addresses: at.clone(), token: token.to_owned() };
     let good = token(&first, "member").await;
@@ -447,7 +440,7 @@ async fn the_load_generator_is_served_only_if_enabled() {
     for (name, load_generator, expected) in [("off", false, Err(404)), ("on", true, Ok(()))] {
         let config = Config { load_generator, ..config(name, dir.path(), StartMode::Found) };
         let running = start(&config).await.expect("founds");
-        within("the member leads", async || running.member().leading()).await;
+        eventually_async("the member leads", async || running.member().leading()).await;
 
         let body = json!({"objects": 1});
         let load = Operation { verb: "load".into(), change: true, body, ..Operation::default() };

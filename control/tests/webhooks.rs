@@ -19,7 +19,7 @@ use reconciler::Reconciler;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use testing::eventually_async;
 
 const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
@@ -119,7 +119,10 @@ impl Cluster {
     async fn namespace(&self, name: &str, labels: Value) {
         self.create("/api/v1/namespaces", json!({"metadata": {"name": name, "labels": labels}}))
             .await;
-        self.wait("the default account", || self.list("serviceaccounts", name).len() == 1).await;
+        eventually_async("the default account", async || {
+            self.list("serviceaccounts", name).len() == 1
+        })
+        .await;
     }
 
     async fn deploy(&self, namespace: &str, replicas: u64) {
@@ -149,14 +152,6 @@ impl Cluster {
     fn requests(&self) -> Vec<Value> {
         self.webhook.requests.lock().expect("no panic").clone()
     }
-
-    async fn wait(&self, what: &str, is_done: impl Fn() -> bool) {
-        let began = rt::now();
-        while !is_done() {
-            assert!(rt::now().since(began) < Duration::from_secs(120), "waiting for {what}");
-            rt::sleep(Duration::from_millis(5)).await;
-        }
-    }
 }
 
 fn rule(operation: &str, resource: &str) -> Value {
@@ -176,7 +171,8 @@ async fn sidecars_get_defaults_and_count_against_the_quota() {
     cluster.create("/api/v1/namespaces/shop/resourcequotas", quota).await;
     cluster.deploy("shop", 5).await;
 
-    cluster.wait("the full quota", || !cluster.events("shop", "FailedCreate").is_empty()).await;
+    eventually_async("the full quota", async || !cluster.events("shop", "FailedCreate").is_empty())
+        .await;
     let pods = cluster.list("pods", "shop");
     assert_eq!(pods.len(), 3);
     assert_eq!(cluster.list("resourcequotas", "shop")[0]["status"]["used"]["requests.cpu"], "600m");
@@ -196,8 +192,8 @@ async fn a_webhook_that_is_down_gives_one_event_and_delays_no_other_namespace() 
     cluster.deploy("shop", 100).await;
     cluster.namespace("plain", json!({})).await;
     cluster.deploy("plain", 3).await;
-    cluster.wait("the other pods", || cluster.list("pods", "plain").len() == 3).await;
-    cluster.wait("two retries", || cluster.requests().len() >= 3).await;
+    eventually_async("the other pods", async || cluster.list("pods", "plain").len() == 3).await;
+    eventually_async("two retries", async || cluster.requests().len() >= 3).await;
 
     let [event] = &cluster.events("shop", "FailedCreate")[..] else { panic!("not one Event") };
     assert!(event.starts_with("1x ") && event.contains("\"proxy.example.com\""), "{event}");
@@ -205,7 +201,7 @@ async fn a_webhook_that_is_down_gives_one_event_and_delays_no_other_namespace() 
     assert!(cluster.requests().len() < 10, "each retry asks about one pod, after a pause");
 
     cluster.webhook.is_down.store(false, SeqCst);
-    cluster.wait("all pods", || cluster.list("pods", "shop").len() == 100).await;
+    eventually_async("all pods", async || cluster.list("pods", "shop").len() == 100).await;
     let has_sidecar = |pod: &Value| pod["spec"]["containers"].as_array().map(Vec::len) == Some(2);
     assert!(cluster.list("pods", "shop").iter().all(has_sidecar));
 }
@@ -217,7 +213,8 @@ async fn pod_security_sees_what_a_webhook_adds() {
     cluster.namespace("guarded", labels).await;
     cluster.deploy("guarded", 1).await;
 
-    cluster.wait("the refusal", || !cluster.events("guarded", "FailedCreate").is_empty()).await;
+    eventually_async("the refusal", async || !cluster.events("guarded", "FailedCreate").is_empty())
+        .await;
     let event = &cluster.events("guarded", "FailedCreate")[0];
     assert!(event.contains("hostPID=true") && event.contains("proxy.example.com"), "{event}");
     assert!(cluster.list("pods", "guarded").is_empty());
@@ -232,12 +229,13 @@ async fn an_autoscaler_asks_about_the_subresource_scale() {
     let path = "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers";
     cluster.create(path, json!({"metadata": {"name": "web"}, "spec": spec})).await;
 
-    cluster.wait("the refusal", || !cluster.events("shop", "FailedRescale").is_empty()).await;
+    eventually_async("the refusal", async || !cluster.events("shop", "FailedRescale").is_empty())
+        .await;
     assert_eq!(cluster.requests()[0]["object"]["kind"], "Scale");
     assert_eq!(cluster.send("GET", WEB, Value::Null).await["spec"]["replicas"], 1);
 
     cluster.send("PATCH", &format!("{path}/web"), json!({"spec": {"minReplicas": 3}})).await;
-    cluster.wait("three pods", || cluster.list("pods", "shop").len() == 3).await;
+    eventually_async("three pods", async || cluster.list("pods", "shop").len() == 3).await;
 }
 
 #[tokio::test]

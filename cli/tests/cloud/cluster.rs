@@ -1,9 +1,10 @@
 //! A real cluster in the local cloud: zones, a load balancer, and nodes that come and go.
 use super::get;
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
 use cloud::grpc::{CloudEndpoint, GrpcCloud};
 use cloud::provider::{CloudError, CloudProvider as _};
 use serde_json::{Value, json};
+use testing::eventually;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const PORT: u16 = 18_086;
@@ -18,7 +19,7 @@ fn await_words(cluster: &Cluster, arguments: &str, expected: &[&str]) {
         let printed = kubectl(cluster, &format!("get {arguments}"));
         let mut words = Vec::from_iter(printed.split_whitespace());
         words.sort_unstable();
-        (words == expected).then_some(())
+        words == expected
     });
 }
 
@@ -92,14 +93,14 @@ async fn a_cluster_has_zones_and_load_balancers_and_adds_and_removes_nodes() {
     kubectl(&cluster, "scale deployment web --replicas=5");
     await_words(&cluster, &running, &["zone-a", "zone-a", "zone-b", "zone-b"]);
     eventually("the fifth pod gets no node", || {
-        kubectl(&cluster, "get events").contains("NotTriggerScaleUp").then_some(())
+        kubectl(&cluster, "get events").contains("NotTriggerScaleUp")
     });
     assert_eq!(listed(&cluster, "machines", "id").len(), 4, "each group has one machine");
 
     cluster.rutter(&["cloud", "stop", "n2"]);
     kubectl(&cluster, "delete deployment,service web");
     assert_eq!(listed(&cluster, "loadBalancers", "address"), [""; 0]);
-    eventually("the load balancer closes", || get(&address, PORT).is_none().then_some(()));
+    eventually("the load balancer closes", || get(&address, PORT).is_none());
     await_words(&cluster, "nodes -o name", &["node/n1", "node/n2"]);
     assert_eq!(listed(&cluster, "machines", "machine"), ["n1", "n2"]);
     let mounts = std::fs::read_to_string("/proc/self/mounts").expect("reads");
@@ -107,6 +108,6 @@ async fn a_cluster_has_zones_and_load_balancers_and_adds_and_removes_nodes() {
     assert!(!mounts.contains(&*added.to_string_lossy()), "{mounts}");
     eventually("the Node of the stopped machine is tainted", || {
         let taints = kubectl(&cluster, "get node n2 -o jsonpath={.spec.taints}");
-        taints.contains("node.cloudprovider.kubernetes.io/shutdown").then_some(())
+        taints.contains("node.cloudprovider.kubernetes.io/shutdown")
     });
 }

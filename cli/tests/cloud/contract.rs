@@ -3,10 +3,10 @@
 use cloud::messages::{Cloud, Group, LoadBalancerSpec, NewInstance, Port};
 use cloud::provider::{CloudError, CloudProvider};
 use std::time::Duration;
+use testing::eventually_within;
 
 /// A list may be 30 s old, and a load balancer may need minutes for its address.
 const LIST_WAIT: Duration = Duration::from_secs(300);
-const LIST_POLL: Duration = Duration::from_secs(1);
 const CONTRACT_WAIT: Duration = Duration::from_secs(900);
 
 pub(super) async fn check_contract(cloud: &dyn CloudProvider) {
@@ -48,7 +48,8 @@ async fn check_instances(cloud: &dyn CloudProvider, own: &str, other: &str, grou
     };
     let create = async || cloud.create_instance(own, new.clone()).await.expect("CreateInstance");
     let await_ids = async |cluster, ids: &[&str]| {
-        until(&format!("{cluster} lists the instances {ids:?}"), async || {
+        let what = format!("{cluster} lists the instances {ids:?}");
+        eventually_within(LIST_WAIT, &what, async || {
             let list = cloud.list_instances(cluster).await.expect("ListInstances succeeds");
             list.iter().map(|instance| &instance.id).eq(ids).then_some(list)
         })
@@ -100,7 +101,8 @@ async fn check_load_balancers(cloud: &dyn CloudProvider, own: &str, other: &str)
     };
     let list = async || cloud.list_load_balancers(own).await.expect("ListLoadBalancers succeeds");
     let await_addresses = async |digest: &str| {
-        until(&format!("one load balancer has addresses and the digest {digest}"), async || {
+        let what = format!("one load balancer has addresses and the digest {digest}");
+        eventually_within(LIST_WAIT, &what, async || {
             let [only] = &list().await[..] else { return None };
             let is_ready = only.digest == digest && !only.addresses.is_empty();
             (is_ready && only.service_uid == uid).then(|| only.addresses.clone())
@@ -122,16 +124,8 @@ async fn check_load_balancers(cloud: &dyn CloudProvider, own: &str, other: &str)
     for _ in 0..2 {
         assert_eq!(cloud.delete_load_balancer(own, uid).await, Ok(()));
     }
-    until("the load balancer is deleted", async || list().await.is_empty().then_some(())).await;
-}
-
-async fn until<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
-    let started = rt::now();
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(rt::now().since(started) < LIST_WAIT, "{what}: not within {LIST_WAIT:?}");
-        rt::sleep(LIST_POLL).await;
-    }
+    eventually_within(LIST_WAIT, "the load balancer is deleted", async || {
+        list().await.is_empty().then_some(())
+    })
+    .await;
 }

@@ -1,11 +1,12 @@
 //! Test support: three unsupervised member processes without nodes, for tests that break a member's
 //! disk.
-use super::{TIMEOUT, any_kubectl, eventually, rutter, text};
+use super::{any_kubectl, rutter, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use testing::{TIMEOUT, eventually};
 
 pub(crate) struct Members {
     pub(crate) dir: tempfile::TempDir,
@@ -124,7 +125,7 @@ impl Members {
             assert!(ended.is_none(), "{name} ended with {ended:?}: {}", self.printed(name));
             let ready = config.exists()
                 && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success();
-            ready.then_some(())
+            ready
         });
     }
 

@@ -9,10 +9,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
-use testing::Need;
-
-/// The timeout of every wait in these tests.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+use testing::{Need, TIMEOUT};
 
 pub(crate) struct Cluster {
     pub(crate) dir: tempfile::TempDir,
@@ -337,16 +334,4 @@ pub(crate) fn count_marked_processes(mark: &str) -> usize {
 
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Polls until `check` returns a value. Panics with `what` on timeout.
-pub(crate) fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = check() {
-            return found;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
 }

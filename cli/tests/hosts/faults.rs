@@ -2,9 +2,9 @@
 //! enough writes, so the test does not depend on the machine's speed.
 use super::client::Recording;
 use super::processes::{MEMBERS, NODES, Processes};
-use crate::cluster::eventually;
 use nix::sys::signal::Signal;
 use std::time::Duration;
+use testing::eventually;
 
 /// Writes that unaffected members must acknowledge during a fault.
 const WRITES_MIN: u64 = 20;

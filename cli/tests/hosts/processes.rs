@@ -1,7 +1,7 @@
 //! Three members and three agents, each a process on its own host, started as in
 //! `docs/getting-started/machines.md`. Dropping the value kills them and purges their pods.
 use super::topology::Topology;
-use crate::cluster::{eventually, rutter, text};
+use crate::cluster::{rutter, text};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use testing::eventually;
 
 pub(crate) const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
 pub(crate) const NODES: [&str; 3] = ["n1", "n2", "n3"];

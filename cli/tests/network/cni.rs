@@ -1,10 +1,9 @@
 //! Nodes with `--network cni`, whose plug-ins a DaemonSet installs.
 use super::{Hosts, PODS, tcp, udp};
-use crate::cluster::eventually;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 const BUSYBOX: &str = "/bin/busybox";
 
@@ -124,7 +123,7 @@ fn check_policy(machines: &Hosts) {
     for (from, to) in [("one", "two"), ("two", "one")] {
         let ip = machines.ip(to);
         eventually("TCP is dropped", || machines.in_pod(from, || tcp(ip, 9000)).err());
-        eventually("UDP passes", || machines.in_pod(from, || udp(ip, 9000)).ok());
+        eventually("UDP passes", || machines.in_pod(from, || udp(ip, 9000)));
     }
 }
 

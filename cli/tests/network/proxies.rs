@@ -1,11 +1,11 @@
 //! Nodes with `--services iptables`, and with `--services external` beside stock kube-proxy.
 use super::{Hosts, SERVICE, tcp};
-use crate::cluster::{eventually, text};
+use crate::cluster::text;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use testing::{Need, Process, require};
+use testing::{Need, Process, eventually, require};
 
 /// Where `tools/scripts/install` puts it, below the build output.
 const KUBE_PROXY: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
@@ -58,7 +58,7 @@ fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy
     for host in ["n1", "n2"] {
         let address = machines.topology.address(host);
         eventually("the load balancer answers", || {
-            machines.topology.run("m1", || tcp(address, 8000)).ok()
+            machines.topology.run("m1", || tcp(address, 8000))
         });
     }
     assert!(
@@ -70,7 +70,7 @@ fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy
     machines.kill("n2");
     machines.start("n2", &["node", "--name", "n2"]);
     eventually("the chains of iptables are gone", || {
-        (!rules(&machines, "n2", "iptables-save").contains("RU-")).then_some(())
+        !rules(&machines, "n2", "iptables-save").contains("RU-")
     });
     machines.await_both_endpoints();
     let id = machines.kubectl("get nodes -l a=b -o jsonpath={.items[*].spec.providerID}");

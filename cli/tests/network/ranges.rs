@@ -1,8 +1,9 @@
 //! A cluster with its own ranges and domain, one of whose nodes moves while it runs.
 use super::{Hosts, answer, tcp};
-use crate::cluster::{any_kubectl, eventually, text};
+use crate::cluster::{any_kubectl, text};
 use std::net::TcpStream;
 use std::process::Command;
+use testing::eventually;
 use testing::netns::must;
 
 const FLAGS: [&str; 5] = [
@@ -41,7 +42,7 @@ fn check_names(hosts: &Hosts) {
     for name in
         ["172.25.8.1", "kubernetes.default.svc.site.example", "api.site.example", "192.0.2.80"]
     {
-        eventually(name, || api_has_name(hosts, name).then_some(()));
+        eventually(name, || api_has_name(hosts, name));
     }
     assert!(!api_has_name(hosts, "10.96.0.1"));
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
 use store::log::{Log, Options as LogOptions};
+use testing::eventually_async;
 
 #[derive(Clone, Default)]
 pub struct Network {
@@ -189,11 +190,9 @@ pub fn done(outcome: &Outcome) -> Revision {
 
 /// The leader among these, once there is one.
 pub async fn leader(members: &[Member]) -> usize {
-    for _ in 0..500 {
-        if let Some(position) = members.iter().position(|member| member.leading().is_some()) {
-            return position;
-        }
-        rt::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("no leader: {:?}", members.iter().map(Member::status).collect::<Vec<_>>());
+    eventually_async("a member leads", async || {
+        let leader = members.iter().position(|member| member.leading().is_some());
+        leader.ok_or_else(|| Vec::from_iter(members.iter().map(Member::status)))
+    })
+    .await
 }

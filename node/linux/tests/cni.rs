@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use testing::netns::{NetworkNamespace, is_supported, must};
-use testing::{Need, Process, require};
+use testing::{Need, Process, eventually, eventually_async, require};
 
 const DEBIAN: &str = "/usr/lib/cni";
 const RANGE: &str = "10.244.206.0/24";
@@ -122,7 +122,7 @@ impl Dhcp {
         // The server ignores a request while all addresses were released in the current second.
         client.args(["daemon", "-timeout=1s", "-socketpath"]).arg(&socket).stderr(Stdio::null());
         let client = Process(client.spawn().expect("starts"));
-        wait(until(|| socket.exists()));
+        eventually("the DHCP client listens", || socket.exists());
         // On a link that is down, the first request fails, and `dhcp` waits three seconds.
         plugins.script(&format!(
             "[ $CNI_COMMAND = ADD ] && nsenter --net=$CNI_NETNS ip link set eth0 up\n\
@@ -154,17 +154,8 @@ impl Dhcp {
         server.args(["udhcpd", "-f", "-a", "0"]).arg(file).stderr(Stdio::null());
         self.server = Some((range, Process(server.spawn().expect("starts"))));
         let sockets = || std::fs::read_to_string("/proc/thread-self/net/udp").expect("reads");
-        wait(until(|| sockets().contains(":0043 ")));
+        eventually("the DHCP server listens", || sockets().contains(":0043 "));
     }
-}
-
-pub(crate) async fn until(condition: impl Fn() -> bool) {
-    let polling = async {
-        while !condition() {
-            rt::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    rt::timeout(Duration::from_secs(120), polling).await.expect("the condition becomes true");
 }
 
 /// Runs `test` in the network namespace of a new node.
@@ -219,7 +210,7 @@ fn a_plug_in_that_hangs_delays_only_its_pod_and_is_killed_with_its_children() {
         };
         let (network, spec) = (plugins.network(RANGE), SandboxSpec::default());
         let other = async {
-            until(|| plugins.path("hangs").exists()).await;
+            eventually_async("the plug-in hangs", async || plugins.path("hangs").exists()).await;
             network.attach("other", &spec).await
         };
         rt::race(network.attach("pod", &spec), other).await.expect("the other pod is attached");
@@ -228,12 +219,12 @@ fn a_plug_in_that_hangs_delays_only_its_pod_and_is_killed_with_its_children() {
         // The next agent finds the plug-in still running. Its own calls may time out too.
         let impatient = plugins.network(RANGE).with_timeout(Duration::from_millis(300));
         let _ = impatient.detach("pod").await;
-        until(is_killed).await;
+        eventually_async("the plug-in is killed", async || is_killed()).await;
         network.detach("pod").await.expect("detaches");
 
         let error = attach_error(&impatient).await;
         assert!(error.contains("\"script\" failed (ADD): it did not finish"), "{error}");
-        until(is_killed).await;
+        eventually_async("the plug-in is killed", async || is_killed()).await;
         network.purge().await;
         assert_eq!(plugins.held(), [0; 3]);
     });
@@ -250,7 +241,8 @@ fn a_plug_in_that_outlives_its_agent_finishes_before_the_next_agent_deletes_the_
              {DEBIAN}/ptp >/dev/null; echo $CNI_COMMAND >>calls"
         ));
         let killed = async { drop(attach_error(&plugins.network(RANGE)).await) };
-        rt::race(killed, until(|| plugins.path("started").exists())).await;
+        let has_started = async || plugins.path("started").exists();
+        rt::race(killed, eventually_async("the plug-in starts", has_started)).await;
 
         plugins.network(RANGE).detach("pod").await.expect("detaches");
         assert_eq!(std::fs::read_to_string(plugins.path("calls")).expect("reads"), "ADD\nDEL\n");

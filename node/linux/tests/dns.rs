@@ -22,6 +22,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use testing::eventually_within;
 
 const WEB: &str = "web.shop.svc.cluster.local";
 
@@ -302,13 +303,8 @@ fn the_dns_server_outlives_the_agent_and_is_restarted_when_killed() {
 }
 
 async fn back(net: &TestNetwork) {
-    for _ in 0..50 {
-        if net.in_pod(0, || udp(WEB)) == is("10.96.0.8") {
-            return;
-        }
-        rt::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("it did not come back");
+    let answers = || std::future::ready(net.in_pod(0, || udp(WEB)) == is("10.96.0.8"));
+    eventually_within(Duration::from_secs(5), "the server answers again", answers).await;
 }
 
 #[test]

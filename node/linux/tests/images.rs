@@ -17,6 +17,7 @@ use std::ffi::{CStr, CString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use testing::eventually_async;
 
 const PASSWD: &[u8] = b"root:x:0:0::/root:/bin/sh\n\n# comment\nalias:x:1200:1299::/:/bin/sh\n \
     app:x:1200:1300:M\xfcller:/home/app:/bin/sh\r\nshort:x:5:6";
@@ -175,11 +176,8 @@ async fn observe_all(
     let mut seen = BTreeMap::new();
     for case in cases {
         // containerd's CRI service learns of an import with a delay.
-        let started = rt::now();
-        while runtime.image(&case.image()).await.expect("answers").is_none() {
-            assert!(rt::now().since(started).as_secs() < 120, "{} is missing", case.name);
-            rt::sleep(std::time::Duration::from_millis(50)).await;
-        }
+        let image = async || runtime.image(&case.image()).await.expect("answers");
+        eventually_async(&format!("{} is imported", case.name), image).await;
 
         let mark = format!("{uid}-{}", case.name);
         let script = "busybox touch . 2> /dev/null; echo $?; exec busybox sleep 600";

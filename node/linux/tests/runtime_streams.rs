@@ -10,6 +10,7 @@ use node_linux::limits::LOG_FILE_MAX;
 use node_linux::shim::protocol::frame;
 use std::sync::Arc;
 use std::time::Duration;
+use testing::eventually_async;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -38,12 +39,8 @@ pub(super) async fn check(fixture: &RuntimeFixture, runtime: &Arc<dyn Runtime>) 
     exec_with_input(&**runtime, &reader).await;
 
     let log = view(&**runtime, &uid).await.containers.remove(0).log;
-    let rotation = async {
-        while !(container_log::rotated(&log).exists() && log.exists()) {
-            rt::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    rt::timeout(DEADLINE, rotation).await.expect("the log is rotated");
+    let is_rotated = async || container_log::rotated(&log).exists() && log.exists();
+    eventually_async("the log is rotated", is_rotated).await;
 
     let mut attached = runtime.attach(&reader, true).await.expect("attaches");
     attached.write_all(&frame(0, b"this\n")).await.expect("writes");

@@ -1,7 +1,6 @@
 //! Tests the Service proxies with real requests to cluster IPs and node ports, in temporary network
 //! namespaces. Without root, nft and ip only the userspace proxy is tested.
 
-use crate::cni::until;
 use crate::kube_proxy::KubeProxy;
 use crate::test_network;
 use crate::test_network::{NFTABLES, OpenProxy, TestNetwork, answers, ask_tcp, ask_udp, count};
@@ -20,7 +19,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 use testing::netns::must;
-use testing::{Need, require};
+use testing::{Need, eventually, require};
 
 const CLUSTER: &str = "10.96.0.10";
 
@@ -608,7 +607,7 @@ impl RealProxy {
     fn update_kube_proxy(&self, objects: Option<&Objects>) {
         if let Some(kube_proxy) = &self.kube_proxy {
             let port = kube_proxy.update(objects);
-            test_network::wait(until(|| self.healthy(port) == Some(true)));
+            eventually("the proxy is healthy", || self.healthy(port) == Some(true));
         }
     }
 }

@@ -17,6 +17,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use testing::{eventually_within, seen};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -324,13 +325,8 @@ async fn a_followed_log_ends_when_its_client_disconnects() {
     let (one, two) = (ready(&session, &follow).await, ready(&session, &follow).await);
     let references = || Arc::strong_count(&runtime);
     let until = async |what: &str, count: usize| {
-        for _ in 0..200 {
-            if references() == count {
-                return;
-            }
-            rt::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("{what}: {} hold the runtime, not {count}", references());
+        let held = async || seen(references(), |held| *held == count);
+        eventually_within(Duration::from_secs(5), what, held).await;
     };
     until("two streams", 4).await;
     drop(one);
@@ -510,13 +506,8 @@ async fn concurrent_streams_are_limited() {
     }
     assert_eq!(refusal(&session, &forward("u", 80)).await.0, 503);
     open_streams.clear();
-    for _ in 0..200 {
-        if matches!(open(&session, &forward("u", 80)).await.0, StreamReply::Ready) {
-            return;
-        }
-        rt::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("closed streams still count against the limit");
+    let opens = async || matches!(open(&session, &forward("u", 80)).await.0, StreamReply::Ready);
+    eventually_within(Duration::from_secs(5), "closed streams do not count", opens).await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use node::pod::resources::Limits;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
+use testing::{eventually_async, seen};
 
 const LIMITS: Limits =
     Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
@@ -35,14 +36,7 @@ pub async fn until(
     what: &str,
     holds: impl Fn(&SandboxView) -> bool,
 ) -> SandboxView {
-    for _ in 0..2_400 {
-        let view = view(runtime, uid).await;
-        if holds(&view) {
-            return view;
-        }
-        rt::sleep(Duration::from_millis(25)).await;
-    }
-    panic!("never: {what}: {:?}", view(runtime, uid).await);
+    eventually_async(what, || async { seen(view(runtime, uid).await, &holds) }).await
 }
 
 async fn run(runtime: &dyn Runtime, sandbox: &str, spec: ContainerSpec) -> String {

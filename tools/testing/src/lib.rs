@@ -2,8 +2,10 @@
 //! They call no code of Rutter, so an error of Rutter cannot cause a skip.
 #![warn(missing_docs)]
 pub mod netns;
+mod polling;
 mod process;
 
+pub use polling::{Observation, TIMEOUT, eventually, eventually_async, eventually_within, seen};
 pub use process::Process;
 
 use std::fmt;

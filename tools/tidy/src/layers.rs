@@ -46,7 +46,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ),
     ("tools/bench", "model api rt store link pki messages debugger control node node-linux cli"),
     ("tools/contracts", "api rt node node-ingress"),
-    ("tools/testing", ""),
+    ("tools/testing", "rt"),
 ];
 
 /// Libraries without I/O that every pure crate may use.

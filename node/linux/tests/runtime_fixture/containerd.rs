@@ -2,8 +2,7 @@
 //! programs of Debian's packages `containerd` and `containernetworking-plugins`.
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
-use testing::{Need, require};
+use testing::{Need, eventually_async, require};
 
 /// A local pause image, because tests have no registry.
 const PAUSE: &str = "localhost/pause:test";
@@ -56,7 +55,7 @@ impl Containerd {
             .spawn()
             .map_err(describe)?;
         let containerd = Self { dir: dir.to_owned(), bridge, child };
-        containerd.wait().await?;
+        eventually_async("containerd starts", async || containerd.ctr(&["version"])).await;
         for (file, name, command) in [
             ("busybox", super::IMAGE, &["/bin/sh"][..]),
             ("pause", PAUSE, &["/bin/busybox", "sleep", "1000000"]),
@@ -88,18 +87,6 @@ impl Containerd {
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
         let rows = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         rows.into_iter().find(|fields| fields.first() == Some(&sandbox))?.get(1)?.parse().ok()
-    }
-
-    async fn wait(&self) -> Result<(), String> {
-        let mut error = String::new();
-        for _ in 0..100 {
-            match self.ctr(&["version"]) {
-                Ok(()) => return Ok(()),
-                Err(last) => error = last,
-            }
-            rt::sleep(Duration::from_millis(100)).await;
-        }
-        Err(format!("containerd does not start: {error}"))
     }
 
     fn ctr(&self, args: &[&str]) -> Result<(), String> {
