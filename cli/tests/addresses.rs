@@ -1,28 +1,15 @@
 //! Members and nodes change their addresses: real processes, each on a host (network namespace) of
 //! its own. `network/ranges.rs` moves a node with its pods.
-#![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
-
-use crate::cluster::{any_kubectl, rutter, text};
-use crate::hosts::topology::Topology;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::cluster::machines::Machines;
+use crate::cluster::{rutter, text};
 use serde_json::Value;
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use testing::eventually;
+use std::process::{Command, Output};
 use testing::netns::must;
+use testing::{eventually, seen};
 
 const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
 
-/// The hosts and their processes. Commands run in one directory, and each process has a folder of
-/// its name there.
-struct Site {
-    topology: Topology,
-    dir: tempfile::TempDir,
-    running: BTreeMap<&'static str, Child>,
-}
+struct Site(Machines);
 
 fn ip(number: u8) -> String {
     format!("10.201.0.{number}")
@@ -30,29 +17,19 @@ fn ip(number: u8) -> String {
 
 impl Site {
     fn new() -> Option<Self> {
-        let topology = Topology::open(&["m1", "m2", "m3", "n1"])?;
-        let dir = tempfile::tempdir().expect("a directory");
-        Some(Self { topology, dir, running: BTreeMap::new() })
-    }
-
-    fn command(&self, program: PathBuf, host: &str, line: &str) -> Command {
-        let mut command = Command::new(program);
-        command.args(line.split_whitespace()).current_dir(self.dir.path()).stdin(Stdio::null());
-        command.env("KUBECONFIG", format!("{host}/admin.kubeconfig")).env("HOME", self.dir.path());
-        command
+        Machines::on_hosts(&["m1", "m2", "m3", "n1"]).map(Self)
     }
 
     /// Runs `rutter LINE` on the host until it ends.
     fn run(&self, host: &str, line: &str) -> Output {
-        let mut command = self.command(rutter(), host, line);
-        self.topology.run(host, move || command.output()).expect("rutter runs")
+        self.0.run(host, self.0.client(&rutter(), &self.0.config(host)).args(line.split(' ')))
     }
 
     /// Repeats `rutter LINE` on a member's host until `check` accepts what it prints.
     fn until(&self, host: &str, line: &str, check: impl Fn(&Value) -> bool) -> Value {
         eventually(line, || {
             let output = self.run(host, &format!("{line} --output json"));
-            serde_json::from_slice(&output.stdout).ok().filter(&check)
+            serde_json::from_slice(&output.stdout).ok().filter(&check).ok_or(output)
         })
     }
 
@@ -60,66 +37,38 @@ impl Site {
     fn has(&self, host: &str, object: &str, field: &str, expected: &str) {
         let line = format!("get {object} --request-timeout=5s -o jsonpath={{{field}}}");
         eventually(&format!("{object} has {field} = {expected}"), || {
-            let mut command = self.command(any_kubectl(), host, &line);
-            let output = self.topology.run(host, move || command.output()).expect("kubectl runs");
-            text(&output.stdout) == expected
+            let output = self.0.try_kubectl(host, &Vec::from_iter(line.split(' ')), "");
+            seen(text(&output.stdout), |value| value == expected)
         });
-    }
-
-    fn printed(&self, host: &str) -> String {
-        std::fs::read_to_string(self.dir.path().join(format!("{host}.out"))).unwrap_or_default()
     }
 
     /// Starts `rutter LINE` on the host.
     fn spawn(&mut self, host: &'static str, line: &str) {
-        let printed = File::create(self.dir.path().join(format!("{host}.out"))).expect("a file");
-        let line = format!("{line} --name {host} --dir {host}");
-        let mut command = self.command(rutter(), host, &line);
-        command.stdout(printed.try_clone().expect("a file")).stderr(printed);
-        let child = self.topology.run(host, move || command.spawn()).expect("the process starts");
-        self.running.insert(host, child);
+        self.0.spawn_rutter(host, &Vec::from_iter(line.split_whitespace().chain(["--name", host])));
     }
 
     /// Like `spawn`, and waits until the process reports that it is serving.
     fn start(&mut self, host: &'static str, line: &str) {
         self.spawn(host, line);
-        self.serves(host);
-    }
-
-    fn serves(&mut self, host: &str) {
-        eventually(&format!("{host} serves"), || {
-            let ended = self.running.get_mut(host)?.try_wait().expect("the child can be polled");
-            let printed = self.printed(host);
-            assert_eq!(ended, None, "{printed}");
-            (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
-        });
+        self.0.await_serving(host);
     }
 
     /// Gives the host the address with this number, and starts a member there.
     fn spawn_member(&mut self, host: &'static str, number: u8, flags: &str) {
         let ip = ip(number);
-        self.topology.change_address(host, &format!("{ip}/24"));
+        self.0.topology.change_address(host, &format!("{ip}/24"));
         self.spawn(host, &format!("control --api {ip}:6443 --link {ip}:6543 {flags}"));
     }
 
     fn member(&mut self, host: &'static str, number: u8, flags: &str) {
         self.spawn_member(host, number, flags);
-        self.serves(host);
-    }
-
-    fn stop(&mut self, host: &str) {
-        let mut child = self.running.remove(host).expect("the process runs");
-        let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
-        kill(pid, Signal::SIGTERM).expect("the process exists");
-        assert!(child.wait().expect("the process exits").success(), "{}", self.printed(host));
+        self.0.await_serving(host);
     }
 
     /// Runs a command that makes a token, and returns the flag that passes it.
     fn token(&self, host: &str, line: &str) -> &'static str {
         let made = self.until(host, line, |made| made["token"].is_string());
-        let token = made["token"].as_str().expect("a token");
-        std::fs::write(self.dir.path().join("token"), token).expect("writes");
-        "--token-file token"
+        self.0.write_token(made["token"].as_str().expect("a token"))
     }
 
     /// Waits until the members and the Service `kubernetes` have the addresses with these numbers.
@@ -142,7 +91,7 @@ impl Site {
     /// Waits until the node has saved the member with this number.
     fn node_has_saved(&self, number: u8) {
         eventually("the node saves the member", || {
-            let saved = std::fs::read_to_string(self.dir.path().join("n1/members/state")).ok()?;
+            let saved = std::fs::read_to_string(self.0.home("n1/members/state")).ok()?;
             saved.contains(&ip(number)).then_some(())
         });
     }
@@ -151,19 +100,6 @@ impl Site {
     fn refuses(&self, host: &str, line: &str, words: &str) {
         let output = self.run(host, line);
         assert!(!output.status.success() && text(&output.stderr).contains(words), "{output:?}");
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        for (host, mut child) in std::mem::take(&mut self.running) {
-            // The process may have exited already.
-            let _ = child.kill();
-            let _ = child.wait();
-            if std::thread::panicking() {
-                eprintln!("--- {host}\n{}", self.printed(host));
-            }
-        }
     }
 }
 
@@ -185,33 +121,33 @@ fn a_node_follows_members_that_are_replaced_or_move() {
         [("m1", 31, "m2", 22), ("m2", 32, "m1", 31), ("m3", 33, "m1", 31)]
     {
         let token = site.token(other, &format!("member replace {host} --force"));
-        site.stop(host);
-        std::fs::remove_dir_all(site.dir.path().join(host)).expect("its disk is lost");
+        site.0.stop(host);
+        std::fs::remove_dir_all(site.0.home(host)).expect("its disk is lost");
         site.member(host, number, &format!("--join {}:6543 {token}", ip(at)));
         site.node_is_ready(host);
         site.node_has_saved(number);
     }
     site.members_are_at("m1", &[31, 32, 33]);
-    site.stop("n1");
+    site.0.stop("n1");
     site.until("m1", "status", |status| status["nodes"][0]["session"].is_null());
     site.start("n1", "node --runtime process");
     site.node_is_ready("m1");
 
     println!("one member moves");
-    site.stop("m2");
+    site.0.stop("m2");
     site.member("m2", 42, "");
     site.members_are_at("m2", &[31, 33, 42]);
 
     println!("all members move, and are told of one");
     for host in ["n1", "m1", "m2", "m3"] {
-        site.stop(host);
+        site.0.stop(host);
     }
     let hint = format!("--join {}:6543", ip(53));
     for (host, number) in MEMBERS.into_iter().zip(51..) {
         site.spawn_member(host, number, &hint);
     }
-    site.serves("m1");
-    site.serves("m2");
+    site.0.await_serving("m1");
+    site.0.await_serving("m2");
     site.members_are_at("m1", &[51, 52, 53]);
     site.start("n1", &format!("node --runtime process {hint}"));
     site.node_is_ready("m2");
@@ -222,12 +158,11 @@ fn the_only_member_moves_and_other_ranges_are_refused() {
     let Some(mut site) = Site::new() else { return };
     site.member("m1", 21, "--found --service-cidr 10.43.0.0/16");
     site.members_are_at("m1", &[21]);
-    site.stop("m1");
+    site.0.stop("m1");
 
     let here = format!("control --name m1 --dir m1 --api {0}:6443 --link {0}:6543", ip(21));
     let files = |site: &Site| {
-        let mut sums = site.command("find".into(), "m1", "m1 -type f -exec cksum {} +");
-        sums.output().expect("find runs").stdout
+        site.0.run("m1", Command::new("find").args("m1 -type f -exec cksum {} +".split(' '))).stdout
     };
     let before = files(&site);
     site.refuses("m1", &format!("{here} --service-cidr 10.96.0.0/16"), "has 10.43.0.0/16");
@@ -240,13 +175,13 @@ fn the_only_member_moves_and_other_ranges_are_refused() {
     site.has("m1", "endpointslice kubernetes", ".ports[0].port", "7443");
     site.has("m1", "service kubernetes", ".spec.ports[0].targetPort", "7443");
     site.members_are_at("m1", &[21]);
-    site.stop("m1");
+    site.0.stop("m1");
 
     site.member("m1", 31, "");
     site.members_are_at("m1", &[31]);
     let token = site.token("m1", "token --role member");
     let join = format!("--join {}:6543 {token}", ip(31));
-    let other = format!("--api {0}:6443 --link {0}:6543", site.topology.address("m2"));
+    let other = format!("--api {0}:6443 --link {0}:6543", site.0.topology.address("m2"));
     let line = format!("control --name m2 --dir m2 {other} {join} --cluster-domain other.example");
     site.refuses("m2", &line, "the cluster has cluster.local");
     site.members_are_at("m1", &[31]);
@@ -257,16 +192,16 @@ fn the_only_member_moves_and_other_ranges_are_refused() {
 #[test]
 fn a_node_with_only_ipv6_registers_and_node_ip_chooses_its_address() {
     let Some(mut site) = Site::new() else { return };
-    site.topology.change_address("m1", "fd00::1/64");
-    site.topology.change_address("n1", "fd00::7/64");
+    site.0.topology.change_address("m1", "fd00::1/64");
+    site.0.topology.change_address("n1", "fd00::7/64");
     site.start("m1", "control --found --api [fd00::1]:6443 --link [fd00::1]:6543");
     let token = site.token("m1", "token --role node");
     site.start("n1", &format!("node --runtime process --join [fd00::1]:6543 {token}"));
     site.node_is_ready("m1");
     site.has("m1", "node n1", ".status.addresses[0].address", "fd00::7");
 
-    site.stop("n1");
-    site.topology.run("n1", || must("ip address add fd01::8/64 dev eth0 nodad"));
+    site.0.stop("n1");
+    site.0.topology.run("n1", || must("ip address add fd01::8/64 dev eth0 nodad"));
     site.start("n1", "node --runtime process --node-ip fd01::8");
     site.has("m1", "node n1", ".status.addresses[0].address", "fd01::8");
 }

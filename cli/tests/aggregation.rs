@@ -1,7 +1,7 @@
 //! An aggregated API server behind a real member, while the certificate authority is rotated.
 #![allow(clippy::disallowed_methods, reason = "the server blocks on real sockets")]
 
-use crate::cluster::members::Members;
+use crate::cluster::machines::Machines;
 use crate::cluster::text;
 use pki::authority::{Authority, CertificateSubject, Identity};
 use rustls::crypto::ring::default_provider;
@@ -89,13 +89,13 @@ impl AggregatedServer {
 }
 
 /// Runs kubectl against m1. Returns its output, or else its error.
-fn kubectl(members: &Members, line: &str, input: &str) -> Result<String, String> {
+fn kubectl(members: &Machines, line: &str, input: &str) -> Result<String, String> {
     let output = members.try_kubectl("m1", &line.split(' ').collect::<Vec<_>>(), input);
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
 /// Waits until the ConfigMap has `count` front proxy CAs, and returns them.
-fn published(members: &Members, count: usize) -> String {
+fn published(members: &Machines, count: usize) -> String {
     let line = "get -n kube-system cm extension-apiserver-authentication -o \
                 jsonpath={.data.requestheader-client-ca-file}";
     eventually(&format!("{count} front proxy CAs are published"), || {
@@ -105,7 +105,7 @@ fn published(members: &Members, count: usize) -> String {
 
 #[test]
 fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
-    let mut members = Members::new(21_370, &[]);
+    let mut members = Machines::new(21_370, &[]);
     members.begin("m1", &["--found"]);
     let old = published(&members, 1);
     let server = AggregatedServer::start(&old);

@@ -23,8 +23,8 @@ fn as_of(cluster: &Cluster, when: &str, command: &[&str]) -> Output {
     rutter.args(["asof", when, "--"]).args(command);
     rutter
         .env("KUBECONFIG", cluster.kubeconfig())
-        .env("HOME", cluster.dir.path())
-        .env("TMPDIR", cluster.dir.path());
+        .env("HOME", cluster.dir())
+        .env("TMPDIR", cluster.dir());
     rutter.output().expect("rutter runs")
 }
 
@@ -88,7 +88,7 @@ fn asof_runs_a_client_against_a_past_revision() {
             "{when} {command}: {printed}"
         );
     }
-    let left = std::fs::read_dir(cluster.dir.path()).expect("a directory").flatten();
+    let left = std::fs::read_dir(cluster.dir()).expect("a directory").flatten();
     let left: Vec<_> = left
         .filter(|entry| entry.file_name().to_string_lossy().starts_with("rutter-asof"))
         .collect();

@@ -65,7 +65,7 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
     }
     let mut watch = Command::new(any_kubectl());
     watch.args(with_old).args(["get", "--raw", "/api/v1/nodes?watch=true"]).stdout(Stdio::piped());
-    let mut watch = watch.env("HOME", cluster.dir.path()).spawn().expect("kubectl runs");
+    let mut watch = watch.env("HOME", cluster.dir()).spawn().expect("kubectl runs");
     let mut events = watch.stdout.take().expect("a pipe");
     std::io::Read::read_exact(&mut events, &mut [0]).expect("the old kubeconfig works");
     eventually("`up` has the new kubeconfig", || {

@@ -9,7 +9,7 @@ const PAGE: &str = include_str!("../../docs/guides/debugger/changes.md");
 
 /// A shell in which kubectl has the cluster in `~/.kube/config`, and finds the plug-in.
 fn shell(cluster: &Cluster, line: &str) -> Command {
-    let home = cluster.dir.path();
+    let home = cluster.dir();
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("exec {line} 2>&1")).current_dir(home).env("HOME", home);
     command.env("PATH", format!("{}/bin:/usr/bin:/bin", home.display())).env_remove("KUBECONFIG");
@@ -31,7 +31,7 @@ fn normalize(text: &str) -> String {
 #[test]
 fn the_page_about_changes_is_true() {
     let cluster = Cluster::start(21_943, &["--members", "1", "--nodes", "0"]);
-    let home = cluster.dir.path();
+    let home = cluster.dir();
     for (target, link) in [
         (rutter(), "bin/rutter"),
         (rutter(), "bin/kubectl-rutter"),

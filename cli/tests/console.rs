@@ -1,6 +1,6 @@
 //! `rutter console`: what its proxy refuses, the loss of a member, and a simulated run.
 #![expect(clippy::disallowed_methods, reason = "a fake server runs in threads")]
-use crate::cluster::members::Members;
+use crate::cluster::machines::Machines;
 use crate::cluster::{rutter, text};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -247,7 +247,7 @@ fn the_browser_of_the_console_gets_a_url_that_works_once() {
 #[test]
 fn every_member_serves_the_console_and_the_proxy_survives_the_loss_of_one() {
     const PORT: u16 = 21_543;
-    let mut members = Members::new(PORT, &[]);
+    let mut members = Machines::new(PORT, &[]);
     members.found();
     for port in PORT + 1..=PORT + 3 {
         let urls =
@@ -263,12 +263,12 @@ fn every_member_serves_the_console_and_the_proxy_survives_the_loss_of_one() {
     assert_eq!(console.get(NAMESPACES, &[]).json()["kind"], "NamespaceList");
     console.watch_table();
 
-    members.stop("m1", true);
+    members.kill("m1");
     eventually("another member answers", || console.get(NAMESPACES, &[]).code == 200);
     console.watch_table();
 
-    members.stop("m2", true);
-    members.stop("m3", true);
+    members.kill("m2");
+    members.kill("m3");
     let reply = console.get(NAMESPACES, &[]);
     assert!(reply.code == 503 && reply.body.contains("cannot be reached"), "{}", reply.body);
 }

@@ -3,12 +3,13 @@
 //! or is replaced.
 
 use crate::cluster;
-use crate::cluster::members::{Members, replay, tool};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::{replay, tool};
 use std::path::{Path, PathBuf};
 use testing::{Need, require, require_for};
 
 /// Writes until the member exits. Returns the acknowledged names and the member's error line.
-fn write_until_it_ends(members: &mut Members, name: &str, prefix: &str) -> (Vec<String>, String) {
+fn write_until_it_ends(members: &mut Machines, name: &str, prefix: &str) -> (Vec<String>, String) {
     let mut acknowledged = Vec::new();
     for round in 0..100 {
         acknowledged.extend(members.create("m1", &format!("{prefix}-{round}"), 25, 20_000));
@@ -23,7 +24,7 @@ fn write_until_it_ends(members: &mut Members, name: &str, prefix: &str) -> (Vec<
     panic!("{name} still runs: {}", members.printed(name));
 }
 
-fn assert_all_exist(members: &Members, by: &str, acknowledged: &[String]) {
+fn assert_all_exist(members: &Machines, by: &str, acknowledged: &[String]) {
     let there = members.names(by);
     let lost: Vec<&String> = acknowledged.iter().filter(|name| !there.contains(name)).collect();
     assert!(lost.is_empty(), "{by} has lost {lost:?}");
@@ -34,7 +35,7 @@ fn a_leader_with_a_full_disk_transfers_its_leadership_and_catches_up_with_space(
     if !require(&[Need::Mounts]) {
         return;
     }
-    let mut members = Members::new(18_240, &[]);
+    let mut members = Machines::new(18_240, &[]);
     members.mount("m1", &["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).expect("mounts");
     members.found();
     crate::space::fill(&members.home("m1"));
@@ -64,7 +65,7 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     if !require(&[Need::LoopDevices, Need::Program("mkfs.ext4")]) {
         return;
     }
-    let mut members = Members::new(18_210, &[]);
+    let mut members = Machines::new(18_210, &[]);
     let image = members.dir.path().join("image").display().to_string();
     let made = tool(&["truncate", "-s", "256M", &image])
         .and_then(|()| tool(&["mkfs.ext4", "-q", "-F", &image]));
@@ -117,13 +118,13 @@ fn flip(path: &Path, at: usize) {
 
 #[test]
 fn a_damaged_log_is_refused_and_the_member_replaced() {
-    let mut members = Members::new(18_220, &[]);
+    let mut members = Machines::new(18_220, &[]);
     members.found();
     let acknowledged = members.create("m1", "a", 50, 1_000);
     assert_eq!(acknowledged.len(), 50);
     members.agree("m1", 3);
     // A clean stop would write a checkpoint, after which these entries are only history.
-    members.stop("m2", true);
+    members.kill("m2");
     let path = segment(&members.home("m2"));
     let whole = std::fs::read(&path).expect("reads");
     // Corrupt the middle, the last write, and the last bytes. All of them were durable.
@@ -149,7 +150,7 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
     members.agree("m1", 3);
     assert_all_exist(&members, "m2", &acknowledged);
     // Permanent corruption: one command replaces the member.
-    members.stop("m2", true);
+    members.kill("m2");
     flip(&segment(&members.home("m2")), whole.len() / 2);
     let replaced = members.rutter("m1", &["member", "replace", "m2"]);
     assert_eq!(replaced["replaces"], "m2", "{replaced}");
@@ -161,7 +162,7 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
 
 #[test]
 fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
-    let mut members = Members::new(18_230, &["--keep-bytes", "1MiB"]);
+    let mut members = Machines::new(18_230, &["--keep-bytes", "1MiB"]);
     members.found();
     let mut acknowledged = members.create("m1", "a", 100, 1_000);
     // Write far more than the retention limit, so that every member deletes its oldest entries.
@@ -172,13 +173,13 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
         assert_oldest_entries_are_deleted(&members, name);
     }
     // Replace m3 with a new member that never had the oldest entries.
-    members.stop("m3", true);
+    members.kill("m3");
     members.rutter("m1", &["member", "remove", "m3"]);
     members.join("m4", "m1");
     acknowledged.extend(members.create("m4", "c", 10, 100));
     let (revision, hash) = members.agree("m1", 3);
     for name in ["m1", "m2", "m4"] {
-        members.stop(name, true);
+        members.kill(name);
     }
     let to = revision.to_string();
     for name in ["m1", "m2", "m4"] {
@@ -221,13 +222,13 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
             "",
         );
         assert!(past.status.success(), "{name}: {}", cluster::text(&past.stderr));
-        members.stop(name, false);
+        members.stop(name);
         let replayed = replay(&members.home(name), &["--to", &to]).expect("replays");
         assert_eq!(replayed["hash"].as_str(), Some(&*hash), "{name}");
     }
 }
 
-fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
+fn assert_oldest_entries_are_deleted(members: &Machines, name: &str) {
     testing::eventually(&format!("{name} has shortened its log"), || {
         let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
         let printed = cluster::text(&log.stderr);
@@ -247,7 +248,7 @@ fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
 }
 
 /// Replays a read-only copy of the log of m1 up to the revision `to`.
-fn assert_read_only_copy_replays(members: &mut Members, to: &str, hash: &str) {
+fn assert_read_only_copy_replays(members: &mut Machines, to: &str, hash: &str) {
     if require_for("the read-only copy", &[Need::Mounts]) {
         members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
         let (from, copy) =

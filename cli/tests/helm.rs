@@ -24,7 +24,7 @@ pub(crate) fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
         .args(line.split(' '))
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"))
         .env("KUBECONFIG", cluster.kubeconfig())
-        .env("HOME", cluster.dir.path())
+        .env("HOME", cluster.dir())
         .stdin(Stdio::null())
         .output()
         .expect("helm runs");

@@ -3,7 +3,7 @@
 //! without affecting valid clients.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::members::Members;
+use crate::cluster::machines::Machines;
 use crate::cluster::{rutter, text};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
@@ -32,7 +32,7 @@ fn assert_fails(dir: &Path, line: &str, expected: &str) {
     );
 }
 
-fn token(members: &Members, flags: &[&str]) -> String {
+fn token(members: &Machines, flags: &[&str]) -> String {
     let made = members.rutter("m1", &[&["token"], flags].concat());
     made["token"].as_str().expect("a token").to_owned()
 }
@@ -87,7 +87,7 @@ fn noise_on_api(address: &str) {
 
 #[test]
 fn invalid_input_is_rejected_without_affecting_the_cluster() {
-    let (mut ours, mut other) = (Members::new(18_250, &[]), Members::new(18_270, &[]));
+    let (mut ours, mut other) = (Machines::new(18_250, &[]), Machines::new(18_270, &[]));
     ours.found();
     other.begin("m1", &["--found"]);
     let dir = ours.dir.path().to_owned();
@@ -127,7 +127,7 @@ fn join(dir: &Path, verb: &str, name: &str, token: &str) -> String {
 }
 
 /// Checks that altered, expired and foreign tokens, and tokens for another role, are rejected.
-fn check_tokens(ours: &Members, member: &str, node: &str, foreign: &str) {
+fn check_tokens(ours: &Machines, member: &str, node: &str, foreign: &str) {
     let dir = ours.dir.path();
     let short = token(ours, &["--role", "node", "--valid-seconds", "1"]);
     let parts: Vec<&str> = member.split('.').collect();
@@ -157,7 +157,7 @@ fn check_tokens(ours: &Members, member: &str, node: &str, foreign: &str) {
     }
 }
 
-fn check_names_and_addresses(ours: &Members, member: &str, node: &str) {
+fn check_names_and_addresses(ours: &Machines, member: &str, node: &str) {
     let dir = ours.dir.path();
     assert_fails(dir, &join(dir, "control", "m2", member), "this cluster has a member m2");
     assert_fails(dir, &join(dir, "control", "M_4", member), "M_4");
@@ -188,7 +188,7 @@ fn check_names_and_addresses(ours: &Members, member: &str, node: &str) {
 }
 
 /// Checks directories that are in use, or belong to another member or cluster. Stops m2.
-fn check_member_directories(ours: &mut Members, foreign: &str) {
+fn check_member_directories(ours: &mut Machines, foreign: &str) {
     let dir = &ours.dir.path().to_owned();
     let at = "--api 127.0.0.1:18258 --link 127.0.0.1:18358";
     assert_fails(
@@ -196,7 +196,7 @@ fn check_member_directories(ours: &mut Members, foreign: &str) {
         &format!("control --name m1 --dir m1 --found {at}"),
         "another process uses this directory",
     );
-    ours.stop("m2", false);
+    ours.stop("m2");
     let identity = std::fs::read(ours.home("m2").join("identity.json")).expect("reads");
     assert_fails(
         dir,

@@ -193,7 +193,7 @@ fn edit(cluster: &Cluster) {
     command
         .args(["edit", "configmap", "edited"])
         .env("KUBECONFIG", cluster.kubeconfig())
-        .env("HOME", cluster.dir.path());
+        .env("HOME", cluster.dir());
     let output =
         command.env("KUBE_EDITOR", "sed -i s/before/after/").output().expect("kubectl runs");
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));

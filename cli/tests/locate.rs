@@ -12,7 +12,7 @@ fn shell(cluster: &Cluster, line: &str) -> Result<String, String> {
         .current_dir("/")
         .env_remove("KUBECONFIG")
         .env_remove("XDG_STATE_HOME");
-    command.env("HOME", cluster.dir.path()).env("rutter", rutter()).env("kubectl", any_kubectl());
+    command.env("HOME", cluster.dir()).env("rutter", rutter()).env("kubectl", any_kubectl());
     let output = command.output().expect("sh runs");
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

@@ -1,11 +1,11 @@
 //! Runs `docs/getting-started/machines.md` line by line. Each machine is a loopback address with
 //! its own directory.
 
+use crate::cluster::machines::Machines;
 use crate::cluster::{rutter, text};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use testing::eventually;
 
 /// The lines of the page's first block, without comments.
@@ -22,10 +22,9 @@ fn lines() -> Vec<String> {
         .collect()
 }
 
-/// The processes of all machines.
-struct Machines {
-    dir: tempfile::TempDir,
-    running: BTreeMap<String, Child>,
+/// Runs the lines of the page.
+struct Shell {
+    machines: Machines,
     kubeconfig: PathBuf,
 }
 
@@ -37,14 +36,10 @@ const ADDRESSES: &[(&str, &str)] = &[
     ("ADDR", "127.0.71.4"),
 ];
 
-impl Machines {
-    fn home(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
+impl Shell {
     /// The arguments of a line, with the placeholders replaced for the machine `name`.
     fn words(&self, line: &str, name: &str) -> Vec<String> {
-        let home = self.home(name).display().to_string();
+        let home = self.machines.home(name).display().to_string();
         let mut line =
             line.replace("/var/lib/rutter-member", &home).replace("/var/lib/rutter-node", &home);
         for (word, address) in ADDRESSES {
@@ -55,12 +50,8 @@ impl Machines {
 
     /// Runs a command to completion and returns its output.
     fn ask(&self, line: &str) -> String {
-        let mut command = Command::new(rutter());
-        command
-            .args(self.words(line, "m1"))
-            .env("KUBECONFIG", &self.kubeconfig)
-            .current_dir(self.dir.path());
-        let output = command.output().expect("rutter runs");
+        let mut command = self.machines.client(&rutter(), &self.kubeconfig);
+        let output = self.machines.run("m1", command.args(self.words(line, "m1")));
         assert!(
             // `rutter status` fails until a new node is Ready.
             output.status.success() || output.status.code() == Some(5),
@@ -73,43 +64,11 @@ impl Machines {
 
     /// Starts a member or node and waits until it reports that it is serving.
     fn start(&mut self, line: &str, more: &[&str]) {
-        let name = line
-            .split("--name ")
-            .nth(1)
-            .and_then(|rest| rest.split(' ').next())
-            .expect("a name")
-            .to_owned();
-        let printed = self.dir.path().join(format!("{name}.out"));
-        let file = std::fs::File::create(&printed).expect("a file");
-        let mut command = Command::new(rutter());
-        command
-            .args(self.words(line, &name))
-            .args(more)
-            .env_remove("KUBECONFIG")
-            .stdin(Stdio::null());
-        command.current_dir(self.dir.path());
-        let child = command
-            .stdout(file.try_clone().expect("a file"))
-            .stderr(file)
-            .spawn()
-            .expect("the process starts");
-        self.running.insert(name.clone(), child);
-        eventually(&format!("{name} serves"), || {
-            let printed = std::fs::read_to_string(&printed).unwrap_or_default();
-            assert_eq!(self.ended(&name), None, "{line}: {printed}");
-            (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
-        });
-    }
-
-    /// Puts a token where `--token-file token` finds it.
-    fn write_token(&self, token: &str) {
-        assert!(token.starts_with("rutter."), "{token}");
-        std::fs::write(self.dir.path().join("token"), token).expect("writes");
-    }
-
-    fn ended(&mut self, name: &str) -> Option<i32> {
-        let status = self.running.get_mut(name)?.try_wait().expect("the child can be polled")?;
-        Some(status.code().unwrap_or(-1))
+        let name = line.split_whitespace().skip_while(|word| *word != "--name").nth(1);
+        let name = name.expect("a name");
+        let words = self.words(line, name);
+        self.machines.spawn(name, Command::new(rutter()).args(words).args(more));
+        self.machines.await_serving(name);
     }
 
     /// Waits for `many` voters and returns their names and ids.
@@ -130,35 +89,14 @@ impl Machines {
             (voters.len() == many).then_some(voters)
         })
     }
-
-    fn destroy(&mut self, name: &str) {
-        let mut child = self.running.remove(name).expect("the process runs");
-        child.kill().expect("the agent can be killed");
-        child.wait().expect("the process exits");
-        std::fs::remove_dir_all(self.home(name)).expect("its disk is lost");
-    }
-}
-
-impl Drop for Machines {
-    fn drop(&mut self) {
-        for (name, child) in &mut self.running {
-            // The process may have exited already.
-            let _ = child.kill();
-            let _ = child.wait();
-            if std::thread::panicking() {
-                let printed = self.dir.path().join(format!("{name}.out"));
-                eprintln!("--- {name}\n{}", std::fs::read_to_string(printed).unwrap_or_default());
-            }
-        }
-    }
 }
 
 /// Follows printed join instructions: writes the token file and returns the `rutter control`
 /// command for `name`.
-fn join_command(machines: &Machines, text: &str, name: &str) -> String {
+fn join_command(shell: &Shell, text: &str, name: &str) -> String {
     let token =
         text.split("echo ").nth(1).and_then(|rest| rest.split(" >token)").next()).expect("a token");
-    machines.write_token(token);
+    shell.machines.write_token(token);
     let command = text.split("  rutter control").nth(1).expect("a command");
     let lines: Vec<&str> = command.lines().take_while(|line| !line.trim().is_empty()).collect();
     let line = format!("rutter control{}", lines.join(" ").replace('\\', " "));
@@ -167,9 +105,7 @@ fn join_command(machines: &Machines, text: &str, name: &str) -> String {
 
 #[test]
 fn the_documented_commands_for_several_machines_work() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let kubeconfig = dir.path().join("none");
-    let mut machines = Machines { dir, running: BTreeMap::new(), kubeconfig };
+    let mut shell = Shell { machines: Machines::new(0, &[]), kubeconfig: "none".into() };
     let lines = lines();
     assert!(lines.len() >= 11, "{lines:?}");
     for line in &lines {
@@ -179,57 +115,48 @@ fn the_documented_commands_for_several_machines_work() {
                 let path = named
                     .strip_prefix("KUBECONFIG=/var/lib/rutter-member/")
                     .expect("the founder's kubeconfig");
-                machines.kubeconfig = machines.home("m1").join(path);
-                assert!(machines.kubeconfig.exists(), "{line}");
+                shell.kubeconfig = shell.machines.home("m1").join(path);
+                assert!(shell.kubeconfig.exists(), "{line}");
             }
             ["umask", "077"] => {}
             ["rutter", "token", .., ">token"] => {
-                machines.write_token(&machines.ask(line.trim_end_matches(" >token")))
+                shell.machines.write_token(&shell.ask(line.trim_end_matches(" >token")));
             }
-            ["rutter", "control", ..] => machines.start(line, &[]),
+            ["rutter", "control", ..] => shell.start(line, &[]),
             ["rutter", "node", ..] => {
                 // Use plain processes, so that the test does not change this machine's network.
-                machines.start(line, &["--runtime", "process"]);
+                shell.start(line, &["--runtime", "process"]);
                 eventually("the node is there", || {
                     let status: Value =
-                        serde_json::from_str(&machines.ask("rutter status --output json"))
+                        serde_json::from_str(&shell.ask("rutter status --output json"))
                             .expect("JSON");
                     status["nodes"][0]["name"] == "n1" && status["nodes"][0]["session"].is_object()
                 });
             }
             ["rutter", "member", "list"] => {
-                assert_eq!(
-                    machines.voters(3),
-                    [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 3)]
-                );
-                let list = machines.ask(line);
+                assert_eq!(shell.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 3)]);
+                let list = shell.ask(line);
                 assert!(
                     list.contains("127.0.71.3:6443") && list.contains("127.0.71.3:6543"),
                     "{list}"
                 );
             }
             ["rutter", "member", "replace", name] => {
-                machines.destroy(name);
-                let printed = machines.ask(line);
-                machines.start(&join_command(&machines, &printed, name), &[]);
-                assert_eq!(
-                    machines.voters(3),
-                    [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 4)]
-                );
+                shell.machines.kill(name);
+                std::fs::remove_dir_all(shell.machines.home(name)).expect("its disk is lost");
+                let printed = shell.ask(line);
+                shell.start(&join_command(&shell, &printed, name), &[]);
+                assert_eq!(shell.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 4)]);
             }
             ["rutter", "member", "remove", name] => {
-                machines.ask(line);
-                assert_eq!(machines.voters(2), [("m1".into(), 1), ("m2".into(), 2)]);
-                assert_eq!(eventually("the process exits", || machines.ended(name)), 3);
-                machines.running.remove(name);
+                shell.ask(line);
+                assert_eq!(shell.voters(2), [("m1".into(), 1), ("m2".into(), 2)]);
+                assert_eq!(eventually("the process exits", || shell.machines.ended(name)), 3);
             }
             ["rutter", "member", "add"] => {
-                let printed = machines.ask(line);
-                machines.start(&join_command(&machines, &printed, "m4"), &[]);
-                assert_eq!(
-                    machines.voters(3),
-                    [("m1".into(), 1), ("m2".into(), 2), ("m4".into(), 5)]
-                );
+                let printed = shell.ask(line);
+                shell.start(&join_command(&shell, &printed, "m4"), &[]);
+                assert_eq!(shell.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m4".into(), 5)]);
             }
             _ => panic!("a line that the test does not know: {line}"),
         }

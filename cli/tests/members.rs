@@ -14,7 +14,7 @@ fn run(cluster: &Cluster, line: &str) -> Output {
     command
         .args(line.split(' '))
         .env("KUBECONFIG", cluster.kubeconfig())
-        .current_dir(cluster.dir.path());
+        .current_dir(cluster.dir());
     command.output().expect("rutter runs")
 }
 

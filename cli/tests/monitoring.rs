@@ -1,6 +1,6 @@
 //! The alert rules and their runbooks, and what `rutter status`, the metrics and the members'
 //! output say when members die.
-use crate::cluster::members::Members;
+use crate::cluster::machines::Machines;
 use crate::cluster::text;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn each_rule_has_a_runbook_and_a_test() {
     }
 }
 
-fn metrics(members: &Members, name: &str) -> String {
+fn metrics(members: &Machines, name: &str) -> String {
     text(&members.try_kubectl(name, &["get", "--raw", "/metrics"], "").stdout)
 }
 
@@ -66,7 +66,7 @@ fn assert_metrics_exist(page: &str) {
 }
 
 /// Waits until `rutter status` reports exactly these problems, and returns its output.
-fn await_problems(members: &Members, by: &str, expected: &[&str]) -> Value {
+fn await_problems(members: &Machines, by: &str, expected: &[&str]) -> Value {
     eventually(&format!("the problems are {expected:?}"), || {
         let output = members.try_rutter(by, &["status"]);
         let status: Value = serde_json::from_slice(&output.stdout).ok()?;
@@ -78,30 +78,30 @@ fn await_problems(members: &Members, by: &str, expected: &[&str]) -> Value {
 
 #[test]
 fn dead_members_show_in_the_status_the_metrics_and_the_output() {
-    let mut members = Members::new(23_130, &[]);
+    let mut members = Machines::new(23_130, &[]);
     members.found();
     await_problems(&members, "m1", &[]);
     assert_metrics_exist(&metrics(&members, "m1"));
 
-    members.stop("m3", true);
+    members.kill("m3");
     let status = await_problems(&members, "m1", &["member-down"]);
     assert!(status["problems"][0]["remedy"].to_string().contains("rutter member replace m3"));
-    let any = |members: &Members, read: fn(&Members, &str) -> String, wanted: &str| {
+    let any = |members: &Machines, read: fn(&Machines, &str) -> String, wanted: &str| {
         let has = |name: &&str| read(members, name).contains(wanted);
         eventually(wanted, || ["m1", "m2"].iter().any(has));
     };
     any(&members, metrics, "rutter_peer_up{peer=\"m3\"} 0\n");
-    any(&members, Members::printed, "a member has stopped answering");
+    any(&members, Machines::printed, "a member has stopped answering");
     members.start("m3");
-    any(&members, Members::printed, "a member answers again");
+    any(&members, Machines::printed, "a member answers again");
 
     // The survivor remembers its leader, also after a restart.
     let leader = await_problems(&members, "m1", &[])["leader"].take();
     let survivor = if leader == "m2" { "m3" } else { "m2" };
     for name in ["m1", "m2", "m3"].into_iter().filter(|name| *name != survivor) {
-        members.stop(name, true);
+        members.kill(name);
     }
-    members.stop(survivor, true);
+    members.kill(survivor);
     members.start(survivor);
     let status = await_problems(&members, survivor, &["no-quorum", "member-down", "member-down"]);
     assert_eq!(status["leader"], Value::Null);

@@ -6,8 +6,9 @@ mod cni;
 mod proxies;
 mod ranges;
 
-use crate::cluster::{any_kubectl, rutter, text};
-use crate::hosts::topology::Topology;
+use crate::cluster::machines::Machines;
+use crate::cluster::text;
+use crate::cluster::topology::Topology;
 use cli::client;
 use cli::kubeconfig;
 use hyper::Method;
@@ -17,7 +18,8 @@ use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use testing::eventually;
 use testing::netns::{NetworkNamespace, must};
@@ -30,9 +32,8 @@ const LARGE: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Hosts {
-    topology: Topology,
-    dir: tempfile::TempDir,
-    running: BTreeMap<&'static str, Child>,
+    machines: Machines,
+    topology: Arc<Topology>,
     /// Each pod's network namespace and IP address, by name.
     pods: BTreeMap<&'static str, (NetworkNamespace, String)>,
 }
@@ -44,25 +45,20 @@ impl Hosts {
     }
 
     fn founded_with(flags: &[&str]) -> Option<Self> {
-        let topology = Topology::open(&["m1", "n1", "n2", "n3"])?;
+        let mut machines = Machines::on_hosts(&["m1", "n1", "n2", "n3"])?;
+        let topology = machines.topology.clone();
         for host in ["n1", "n2", "n3"] {
             // A machine without a default route sends nothing to a Service's address.
             topology.run(host, || must("ip route add default dev eth0"));
         }
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut machines = Self { topology, dir, running: BTreeMap::new(), pods: BTreeMap::new() };
-        machines.member(&[&["--found"], flags].concat());
-        Some(machines)
+        machines.begin("m1", &[&["--found"], flags].concat());
+        Some(Self { machines, topology, pods: BTreeMap::new() })
     }
 
     /// Runs kubectl on the member's host; its output if it succeeds.
     fn kubectl(&self, arguments: &str) -> Option<String> {
-        let mut command = Command::new(any_kubectl());
-        command
-            .args(arguments.split_whitespace())
-            .env("KUBECONFIG", self.kubeconfig())
-            .env("HOME", self.dir.path());
-        let output = self.topology.run("m1", move || command.output()).expect("kubectl runs");
+        let output =
+            self.machines.try_kubectl("m1", &Vec::from_iter(arguments.split_whitespace()), "");
         output.status.success().then(|| text(&output.stdout))
     }
 
@@ -93,84 +89,17 @@ impl Hosts {
         })
     }
 
-    fn home(&self, host: &str) -> PathBuf {
-        self.dir.path().join(host)
-    }
-
-    fn kubeconfig(&self) -> PathBuf {
-        self.home("m1").join("admin.kubeconfig")
-    }
-
-    fn printed(&self, host: &str) -> String {
-        std::fs::read_to_string(self.dir.path().join(format!("{host}.out"))).unwrap_or_default()
-    }
-
-    /// Starts `rutter` on the host and waits until it reports that it is serving.
-    fn start(&mut self, host: &'static str, arguments: &[&str]) {
-        let path = self.dir.path().join(format!("{host}.out"));
-        let printed = File::options().append(true).create(true).open(path).expect("a file");
-        let mut command = Command::new(rutter());
-        command
-            .args(arguments)
-            .arg("--dir")
-            .arg(self.home(host))
-            .env_remove("KUBECONFIG")
-            .stdin(Stdio::null());
-        command.stdout(printed.try_clone().expect("a file")).stderr(printed);
-        let mut child =
-            self.topology.run(host, move || command.spawn()).expect("the process starts");
-        eventually(&format!("{host} serves"), || {
-            let (ended, printed) =
-                (child.try_wait().expect("the child can be polled"), self.printed(host));
-            assert_eq!(ended, None, "{printed}");
-            (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
-        });
-        self.running.insert(host, child);
-    }
-
-    fn member(&mut self, more: &[&str]) {
-        let address = self.topology.address("m1").to_owned();
-        let (api, link) = (format!("{address}:6443"), format!("{address}:6543"));
-        self.start(
-            "m1",
-            &[&["control", "--name", "m1", "--api", &api, "--link", &link], more].concat(),
-        );
-    }
-
     fn node(&mut self, host: &'static str, name: &str) {
         self.node_with(host, name, &[]);
     }
 
     fn node_with(&mut self, host: &'static str, name: &str, flags: &[&str]) {
-        let mut command = Command::new(rutter());
-        command
-            .args(["token", "--role", "node", "--output", "json", "--kubeconfig"])
-            .arg(self.kubeconfig());
-        let output = self.topology.run("m1", move || command.output()).expect("rutter runs");
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        let token: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-        let file = self.dir.path().join(format!("{host}.token"));
-        std::fs::write(&file, token["token"].as_str().expect("a token")).expect("writes");
-        let (join, file) =
-            (format!("{}:6543", self.topology.address("m1")), file.display().to_string());
-        let arguments = ["node", "--name", name, "--join", &join, "--token-file", &file];
-        self.start(host, &[&arguments, flags].concat());
-    }
-
-    fn kill(&mut self, host: &str) {
-        let mut child = self.running.remove(host).expect("the process runs");
-        child.kill().and_then(|()| child.wait()).expect("the process exits");
-    }
-
-    fn purge(&self, host: &str) {
-        let mut command = Command::new(rutter());
-        command.args(["purge", "--dir"]).arg(self.home(host));
-        let output = self.topology.run(host, move || command.output()).expect("rutter runs");
-        assert!(output.status.success() || std::thread::panicking(), "{}", text(&output.stderr));
+        self.machines.join_node(host, &["m1"], &[&["--name", name], flags].concat());
     }
 
     fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        let config = kubeconfig::read(&self.kubeconfig()).map_err(|error| error.to_string())?;
+        let config =
+            kubeconfig::read(&self.machines.config("m1")).map_err(|error| error.to_string())?;
         let target = client::ApiClient::new(&config).map_err(|error| error.to_string())?;
         self.topology.run("m1", || {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -234,7 +163,8 @@ impl Hosts {
 
     /// The network namespace of the host's only pod.
     fn namespace_of_pod(&self, host: &str) -> PathBuf {
-        let sandboxes = std::fs::read_dir(self.home(host).join("sandboxes")).expect("sandboxes");
+        let sandboxes =
+            std::fs::read_dir(self.machines.home(host).join("sandboxes")).expect("sandboxes");
         let mut namespaces = sandboxes.flatten().filter_map(|sandbox| {
             let record = std::fs::read(sandbox.path().join("sandbox.json")).ok()?;
             Some(PathBuf::from(serde_json::from_slice::<Value>(&record).ok()?["netns"].as_str()?))
@@ -298,23 +228,6 @@ impl Hosts {
     }
 }
 
-impl Drop for Hosts {
-    fn drop(&mut self) {
-        let hosts: Vec<&str> = self.running.keys().copied().collect();
-        for host in hosts {
-            self.kill(host);
-            if std::thread::panicking() {
-                let printed = self.printed(host);
-                let lines: Vec<&str> = printed.lines().collect();
-                eprintln!("--- {host}\n{}", lines[lines.len().saturating_sub(30)..].join("\n"));
-            }
-        }
-        for host in ["n1", "n2", "n3"].into_iter().filter(|host| self.home(host).exists()) {
-            self.purge(host);
-        }
-    }
-}
-
 /// Serves TCP and UDP on port 9000. Each response has the pod's name, the peer's address, and
 /// padding.
 fn answer(name: &'static str) {
@@ -369,56 +282,52 @@ fn udp(ip: &str, port: u16) -> Answer {
 #[test]
 fn pods_of_all_hosts_share_one_network() {
     let started = Instant::now();
-    let Some(mut machines) = Hosts::new() else { return };
-    machines.node("n1", "n1");
-    machines.node("n2", "n2");
-    println!("a route to the new node after {:?}", machines.routed("n1", true));
-    machines.create_service();
-    machines.pod("one", "n1", "n1");
-    machines.pod("two", "n2", "n2");
+    let Some(mut hosts) = Hosts::new() else { return };
+    hosts.node("n1", "n1");
+    hosts.node("n2", "n2");
+    println!("a route to the new node after {:?}", hosts.routed("n1", true));
+    hosts.create_service();
+    hosts.pod("one", "n1", "n1");
+    hosts.pod("two", "n2", "n2");
     println!("{:?}: two pods run", started.elapsed());
-    machines.await_both_endpoints();
-    machines.assert_connectivity("at first", [("one", "n1"), ("two", "n2")]);
-    machines.kill("m1");
-    machines.assert_connectivity("without a member", [("one", "n1"), ("two", "n2")]);
-    machines.kill("n1");
-    machines.assert_connectivity("without an agent", [("one", "n1"), ("two", "n2")]);
+    hosts.await_both_endpoints();
+    hosts.assert_connectivity("at first", [("one", "n1"), ("two", "n2")]);
+    hosts.machines.kill("m1");
+    hosts.assert_connectivity("without a member", [("one", "n1"), ("two", "n2")]);
+    hosts.machines.kill("n1");
+    hosts.assert_connectivity("without an agent", [("one", "n1"), ("two", "n2")]);
     println!("{:?}: killed, and still reached", started.elapsed());
-    machines.member(&[]);
-    machines.start("n1", &["node", "--name", "n1"]);
+    hosts.machines.begin("m1", &[]);
+    hosts.machines.serve("n1", &["node", "--name", "n1"]);
     // Another host takes over a deleted node's name. The old host's pods still run, but must be cut
     // off.
-    machines.kill("n2");
-    eventually("the Node is deleted", || {
-        machines.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok()
-    });
-    println!("no route to the deleted node after {:?}", machines.routed("n1", false));
+    hosts.machines.kill("n2");
+    eventually("the Node is deleted", || hosts.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok());
+    println!("no route to the deleted node after {:?}", hosts.routed("n1", false));
     eventually("the pod of the old machine is unreachable", || {
-        machines.in_pod("two", || tcp(machines.ip("one"), 9000)).err()
+        hosts.in_pod("two", || tcp(hosts.ip("one"), 9000)).err()
     });
-    eventually("the pod is deleted", || {
-        machines.ask(Method::GET, &format!("{PODS}/two"), None).err()
-    });
-    machines.node("n3", "n2");
-    println!("a route to the replaced node after {:?}", machines.routed("n1", true));
-    machines.pod("three", "n2", "n3");
+    eventually("the pod is deleted", || hosts.ask(Method::GET, &format!("{PODS}/two"), None).err());
+    hosts.node("n3", "n2");
+    println!("a route to the replaced node after {:?}", hosts.routed("n1", true));
+    hosts.pod("three", "n2", "n3");
     eventually("the Service leads to the new pod", || {
         let answers: Vec<Answer> =
-            (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
+            (0..20).map(|_| hosts.in_pod("one", || udp(SERVICE, 80))).collect();
         answers.into_iter().flatten().any(|answer| answer.0 == "three")
     });
-    machines.assert_connectivity("on another machine", [("one", "n1"), ("three", "n3")]);
+    hosts.assert_connectivity("on another machine", [("one", "n1"), ("three", "n3")]);
     println!("{:?}: another machine has the name", started.elapsed());
 }
 
 #[test]
 fn the_documented_application_answers_from_two_machines() {
-    let Some(mut machines) = Hosts::new() else { return };
-    machines.node("n1", "n1");
-    machines.node("n2", "n2");
+    let Some(mut hosts) = Hosts::new() else { return };
+    hosts.node("n1", "n1");
+    hosts.node("n2", "n2");
     let taints = "get nodes n1 n2 -o jsonpath={.items[*].spec.taints}";
     eventually("both nodes take pods", || {
-        machines.kubectl(taints).filter(|taints| !taints.contains("key"))
+        hosts.kubectl(taints).filter(|taints| !taints.contains("key"))
     });
     let block = include_str!("../../docs/getting-started/machines.md")
         .rsplit("```")
@@ -427,56 +336,56 @@ fn the_documented_application_answers_from_two_machines() {
     let lines: Vec<&str> =
         block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
     let (ask, before) = lines.split_last().expect("commands");
-    before.iter().for_each(|line| drop(machines.kubectl(line).expect(line)));
+    before.iter().for_each(|line| drop(hosts.kubectl(line).expect(line)));
     for node in [" n1", " n2"] {
         eventually(&format!("a pod of{node} answers"), || {
-            machines.kubectl(ask).filter(|page| page.contains(node))
+            hosts.kubectl(ask).filter(|page| page.contains(node))
         });
     }
 }
 
 #[test]
 fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
-    let Some(mut machines) = Hosts::new() else { return };
+    let Some(mut hosts) = Hosts::new() else { return };
     let _taken =
-        machines.topology.run("n1", || UdpSocket::bind("0.0.0.0:53")).expect("the port is free");
-    machines.topology.run("n2", || {
+        hosts.topology.run("n1", || UdpSocket::bind("0.0.0.0:53")).expect("the port is free");
+    hosts.topology.run("n2", || {
         must("nft add table ip firewall");
         must("nft add chain ip firewall input { type filter hook input priority 0 ; }");
         must("nft add rule ip firewall input udp dport 8472 drop");
     });
-    machines.topology.run("n3", || must("ip address add 10.244.2.77/24 dev eth0"));
+    hosts.topology.run("n3", || must("ip address add 10.244.2.77/24 dev eth0"));
     for node in ["n1", "n2", "n3"] {
-        machines.node(node, node);
+        hosts.node(node, node);
         let range = format!("get node {node} -o jsonpath={{.spec.podCIDR}}");
         eventually("the node has a range", || {
-            machines.kubectl(&range).filter(|range| !range.is_empty())
+            hosts.kubectl(&range).filter(|range| !range.is_empty())
         });
     }
-    machines.reports("DNSUnavailable", "DNSImpaired", "53");
-    machines.reports("NetworkUnavailable", "NetworkImpaired", "10.244.2.0/24");
-    machines.reports("NetworkUnavailable", "NetworkImpaired", "8472");
+    hosts.reports("DNSUnavailable", "DNSImpaired", "53");
+    hosts.reports("NetworkUnavailable", "NetworkImpaired", "10.244.2.0/24");
+    hosts.reports("NetworkUnavailable", "NetworkImpaired", "8472");
 }
 
 #[test]
 fn purge_leaves_nothing_of_a_node_that_never_ran_a_pod() {
-    let Some(mut machines) = Hosts::new() else { return };
-    let traces = |machines: &Hosts| {
+    let Some(mut hosts) = Hosts::new() else { return };
+    let traces = |hosts: &Hosts| {
         let line = "nft list tables; ip -brief link | cut -d ' ' -f 1; ip -4 address | grep inet; \
             ip route";
         text(
-            &machines
+            &hosts
                 .topology
                 .run("n1", || Command::new("sh").args(["-c", line]).output())
                 .expect("sh runs")
                 .stdout,
         )
     };
-    let before = traces(&machines);
-    machines.node("n1", "n1");
+    let before = traces(&hosts);
+    hosts.node("n1", "n1");
     let written = |now: &String| now.contains("rutter_services") && now.contains("rutter_routes");
-    eventually("the node has written its rules", || Some(traces(&machines)).filter(written));
-    machines.kill("n1");
-    machines.purge("n1");
-    assert_eq!(traces(&machines), before);
+    eventually("the node has written its rules", || Some(traces(&hosts)).filter(written));
+    hosts.machines.kill("n1");
+    hosts.machines.purge("n1");
+    assert_eq!(traces(&hosts), before);
 }

@@ -1,7 +1,7 @@
 //! Load balancers and the ConfigMap `kube-system/parts` under `rutter up`, on a host with a second
 //! host as its client.
+use crate::cluster::topology::Topology;
 use crate::cluster::{Cluster, User, any_kubectl, text};
-use crate::hosts::topology::Topology;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};

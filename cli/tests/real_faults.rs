@@ -1,27 +1,68 @@
-//! The simulator's faults on real processes: three members and three nodes in separate network
-//! namespaces, with real disks, dropped packets, SIGKILL and SIGSTOP. The simulator's invariants
-//! then check the clients' records against the members' logs.
+//! Faults on real processes with real disks. Each plan has its cluster and its faults. The
+//! simulator's invariants then check the clients' records against the members' logs.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster;
-use crate::hosts::client::{Client, Recording};
-use crate::hosts::faults::FaultSequence;
-use crate::hosts::processes::{CLIENTS, MEMBERS, NODES, Processes};
-use crate::hosts::topology::Topology;
-use crate::hosts::{evidence, workload};
+mod client;
+mod evidence;
+mod random_kills;
+mod sequence;
+mod workload;
+
+use self::client::{Client, Recording};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::replay;
+use crate::cluster::topology::Topology;
+use crate::cluster::{self, Cluster, rutter};
 use cli::client::ApiClient;
 use cli::kubeconfig;
-use nix::sys::signal::Signal;
 use serde_json::Value;
 use simulation::evidence::Evidence;
 use simulation::external_run;
 use simulation::workloads::COUNTER;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use testing::eventually;
 
 const SILENCE: Duration = Duration::from_secs(2);
+const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
+/// The host on which clients and `rutter` commands run.
+const CLIENTS: &str = "c";
+
+/// A running cluster of three members, and its faults.
+trait Plan {
+    fn machines(&self) -> &Machines;
+    fn nodes(&self) -> usize;
+    fn member_dir(&self, name: &str) -> PathBuf;
+    /// The kubeconfig through which clients reach the member.
+    fn kubeconfig(&self, name: &str) -> PathBuf;
+    /// Returns when all faults are over.
+    fn inject(&mut self, record: &Arc<Recording>);
+    /// Stops the members, and returns the output of all processes.
+    fn stop(&mut self) -> String;
+
+    /// `rutter status` of the first member that responds.
+    fn status(&self) -> Option<Value> {
+        MEMBERS.iter().find_map(|name| {
+            let mut command = self.machines().client(&rutter(), &self.kubeconfig(name));
+            let output = self.machines().run(CLIENTS, command.args(["status", "--output=json"]));
+            // The status of a degraded cluster is printed, although the command fails.
+            serde_json::from_slice(&output.stdout).ok()
+        })
+    }
+}
+
+#[test]
+fn the_simulators_invariants_hold_on_real_hosts() {
+    let Some(plan) = sequence::FaultSequence::start() else { return };
+    run(Box::new(plan));
+}
+
+#[test]
+fn any_process_may_be_killed_at_any_moment() {
+    run(Box::new(random_kills::RandomKills(Cluster::start(18_290, &["--runtime", "process"]))));
+}
 
 /// Runs a future to completion on the clients' host.
 fn block_on<F: Future>(topology: &Topology, make: impl FnOnce() -> F + Send) -> F::Output
@@ -38,16 +79,16 @@ where
 /// Returns the cluster status if all members are healthy and agree, and exactly three pods exist
 /// and are ready.
 fn converged_status(
-    processes: &Processes<'_>,
+    plan: &dyn Plan,
     targets: &Arc<[ApiClient]>,
     record: &Arc<Recording>,
 ) -> Option<Value> {
-    let status = processes.ask(&["status"])?;
+    let status = plan.status()?;
     let healthy = status["members"].as_array()?.iter().all(|member| member["health"] == "healthy");
     let sessions =
         status["nodes"].as_array()?.iter().filter(|node| node["session"].is_object()).count();
-    cluster::agreed(&status, MEMBERS.len()).filter(|_| healthy && sessions == NODES.len())?;
-    let asked = block_on(processes.topology, || async {
+    cluster::agreed(&status, MEMBERS.len()).filter(|_| healthy && sessions == plan.nodes())?;
+    let asked = block_on(&plan.machines().topology, || async {
         Client::new(targets, 0, record).ask("GET", workload::PODS, Value::Null).await
     });
     let (200, pods) = asked? else { return None };
@@ -63,45 +104,38 @@ fn converged_status(
     (pods.len() == 3 && pods.iter().all(runs)).then_some(status)
 }
 
-/// Counts the container processes of this test.
-fn containers() -> usize {
-    let (name, value) = workload::mark();
-    cluster::count_marked_processes(&format!("{name}={value}"))
-}
-
 /// Makes a last write and waits for convergence and a quiet period, so that watches receive every
 /// event. Returns the final status.
 fn await_convergence(
-    processes: &Processes<'_>,
+    plan: &dyn Plan,
     targets: &Arc<[ApiClient]>,
     record: &Arc<Recording>,
 ) -> Value {
     let mut last = Client::new(targets, 1, record);
     eventually("a last write", || {
-        block_on(processes.topology, || workload::replicas(&mut last, 3))
+        block_on(&plan.machines().topology, || workload::replicas(&mut last, 3))
     });
     eventually("the cluster has converged", || {
-        let before = converged_status(processes, targets, record)?;
+        let before = converged_status(plan, targets, record)?;
         std::thread::sleep(SILENCE);
-        converged_status(processes, targets, record)
+        converged_status(plan, targets, record)
             .filter(|status| status["revision"] == before["revision"])
     })
 }
 
-#[test]
-fn the_simulators_invariants_hold_on_real_hosts() {
+fn run(mut plan: Box<dyn Plan>) {
     let started = Instant::now();
-    let names: Vec<&str> = MEMBERS.into_iter().chain(NODES).chain([CLIENTS]).collect();
-    let Some(topology) = Topology::open(&names) else { return };
-    let mut processes = Processes::found(&topology);
-    let config = |name: &str| kubeconfig::read(&processes.kubeconfig(name)).expect("a kubeconfig");
+    let topology = plan.machines().topology.clone();
+    let mark = plan.machines().dir.path().display().to_string();
+    let containers = || cluster::count_marked_processes(&format!("{}={mark}", workload::MARK));
+    let config = |name: &str| kubeconfig::read(&plan.kubeconfig(name)).expect("a kubeconfig");
     let targets: Arc<[ApiClient]> =
         MEMBERS.map(|name| ApiClient::new(&config(name)).expect("a member")).into();
     let record = Arc::new(Recording::default());
     block_on(&topology, || async {
-        workload::prepare(&mut Client::new(&targets, 0, &record)).await
+        workload::prepare(&mut Client::new(&targets, 0, &record), &mark).await
     });
-    println!("{:?}: a cluster of three members and three nodes", started.elapsed());
+
     let whole = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             block_on(&topology, || workload::run_clients(targets.clone(), record.clone()))
@@ -109,38 +143,41 @@ fn the_simulators_invariants_hold_on_real_hosts() {
         let watchers = scope
             .spawn(|| block_on(&topology, || workload::watch(targets.clone(), record.clone())));
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let mut sequence =
-                FaultSequence { processes: &mut processes, record: &record, phases: 0 };
-            sequence.run();
-            println!(
-                "{:?}: all faults are over after {} phases",
-                started.elapsed(),
-                sequence.phases
-            );
+            plan.inject(&record);
+            println!("{:?}: all faults are over", started.elapsed());
             record.stop_clients.store(true, Ordering::SeqCst);
             clients.join().expect("the clients end");
-            let status = await_convergence(&processes, &targets, &record);
+            let status = await_convergence(&*plan, &targets, &record);
             println!("{:?}: the cluster has converged", started.elapsed());
             assert_eq!(containers(), 3, "each of the three pods has exactly one process");
-            for name in MEMBERS {
-                processes.stop(name, Signal::SIGTERM);
-            }
+            let output = plan.stop();
+            assert!(!output.contains("panicked"), "{output}");
             status
         }));
         record.stop_clients.store(true, Ordering::SeqCst);
         record.stop_watchers.store(true, Ordering::SeqCst);
         watchers.join().expect("the watchers end");
         let status = outcome.unwrap_or_else(|error| std::panic::resume_unwind(error));
-        evidence::collect(&processes, &record, &status)
+        check_replays(&*plan, &status);
+        evidence::collect(&*plan, &record, &status)
     });
-    check_invariants(whole, &processes, &record);
+    check_invariants(whole, &record);
     println!("{:?}: judged", started.elapsed());
-    drop(processes);
+    drop(plan);
     assert_eq!(containers(), 0, "nothing is left");
 }
 
+/// `rutter replay` must reach the agreed state from each member's directory.
+fn check_replays(plan: &dyn Plan, status: &Value) {
+    let (revision, hash) = cluster::agreed(status, MEMBERS.len()).expect("the members agree");
+    for name in MEMBERS {
+        let state = replay(&plan.member_dir(name), &["--to", &revision.to_string()]).expect(name);
+        assert!(state["revision"] == revision && state["hash"] == hash, "{name}: {state}");
+    }
+}
+
 /// Checks the invariants, and that the run produced enough activity for them to be meaningful.
-fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Recording) {
+fn check_invariants(mut whole: Evidence, record: &Recording) {
     let violations = external_run::judge(&mut whole);
     let responses = |method: &str, code: u16| {
         whole.api_calls.iter().filter(|one| one.method == method && one.code == code).count()
@@ -193,13 +230,6 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
         counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
     println!("the counter is {count}");
     assert!(count >= 20, "the counter was incremented");
-    for name in MEMBERS.into_iter().chain(NODES) {
-        assert!(
-            !processes.printed(name).contains("panicked"),
-            "{name}: {}",
-            processes.printed(name)
-        );
-    }
     fails_where_one_answer_differs(whole);
 }
 
@@ -230,6 +260,12 @@ fn fails_where_one_answer_differs(whole: Evidence) {
             .iter_mut()
             .rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
         last.expect("a later write").answer = old.answer;
+    });
+    // A dropped write: the creation was acknowledged, but no log has the object.
+    broken("api_linearizable", &|whole| {
+        let created = whole.api_calls.iter_mut().rfind(|one| one.code == 201).expect("a creation");
+        created.name = Some("dropped".into());
+        created.answer["metadata"]["name"] = "dropped".into();
     });
     broken("api_watch", &|whole| _ = whole.watches[0].seen.remove(5));
 }

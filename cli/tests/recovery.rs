@@ -1,7 +1,8 @@
 //! `rutter backup` and `rutter recover` with real processes.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
-use crate::cluster::members::{Members, replay};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::replay;
 use crate::cluster::{Cluster, count_marked_processes, rutter, text};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -72,7 +73,7 @@ fn follow(dir: &Path) -> Process {
 }
 
 /// Waits until the backup says that it has the cluster's state, and returns its revision and hash.
-fn await_backup(members: &Members) -> (u64, String) {
+fn await_backup(members: &Machines) -> (u64, String) {
     eventually("the backup has the cluster's state", || {
         let (revision, hash) = members.agree("m1", 3);
         let printed = std::fs::read_to_string(members.dir.path().join("backup.out")).ok()?;
@@ -83,7 +84,7 @@ fn await_backup(members: &Members) -> (u64, String) {
 
 /// Kills the leader in each round, and the backup in every second one, while a client writes.
 /// Returns the acknowledged names.
-fn write_under_kills(members: &mut Members, backup: &mut Process, rounds: usize) -> Vec<String> {
+fn write_under_kills(members: &mut Machines, backup: &mut Process, rounds: usize) -> Vec<String> {
     let (dir, mut acknowledged) = (members.dir.path().to_owned(), Vec::new());
     for round in 0..rounds {
         let leader = eventually("a member leads", || {
@@ -106,7 +107,7 @@ fn write_under_kills(members: &mut Members, backup: &mut Process, rounds: usize)
             }
             writing.join().expect("the client ends")
         }));
-        members.stop(&leader, true);
+        members.kill(&leader);
         members.begin(&leader, &[]);
         assert_eq!(backup.0.try_wait().expect("it can be polled"), None, "the backup runs");
     }
@@ -118,7 +119,7 @@ fn write_under_kills(members: &mut Members, backup: &mut Process, rounds: usize)
 fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     let rounds =
         std::env::var("RUTTER_BACKUP_KILLS").map_or(2, |text| text.parse().expect("a number"));
-    let mut members = Members::new(21_310, &[]);
+    let mut members = Machines::new(21_310, &[]);
     members.found();
     let dir = &members.dir.path().to_owned();
     let login = ["create", "secret", "generic", "login", "--from-literal=password=correct-horse"];
@@ -143,11 +144,11 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
 
     let restore = format!("recover --from backup --to m4 --name m4 --at {moment} --yes");
     refuses(dir, &restore, "member m1 answers at 127.0.0.1:21411", &["backup", "m4"]);
-    members.stop("m1", true);
+    members.kill("m1");
     refuses(dir, "recover --dir m1 --yes", "member m2 answers", &["m1"]);
     refuses(dir, "recover --dir m2 --yes", "is running", &[]);
-    members.stop("m2", true);
-    members.stop("m3", true);
+    members.kill("m2");
+    members.kill("m3");
 
     // An interrupted recovery starts no member, and can be repeated.
     let mut interrupted = Process(command(dir, &restore).spawn().expect("rutter runs"));
@@ -196,8 +197,8 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     return_to_superseded_member(members, &lost);
 }
 
-fn return_to_superseded_member(mut members: Members, lost: &[String]) {
-    members.stop("m4", true);
+fn return_to_superseded_member(mut members: Machines, lost: &[String]) {
+    members.kill("m4");
     members.start("m2");
     assert!(members.await_failure("m2", 3).contains("only copy of the newest writes"));
     json(members.dir.path(), "recover --dir m2 --yes");
@@ -207,7 +208,7 @@ fn return_to_superseded_member(mut members: Members, lost: &[String]) {
 
 #[test]
 fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
-    let (mut members, mut others) = (Members::new(21_320, &[]), Members::new(21_330, &[]));
+    let (mut members, mut others) = (Machines::new(21_320, &[]), Machines::new(21_330, &[]));
     members.begin("m1", &["--found"]);
     others.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
@@ -238,7 +239,7 @@ fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
 
     members.create("m1", "damaged", 1, 10);
     members.create("m1", "later", 1, 10);
-    members.stop("m1", true);
+    members.kill("m1");
     for (path, mut bytes) in files(&dir.join("m1/log")) {
         if let Some(at) = bytes.windows(9).position(|bytes| bytes == b"damaged-0") {
             bytes[at] ^= 1;
@@ -258,7 +259,7 @@ fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
 
 #[test]
 fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
-    let mut members = Members::new(21_350, &[]);
+    let mut members = Machines::new(21_350, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
     let create = ["create", "secret", "generic", "s", "--from-literal=password=abc"];
@@ -288,7 +289,7 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
         (last["revision"].as_u64()? >= revision).then_some(())
     });
     drop(backup);
-    members.stop("m1", true);
+    members.kill("m1");
 
     let early = format!("recover --from backup --to m2 --dry-run --at {before}");
     assert!(run(dir, &early, "").expect("reads").contains("was forgotten: default/s."));
@@ -305,7 +306,7 @@ fn a_backup_follows_the_rotations_of_secrets_and_of_the_authority() {
 
 #[test]
 fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
-    let mut members = Members::new(21_380, &[]);
+    let mut members = Machines::new(21_380, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
     let back_up = || run(dir, "backup --dir m1 --to backup", "").ok();
@@ -314,7 +315,7 @@ fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
         members.try_rutter("m1", &["authority", "rotate"]).status.success()
     });
     eventually("the backup continues with the old key", back_up);
-    members.stop("m1", true);
+    members.kill("m1");
 
     json(dir, "recover --from backup --to m2 --name m2 --yes");
     members.begin("m2", &[]);
@@ -334,7 +335,7 @@ fn a_cluster_that_is_recovered_from_the_time_of_a_rotation_can_rotate_again() {
 #[test]
 fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
     let mut cluster = Cluster::start(21_340, &["--runtime", "process"]);
-    let dir = &cluster.dir.path().to_owned();
+    let dir = &cluster.dir().to_owned();
     let mark = |name: &str| format!("MARK={name}-{}", std::process::id());
     let run_pod = |cluster: &Cluster, name: &str| {
         cluster.kubectl(&["run", name, "--image=rutter.dev/hello", "--env", &mark(name)]);
@@ -373,7 +374,7 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
 
 #[test]
 fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
-    let mut members = Members::new(21_390, &[]);
+    let mut members = Machines::new(21_390, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
     eventually("a backup begins", || run(dir, "backup --dir m1 --to backup", ""));
@@ -389,7 +390,7 @@ fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
 
 #[test]
 fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
-    let mut members = Members::new(21_360, &[]);
+    let mut members = Machines::new(21_360, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
     std::fs::copy(members.config("m1"), dir.join("copy")).expect("copies");
@@ -407,7 +408,7 @@ fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
     eventually("the backup has the new key", || keys() != old);
     drop(backup);
 
-    members.stop("m1", true);
+    members.kill("m1");
     members.begin("m1", &[]);
     eventually("it is missed", || status().err().filter(|text| text.contains("no backup was")));
     json(dir, "backup --kubeconfig copy --to backup --max-age 0s");
@@ -416,15 +417,15 @@ fn a_backup_renews_its_copy_of_the_kubeconfig_and_is_missed_when_it_stops() {
 
 #[test]
 fn a_lost_end_of_the_log_and_a_lost_identity_stop_a_member_until_it_is_recovered() {
-    let mut members = Members::new(21_370, &[]);
+    let mut members = Machines::new(21_370, &[]);
     members.begin("m1", &["--found"]);
     members.create("m1", "kept", 1, 10);
     let dir = &members.dir.path().to_owned();
     for loss in ["segment", "tail", "identity"] {
-        members.stop("m1", false);
+        members.stop("m1");
         members.begin("m1", &[]);
         members.create("m1", loss, 3, 10);
-        members.stop("m1", true);
+        members.kill("m1");
         let (newest, bytes) = files(&dir.join("m1/log")).pop_last().expect("a segment");
         let damaged = match loss {
             "segment" => std::fs::remove_file(newest),
@@ -447,7 +448,7 @@ fn a_lost_end_of_the_log_and_a_lost_identity_stop_a_member_until_it_is_recovered
 
 #[test]
 fn a_recovery_at_a_moment_keeps_a_deleted_node_out() {
-    let mut members = Members::new(21_300, &[]);
+    let mut members = Machines::new(21_300, &[]);
     members.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();
     for name in ["kept", "stolen"] {
@@ -457,7 +458,7 @@ fn a_recovery_at_a_moment_keeps_a_deleted_node_out() {
     let (moment, _) = members.agree("m1", 1);
     assert!(members.try_kubectl("m1", &["delete", "node", "stolen"], "").status.success());
     json(dir, "backup --dir m1 --to backup");
-    members.stop("m1", true);
+    members.kill("m1");
 
     let recover = format!("recover --from backup --to m2 --name m2 --yes --at {moment}");
     assert!(run(dir, &recover, "").expect("recovers").contains("stay shut out: stolen."));

@@ -1,6 +1,7 @@
 //! Secrets at rest with real processes: rotation and forgetting while members die, are down and
 //! join, and the operator's own keys.
-use crate::cluster::members::{Members, replay};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::replay;
 use crate::cluster::text;
 use api::format::base64::encode;
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use testing::eventually;
 
 const PASSWORD: &str = "correct-horse-battery";
 
-fn create(members: &Members, by: &str, count: usize) {
+fn create(members: &Machines, by: &str, count: usize) {
     let item = |number| {
         json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("s{number}")},
@@ -22,7 +23,7 @@ fn create(members: &Members, by: &str, count: usize) {
     assert!(output.status.success(), "{}", text(&output.stderr));
 }
 
-fn await_passwords(members: &Members, by: &str, count: usize) {
+fn await_passwords(members: &Machines, by: &str, count: usize) {
     let line = ["get", "secrets", "-o", "jsonpath={.items[*].data.password}"];
     eventually(&format!("{by} serves the passwords"), || {
         let output = members.try_kubectl(by, &line, "");
@@ -39,11 +40,11 @@ fn files_with(path: &Path, wanted: &str) -> usize {
     }
 }
 
-fn key_file(members: &Members, name: &str) -> String {
+fn key_file(members: &Machines, name: &str) -> String {
     std::fs::read_to_string(members.home(name).join("encryption.yaml")).unwrap_or_default()
 }
 
-fn assert_refused(members: &Members, line: &[&str], expected: &str) {
+fn assert_refused(members: &Machines, line: &[&str], expected: &str) {
     let output = members.try_rutter("m1", line);
     assert!(text(&output.stderr).contains(expected), "{line:?}: {}", text(&output.stderr));
     assert!(!output.status.success());
@@ -51,18 +52,18 @@ fn assert_refused(members: &Members, line: &[&str], expected: &str) {
 
 #[test]
 fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
-    let mut members = Members::new(23_110, &[]);
+    let mut members = Machines::new(23_110, &[]);
     members.found();
     create(&members, "m2", 20);
     let (revision, _) = members.agree("m1", 3);
-    members.stop("m3", true);
+    members.kill("m3");
 
     // The command only starts the rotation, and another leader finishes it.
     let started =
         members.try_kubectl("m2", &["create", "--raw", "/rutter/v1/secrets/rotate", "-f", "-"], "");
     let started: Value = serde_json::from_slice(&started.stdout).expect("the rotation starts");
     assert_eq!(started["lacking"], json!(["m3"]));
-    members.stop("m1", true);
+    members.kill("m1");
     assert_eq!(members.try_rutter("m2", &["status"]).status.code(), Some(5));
     members.start("m1");
     members.await_ready("m1");
@@ -87,7 +88,7 @@ fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
 
     let (revision, hash) = members.agree("m1", 4);
     for name in ["m1", "m2", "m3", "m4"] {
-        members.stop(name, false);
+        members.stop(name);
     }
     assert!(files_with(members.dir.path(), "f:password") >= 4, "the search reads the logs");
     assert_eq!(files_with(members.dir.path(), PASSWORD), 0);
@@ -112,7 +113,7 @@ fn the_operators_keys_are_used_and_never_written() {
         std::fs::write(&file, config.to_string()).expect("writes");
     };
     let mut members =
-        Members::new(23_120, &["--encryption-provider-config", &file.to_string_lossy()]);
+        Machines::new(23_120, &["--encryption-provider-config", &file.to_string_lossy()]);
     configure("kms", &[1]);
     members.start("m1");
     assert!(members.await_failure("m1", 1).contains("the provider kms is not supported"));
@@ -122,7 +123,7 @@ fn the_operators_keys_are_used_and_never_written() {
     assert_eq!(members.rutter("m1", &["secrets", "rotate"])["new"], false);
 
     // With another key of the same name, nothing is served wrongly and nothing is lost.
-    members.stop("m1", true);
+    members.kill("m1");
     configure("aesgcm", &[2]);
     members.begin("m1", &[]);
     assert_refused(&members, &["status"], "is missing, so Secrets fail");
@@ -132,7 +133,7 @@ fn the_operators_keys_are_used_and_never_written() {
     configure("aesgcm", &[1, 2]);
     assert_refused(&members, &["secrets", "rotate"], "was forgotten");
 
-    members.stop("m1", true);
+    members.kill("m1");
     configure("aescbc", &[2]);
     members.begin("m1", &[]);
     await_passwords(&members, "m1", 2);

@@ -1,17 +1,18 @@
 //! Members on a disk that another program fills, a log that outgrows its disk, the limit of a
 //! namespace, and the only member with damaged history.
-use crate::cluster::members::{Members, replay};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::replay;
 use crate::cluster::{rutter, text};
 use std::path::Path;
 use testing::{Need, eventually, require, seen};
 
 /// Starts m1 alone on a file system of this size, of which the returned file takes `used_bytes`.
 /// Returns `None` without root.
-fn alone_on_tmpfs(port: u16, size: &str, used_bytes: usize) -> Option<(Members, std::fs::File)> {
+fn alone_on_tmpfs(port: u16, size: &str, used_bytes: usize) -> Option<(Machines, std::fs::File)> {
     if !require(&[Need::Mounts]) {
         return None;
     }
-    let mut members = Members::new(port, &[]);
+    let mut members = Machines::new(port, &[]);
     members.mount("m1", &["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).expect("mounts");
     let mut used = tempfile::tempfile_in(members.home("m1")).expect("a file without a name");
     std::io::Write::write_all(&mut used, &vec![1; used_bytes]).expect("writes");
@@ -27,7 +28,7 @@ pub(crate) fn fill(directory: &Path) {
 }
 
 /// Runs kubectl against m1. Returns its output, or else its error.
-fn kubectl(members: &Members, line: &str) -> Result<String, String> {
+fn kubectl(members: &Machines, line: &str) -> Result<String, String> {
     let output = members.try_kubectl("m1", &line.split(' ').collect::<Vec<_>>(), "");
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
@@ -50,7 +51,7 @@ fn a_member_on_a_full_disk_serves_reads_and_deletions_and_then_all_writes_again(
 
     // The other program takes every byte that becomes free, also while the member restarts.
     kubectl(&members, "delete configmap a-0").expect("deletes");
-    members.stop("m1", true);
+    members.kill("m1");
     fill(&members.home("m1"));
     members.start("m1");
     members.await_ready("m1");
@@ -89,7 +90,7 @@ fn a_log_that_outgrows_its_disk_loses_its_oldest_history() {
 
 #[test]
 fn the_limit_of_a_namespace_stops_its_controllers_and_no_other_namespace() {
-    let mut members = Members::new(18_630, &["--namespace-bytes", "1MiB"]);
+    let mut members = Machines::new(18_630, &["--namespace-bytes", "1MiB"]);
     members.begin("m1", &["--found"]);
     let container = serde_json::json!({"name": "c", "image": "i", "args": ["x".repeat(100_000)]});
     let labels = serde_json::json!({"app": "a"});
@@ -121,12 +122,12 @@ fn the_limit_of_a_namespace_stops_its_controllers_and_no_other_namespace() {
 
 #[test]
 fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
-    let mut members = Members::new(18_640, &[]);
+    let mut members = Machines::new(18_640, &[]);
     members.begin("m1", &["--found"]);
     assert_eq!(members.create("m1", "a", 20, 20_000).len(), 20);
     let past = members.rutter("m1", &["status"])["members"][0]["revision"].clone();
     kubectl(&members, "delete configmap a-3").expect("deletes");
-    members.stop("m1", false);
+    members.stop("m1");
 
     let path = members.home("m1").join("log/segment-0000000000000001.log");
     let mut bytes = std::fs::read(&path).expect("reads");
@@ -152,7 +153,7 @@ fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
     });
     assert!(text(&log.stdout).contains("default/b-0") && text(&log.stderr).contains("damaged"));
     let (revision, hash) = members.agree("m1", 1);
-    members.stop("m1", false);
+    members.stop("m1");
     let replayed = replay(&members.home("m1"), &["--to", &revision.to_string()]).expect("replays");
     assert_eq!(
         (&replayed["hash"], replayed["skipped"].as_array().map(Vec::len)),
@@ -162,13 +163,13 @@ fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
 
 #[test]
 fn a_member_whose_output_cannot_be_written_runs_and_fails_as_usual() {
-    let mut members = Members::new(18_650, &[]);
+    let mut members = Machines::new(18_650, &[]);
     let output = members.dir.path().join("m1.out");
     std::os::unix::fs::symlink("/dev/full", &output).expect("links");
     members.begin("m1", &["--found"]);
     std::fs::remove_file(output).expect("it exists");
     assert_eq!(members.create("m1", "a", 1, 10), ["a-0"]);
-    members.stop("m1", false);
+    members.stop("m1");
 
     let full = std::fs::File::create("/dev/full").expect("opens");
     let failed = std::process::Command::new(rutter()).arg("no-such-command").stderr(full).status();

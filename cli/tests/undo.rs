@@ -53,7 +53,7 @@ fn changes_a_helm_upgrade_and_a_namespace_are_taken_back() {
 fn transcript(cluster: &Cluster, line: &str, input: &str) -> String {
     let mut command = Command::new(rutter());
     command.args(line.split(' ')).arg("--kubeconfig").arg(cluster.kubeconfig());
-    command.current_dir(cluster.dir.path());
+    command.current_dir(cluster.dir());
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = child.expect("rutter starts");
     child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("the input is written");

@@ -2,7 +2,8 @@
 //!
 //! `directories/format-1.tar.gz` is never written again. It has the only member of a cluster with a
 //! ConfigMap, a Secret and a Deployment. Its authority serves only this test, and expires in 2035.
-use crate::cluster::members::{Members, replay, tool};
+use crate::cluster::machines::Machines;
+use crate::cluster::members::{replay, tool};
 use crate::cluster::text;
 use serde_json::{Value, json};
 use testing::eventually;
@@ -11,19 +12,19 @@ use testing::eventually;
 const OLD_REVISION: &str = "211";
 const OLD_HASH: &str = "3311318c794328116f3ca64f16494f45";
 
-fn kubectl(members: &Members, line: &str) -> String {
+fn kubectl(members: &Machines, line: &str) -> String {
     let output = members.try_kubectl("m1", &line.split(' ').collect::<Vec<_>>(), "");
     assert!(output.status.success(), "kubectl {line}: {}", text(&output.stderr));
     text(&output.stdout)
 }
 
 /// The status also when the cluster is degraded.
-fn status(members: &Members) -> Value {
+fn status(members: &Machines) -> Value {
     serde_json::from_slice(&members.try_rutter("m1", &["status"]).stdout).expect("JSON")
 }
 
 /// Changes one value of a ConfigMap of 10 KB a few times. Returns the bytes that the log grew.
-fn bytes_of_updates(members: &Members, round: &str) -> u64 {
+fn bytes_of_updates(members: &Machines, round: &str) -> u64 {
     let size = || {
         let files = std::fs::read_dir(members.home("m1").join("log")).expect("a log").flatten();
         let segments =
@@ -37,18 +38,18 @@ fn bytes_of_updates(members: &Members, round: &str) -> u64 {
     size() - before
 }
 
-fn identity(members: &Members, name: &str) -> Value {
+fn identity(members: &Machines, name: &str) -> Value {
     let bytes = std::fs::read(members.home(name).join("identity.json")).expect("an identity");
     serde_json::from_slice(&bytes).expect("JSON")
 }
 
 #[test]
 fn an_old_directory_continues_in_format_2() {
-    let mut members = Members::new(18_610, &[]);
+    let mut members = Machines::new(18_610, &[]);
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/directories/format-1.tar.gz");
     let into = members.dir.path().display().to_string();
     tool(&["tar", "--no-same-owner", "-xzf", archive, "-C", &into]).expect("unpacks");
-    let old_hash = |members: &Members| {
+    let old_hash = |members: &Machines| {
         replay(&members.home("m1"), &["--to", OLD_REVISION]).expect("replays")["hash"].clone()
     };
     assert_eq!(old_hash(&members), OLD_HASH);
@@ -72,7 +73,7 @@ fn an_old_directory_continues_in_format_2() {
     });
 
     // A log with both versions replays, and a member restarts from it.
-    members.stop("m1", true);
+    members.kill("m1");
     assert_eq!(old_hash(&members), OLD_HASH);
     members.begin("m1", &[]);
     members.agree("m1", 3);

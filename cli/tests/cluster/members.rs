@@ -1,20 +1,11 @@
-//! Test support: three unsupervised member processes without nodes, for tests that break a member's
-//! disk.
-use super::{any_kubectl, rutter, text};
+//! Founds a cluster of unsupervised members and agents, and runs its clients.
+use super::machines::Machines;
+use super::{any_kubectl, json_output, rutter, text};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use testing::{TIMEOUT, eventually};
-
-pub(crate) struct Members {
-    pub(crate) dir: tempfile::TempDir,
-    port: u16,
-    flags: Vec<String>,
-    running: BTreeMap<String, Child>,
-    mounts: Vec<PathBuf>,
-}
+use std::process::{Command, Output, Stdio};
+use testing::eventually;
 
 /// Runs a system tool such as `mount`. Returns its standard error if it fails.
 pub(crate) fn tool(line: &[&str]) -> Result<(), String> {
@@ -29,14 +20,7 @@ pub(crate) fn tool(line: &[&str]) -> Result<(), String> {
     }
 }
 
-impl Members {
-    /// Starts nothing yet, so that a test can first mount a member's directory.
-    pub(crate) fn new(port: u16, flags: &[&str]) -> Self {
-        let flags = flags.iter().map(|text| (*text).to_owned()).collect();
-        let dir = tempfile::tempdir().expect("a directory");
-        Self { dir, port, flags, running: BTreeMap::new(), mounts: Vec::new() }
-    }
-
+impl Machines {
     /// m1 founds, m2 and m3 join.
     pub(crate) fn found(&mut self) {
         self.begin("m1", &["--found"]);
@@ -53,23 +37,40 @@ impl Members {
 
     /// Adds a new member through `by`, with the token in the given response.
     pub(crate) fn join_with(&mut self, name: &str, by: &str, made: &Value) {
-        let path = self.dir.path().join(format!("{name}.token"));
-        std::fs::write(&path, made["token"].as_str().expect("a token")).expect("writes");
-        let path = path.display().to_string();
-        self.begin(name, &["--join", &self.address(by, 100), "--token-file", &path]);
+        let token = self.write_token(made["token"].as_str().expect("a token"));
+        self.begin(name, &["--join", &self.link(by), token]);
     }
 
-    pub(crate) fn home(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+    /// Starts a new agent on `host`. It knows the `members`.
+    pub(crate) fn join_node(&mut self, host: &str, members: &[&str], flags: &[&str]) {
+        let made = self.rutter(members[0], &["token", "--role", "node"]);
+        let token = self.write_token(made["token"].as_str().expect("a token"));
+        let links = Vec::from_iter(members.iter().map(|member| self.link(member))).join(",");
+        self.nodes.insert(host.to_owned());
+        self.serve(host, &[&["node", "--join", &links, token], flags].concat());
+    }
+
+    /// Saves a join token, and returns the flag that passes it.
+    pub(crate) fn write_token(&self, token: &str) -> &'static str {
+        assert!(token.starts_with("rutter."), "{token}");
+        std::fs::write(self.home("token"), token).expect("writes");
+        "--token-file=token"
+    }
+
+    fn link(&self, name: &str) -> String {
+        self.address(name, 100)
+    }
+
+    fn address(&self, name: &str, offset: u16) -> String {
+        if self.topology.has_hosts() {
+            return format!("{}:{}", self.topology.address(name), 6443 + offset);
+        }
+        let number: u16 = name[1..].parse().expect("a number");
+        format!("127.0.0.1:{}", self.port + number + offset)
     }
 
     pub(crate) fn config(&self, name: &str) -> PathBuf {
         self.home(name).join("admin.kubeconfig")
-    }
-
-    fn address(&self, name: &str, offset: u16) -> String {
-        let number: u16 = name[1..].parse().expect("a number");
-        format!("127.0.0.1:{}", self.port + number + offset)
     }
 
     /// Mounts a file system at the member's directory until `self` is dropped.
@@ -90,32 +91,11 @@ impl Members {
         self.start_with(name, &[]);
     }
 
-    fn output_path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(format!("{name}.out"))
-    }
-
     fn start_with(&mut self, name: &str, begin: &[&str]) {
-        let printed = std::fs::File::create(self.output_path(name)).expect("a file");
-        let child = Command::new(rutter())
-            .args([
-                "control",
-                "--name",
-                name,
-                "--api",
-                &self.address(name, 0),
-                "--link",
-                &self.address(name, 100),
-            ])
-            .arg("--dir")
-            .arg(self.home(name))
-            .args(&self.flags)
-            .args(begin)
-            .stdin(Stdio::null())
-            .stdout(printed.try_clone().expect("a file"))
-            .stderr(printed)
-            .spawn()
-            .expect("the process starts");
-        assert!(self.running.insert(name.to_owned(), child).is_none(), "{name} runs already");
+        let mut command = Command::new(rutter());
+        command.args(["control", "--name", name, "--dir"]).arg(self.home(name));
+        command.args(["--api", &self.address(name, 0), "--link", &self.link(name)]);
+        self.spawn(name, command.args(&self.flags).args(begin));
     }
 
     pub(crate) fn await_ready(&mut self, name: &str) {
@@ -123,17 +103,9 @@ impl Members {
         eventually(&format!("{name} is ready"), || {
             let ended = self.ended(name);
             assert!(ended.is_none(), "{name} ended with {ended:?}: {}", self.printed(name));
-            let ready = config.exists()
-                && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success();
-            ready
+            config.exists()
+                && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success()
         });
-    }
-
-    /// The exit code, if the member has exited.
-    pub(crate) fn ended(&mut self, name: &str) -> Option<i32> {
-        let status = self.running.get_mut(name)?.try_wait().expect("the child can be polled")?;
-        self.running.remove(name);
-        Some(status.code().unwrap_or(-1))
     }
 
     /// Waits for the member to exit with the expected code and exactly one error line, and returns
@@ -146,33 +118,6 @@ impl Members {
         let (line, more) = (errors.next().expect("an error is printed").to_owned(), errors.next());
         assert_eq!(more, None, "one line");
         line
-    }
-
-    pub(crate) fn printed(&self, name: &str) -> String {
-        let path = self.output_path(name);
-        if path.is_file() {
-            std::fs::read_to_string(path).unwrap_or_default()
-        } else {
-            String::new()
-        }
-    }
-
-    pub(crate) fn pid(&self, name: &str) -> nix::unistd::Pid {
-        nix::unistd::Pid::from_raw(i32::try_from(self.running[name].id()).expect("a pid"))
-    }
-
-    /// Stops the member with SIGKILL or SIGTERM.
-    pub(crate) fn stop(&mut self, name: &str, kill: bool) {
-        let mut child = self.running.remove(name).expect("the process runs");
-        let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
-        let signal = if kill {
-            nix::sys::signal::Signal::SIGKILL
-        } else {
-            nix::sys::signal::Signal::SIGTERM
-        };
-        nix::sys::signal::kill(pid, signal).expect("the process exists");
-        let status = child.wait().expect("the process exits");
-        assert!(kill || status.success(), "{name}: {status}: {}", self.printed(name));
     }
 
     /// Creates `count` ConfigMaps of `bytes` each through `by`, and returns the acknowledged names.
@@ -209,11 +154,10 @@ impl Members {
     }
 
     pub(crate) fn try_kubectl(&self, by: &str, arguments: &[&str], input: &str) -> Output {
-        let mut command = Command::new("timeout");
-        command.arg(TIMEOUT.as_secs().to_string()).arg(any_kubectl()).args(arguments);
-        command.env("KUBECONFIG", self.config(by)).env("HOME", self.dir.path());
+        let mut command = self.client(&any_kubectl(), &self.config(by));
+        command.args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("kubectl runs");
+        let mut child = self.topology.run(by, || command.spawn()).expect("kubectl runs");
         // kubectl may exit before it reads all input; its output then has the error.
         let _ = child.stdin.take().expect("the stream is piped").write_all(input.as_bytes());
         child.wait_with_output().expect("kubectl ends")
@@ -221,20 +165,15 @@ impl Members {
 
     /// Runs a `rutter` command against `by` and returns its JSON output.
     pub(crate) fn rutter(&self, by: &str, arguments: &[&str]) -> Value {
-        let output = self.try_rutter(by, arguments);
-        assert!(
-            output.status.success(),
-            "rutter {arguments:?}: {}{}",
-            text(&output.stdout),
-            text(&output.stderr)
-        );
-        serde_json::from_slice(&output.stdout).expect("JSON")
+        json_output(arguments, &self.try_rutter(by, arguments))
     }
 
     pub(crate) fn try_rutter(&self, by: &str, arguments: &[&str]) -> Output {
-        let mut command = Command::new(rutter());
-        command.args(arguments).args(["--output", "json", "--kubeconfig"]).arg(self.config(by));
-        command.current_dir(self.dir.path()).output().expect("rutter runs")
+        let mut command = self.client(&rutter(), &self.config(by));
+        self.run(
+            by,
+            command.args(arguments).args(["--output=json", "--kubeconfig"]).arg(self.config(by)),
+        )
     }
 
     /// Waits until `count` members are healthy and have the same hash at the same revision. Returns
@@ -270,22 +209,5 @@ pub(crate) fn replay(home: &Path, more: &[&str]) -> Result<Value, String> {
         Ok(serde_json::from_slice(&output.stdout).expect("JSON"))
     } else {
         Err(text(&output.stderr))
-    }
-}
-
-impl Drop for Members {
-    fn drop(&mut self) {
-        for (name, mut child) in std::mem::take(&mut self.running) {
-            // The process may have exited already.
-            let _ = child.kill();
-            let _ = child.wait();
-            if std::thread::panicking() {
-                eprintln!("--- {name}\n{}", self.printed(&name));
-            }
-        }
-        for home in &self.mounts {
-            // Best effort.
-            let _ = tool(&["umount", "-l", &home.display().to_string()]);
-        }
     }
 }

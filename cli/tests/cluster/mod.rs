@@ -1,21 +1,22 @@
 //! Test support: a real `rutter up` with its own ports and directory, and stock kubectl.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
-#![expect(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
+pub(crate) mod machines;
 pub(crate) mod members;
+pub(crate) mod topology;
 
+use machines::Machines;
+use nix::sys::signal::Signal;
 use serde_json::Value;
-use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
-use testing::{Need, TIMEOUT};
+use std::process::{Command, Output};
+use testing::Need;
+
+/// The name of the process `rutter up`.
+const UP: &str = "up";
 
 pub(crate) struct Cluster {
-    pub(crate) dir: tempfile::TempDir,
+    pub(crate) machines: Machines,
     pub(crate) port: u16,
-    up: Option<Child>,
-    arguments: Vec<String>,
     pub(crate) user: User,
 }
 
@@ -85,19 +86,18 @@ impl Cluster {
 
     /// As `start`, in a directory that the caller has prepared.
     pub(crate) fn start_in(dir: tempfile::TempDir, port: u16, arguments: &[&str]) -> Self {
-        let arguments = arguments.iter().map(|text| (*text).to_owned()).collect();
-        let mut cluster = Self { dir, port, up: None, arguments, user: User::Own };
+        let mut cluster = Self { machines: Machines::new(port, arguments), port, user: User::Own };
+        cluster.machines.dir = dir;
         cluster.up();
         cluster
     }
 
     /// As `start`, with the rights of `user`.
     pub(crate) fn start_as(user: User, port: u16) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut cluster = Self { dir, port, up: None, arguments: Vec::new(), user };
+        let mut cluster = Self { machines: Machines::new(port, &[]), port, user };
         if user == User::Nobody {
             std::fs::copy(rutter(), cluster.program()).expect("copied");
-            for path in [cluster.dir.path(), &cluster.program()] {
+            for path in [cluster.dir(), &cluster.program()] {
                 std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("a new owner");
             }
         }
@@ -112,58 +112,26 @@ impl Cluster {
 
     /// What `rutter up` has printed.
     pub(crate) fn printed(&self) -> String {
-        std::fs::read_to_string(self.path("up.out")).expect("the output of rutter up")
+        self.machines.printed(UP)
     }
 
     /// Starts or resumes the cluster.
     pub(crate) fn up(&mut self) {
-        let out = self.path("up.out");
-        let file = File::create(&out).expect("a file");
-        let child = self
-            .user
-            .command(&self.program())
-            .env("HOME", self.dir.path())
-            .env_remove("XDG_STATE_HOME")
-            .args(["up", "--api-port", &self.port.to_string(), "--dir"])
-            .arg(self.home())
-            .args(&self.arguments)
-            .stdin(Stdio::null())
-            .stdout(file.try_clone().expect("a file"))
-            .stderr(file)
-            .spawn()
-            .expect("rutter up starts");
-        self.up = Some(child);
-        let child = self.up.as_mut().expect("the process was just started");
-        let started = Instant::now();
-        loop {
-            let printed = std::fs::read_to_string(&out).unwrap_or_default();
-            if printed.contains("The cluster is up") {
-                // The fallback must not hide an error of the container runtime.
-                let fell_back =
-                    printed.contains(PLAIN_PROCESSES) && !printed.contains("(--runtime process)");
-                assert!(
-                    !(fell_back && self.user == User::Own && Need::Containers.is_met()),
-                    "{printed}"
-                );
-                return;
-            }
-            let ended = child.try_wait().expect("the child can be polled");
-            assert!(
-                ended.is_none() && started.elapsed() < TIMEOUT,
-                "rutter up: {printed}\n{}",
-                logs(&self.dir.path().join("home"))
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let mut command = self.user.command(&self.program());
+        command.args(["up", "--api-port", &self.port.to_string(), "--dir"]).arg(self.home());
+        self.machines.spawn(UP, command.args(&self.machines.flags));
+        let printed = self.machines.await_output(UP, &["The cluster is up"]);
+
+        // The fallback must not hide an error of the container runtime.
+        let fell_back =
+            printed.contains(PLAIN_PROCESSES) && !printed.contains("(--runtime process)");
+        assert!(!(fell_back && self.user == User::Own && Need::Containers.is_met()), "{printed}");
     }
 
     /// Stops the cluster with SIGINT, as Ctrl-C does.
     pub(crate) fn stop(&mut self) {
-        if let Some(mut up) = self.up.take() {
-            let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
-            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT)
-                .expect("the process exists");
-            let status = up.wait().expect("the process exits");
+        if self.machines.is_running(UP) {
+            let status = self.machines.stop_with(UP, Signal::SIGINT);
             assert!(status.success(), "rutter up ended with {status}");
         }
     }
@@ -187,23 +155,24 @@ impl Cluster {
         let pids: Vec<i32> = of_this_cluster.collect();
         for pid in &pids {
             // The process may have exited already.
-            let _ = nix::sys::signal::kill(
-                nix::unistd::Pid::from_raw(*pid),
-                nix::sys::signal::Signal::SIGKILL,
-            );
+            let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), Signal::SIGKILL);
         }
         if verbs.contains(&"up") {
-            self.up.take().expect("the process runs").wait().expect("the child can be awaited");
+            self.machines.kill(UP);
         }
         pids.len()
     }
 
+    pub(crate) fn dir(&self) -> &Path {
+        self.machines.dir.path()
+    }
+
     pub(crate) fn home(&self) -> PathBuf {
-        self.dir.path().join("home")
+        self.dir().join("home")
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.dir().join(name)
     }
 
     pub(crate) fn kubeconfig(&self) -> PathBuf {
@@ -219,46 +188,26 @@ impl Cluster {
     }
 
     pub(crate) fn try_kubectl(&self, binary: &Path, arguments: &[&str]) -> Output {
-        let mut command = Command::new("timeout");
-        command.arg(TIMEOUT.as_secs().to_string()).arg(binary).args(arguments);
-        command
-            .env("KUBECONFIG", self.kubeconfig())
-            .env("HOME", self.dir.path())
-            .stdin(Stdio::null());
-        command.output().expect("kubectl runs")
+        self.machines
+            .client(binary, &self.kubeconfig())
+            .args(arguments)
+            .output()
+            .expect("kubectl runs")
     }
 
     /// Runs `rutter` and returns its JSON output.
     pub(crate) fn rutter(&self, arguments: &[&str]) -> Value {
-        let mut command = Command::new(rutter());
-        command
-            .args(arguments)
-            .args(["--output", "json"])
-            .env("KUBECONFIG", self.kubeconfig())
-            .current_dir(self.dir.path());
-        let output = command.output().expect("rutter runs");
-        assert!(
-            output.status.success(),
-            "rutter {arguments:?}: {}{}",
-            text(&output.stdout),
-            text(&output.stderr)
-        );
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
-            panic!("rutter {arguments:?}: {error}: {}", text(&output.stdout))
-        })
+        json_output(arguments, &self.try_rutter(arguments))
+    }
+
+    fn try_rutter(&self, arguments: &[&str]) -> Output {
+        let mut command = self.machines.client(&rutter(), &self.kubeconfig());
+        self.machines.run(UP, command.args(arguments).arg("--output=json"))
     }
 
     /// `rutter status` as JSON, also of a degraded cluster.
     pub(crate) fn status(&self) -> Value {
-        serde_json::from_slice(&self.try_status().expect("a member answers")).expect("JSON")
-    }
-
-    /// The output of `rutter status --output json`, if a member answers.
-    pub(crate) fn try_status(&self) -> Option<Vec<u8>> {
-        let mut command = Command::new(rutter());
-        command.args(["status", "--output", "json", "--kubeconfig"]).arg(self.kubeconfig());
-        let output = command.output().expect("rutter runs");
-        (!output.stdout.is_empty()).then_some(output.stdout)
+        serde_json::from_slice(&self.try_rutter(&["status"]).stdout).expect("a member answers")
     }
 
     /// (name, pid, leads) of each member.
@@ -280,20 +229,23 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", logs(&self.home()));
+            eprintln!("{}", logs(&self.home(), 30));
         }
-        if let Some(mut up) = self.up.take() {
-            let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
-            // The process may have exited already.
-            let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
-            let _ = up.wait();
+        if self.machines.is_running(UP) {
+            self.machines.stop_with(UP, Signal::SIGTERM);
         }
         let _ = Command::new(rutter()).args(["purge", "--dir"]).arg(self.home()).output();
     }
 }
 
-/// The last lines of each process's log, for failure messages.
-fn logs(home: &Path) -> String {
+/// The JSON that a successful `rutter` command has printed.
+fn json_output(arguments: &[&str], output: &Output) -> Value {
+    assert!(output.status.success(), "rutter {arguments:?}: {output:?}");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+}
+
+/// The last lines of each process's log.
+pub(crate) fn logs(home: &Path, lines_max: usize) -> String {
     let folders = [home.to_owned(), home.join("nodes")];
     let entries = folders.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let logs = entries
@@ -302,7 +254,11 @@ fn logs(home: &Path) -> String {
     logs.map(|path| {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        format!("--- {}\n{}\n", path.display(), lines[lines.len().saturating_sub(30)..].join("\n"))
+        format!(
+            "--- {}\n{}\n",
+            path.display(),
+            lines[lines.len().saturating_sub(lines_max)..].join("\n")
+        )
     })
     .collect()
 }

@@ -19,12 +19,12 @@ moment after
 echo "$result"
 "#;
 
-fn cni_dir(machines: &Hosts, host: &str) -> PathBuf {
-    machines.dir.path().join("cni").join(host)
+fn cni_dir(hosts: &Hosts, host: &str) -> PathBuf {
+    hosts.machines.home("cni").join(host)
 }
 
 /// Copies the plug-in and its configuration to each node, as flannel's DaemonSet does.
-fn installer(machines: &Hosts) -> Value {
+fn installer(hosts: &Hosts) -> Value {
     let ipam = json!({"type": "host-local", "dataDir": "ipam", "routes": [{"dst": "0.0.0.0/0"}]});
     let plugins = json!([
         {
@@ -49,7 +49,7 @@ fn installer(machines: &Hosts) -> Value {
         ],
     });
     let volumes = json!([
-        {"name": "cni", "hostPath": {"path": cni_dir(machines, "")}},
+        {"name": "cni", "hostPath": {"path": cni_dir(hosts, "")}},
         {"name": "busybox", "hostPath": {"path": BUSYBOX}},
     ]);
     let labels = json!({"app": "installer"});
@@ -64,8 +64,8 @@ fn installer(machines: &Hosts) -> Value {
 }
 
 /// The addresses that the plug-in `host-local` has reserved on `n1`.
-fn reserved(machines: &Hosts) -> usize {
-    let files = std::fs::read_dir(cni_dir(machines, "n1").join("ipam/test")).expect("a directory");
+fn reserved(hosts: &Hosts) -> usize {
+    let files = std::fs::read_dir(cni_dir(hosts, "n1").join("ipam/test")).expect("a directory");
     files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("10.")).count()
 }
 
@@ -78,52 +78,51 @@ fn flags(dir: &str) -> [String; 3] {
 }
 
 /// Runs `change`, during which the plug-in kills the agent of `n1`, and starts the agent again.
-fn kill_agent(machines: &mut Hosts, moment: &str, change: impl FnOnce(&Hosts)) {
-    let dir = cni_dir(machines, "n1");
+fn kill_agent(hosts: &mut Hosts, moment: &str, change: impl FnOnce(&Hosts)) {
+    let dir = cni_dir(hosts, "n1");
     std::fs::write(dir.join("kill"), moment).expect("writes");
-    change(machines);
-    let mut agent = machines.running.remove("n1").expect("the agent runs");
-    eventually(moment, || agent.try_wait().expect("the child can be polled"));
+    change(hosts);
+    eventually(moment, || hosts.machines.ended("n1"));
 
     let flags = flags(&dir.display().to_string());
-    machines.start("n1", &["node", "--name=n1", &flags[0], &flags[1], &flags[2]]);
+    hosts.machines.serve("n1", &["node", "--name=n1", &flags[0], &flags[1], &flags[2]]);
 }
 
-fn create_pod(machines: &Hosts) {
+fn create_pod(hosts: &Hosts) {
     let containers = json!([{"name": "c", "image": "rutter.dev/hello"}]);
     let spec =
         json!({"nodeName": "n1", "terminationGracePeriodSeconds": 1, "containers": containers});
     let pod = json!({"metadata": {"name": "extra"}, "spec": spec});
-    machines.ask(Method::POST, PODS, Some(&pod)).expect("a pod");
+    hosts.ask(Method::POST, PODS, Some(&pod)).expect("a pod");
 }
 
-fn delete_pod(machines: &Hosts) {
-    machines.ask(Method::DELETE, &format!("{PODS}/extra"), None).expect("deletes");
+fn delete_pod(hosts: &Hosts) {
+    hosts.ask(Method::DELETE, &format!("{PODS}/extra"), None).expect("deletes");
 }
 
 /// `None` waits until the pod is gone.
-fn await_phase(machines: &Hosts, phase: Option<&str>) {
+fn await_phase(hosts: &Hosts, phase: Option<&str>) {
     eventually(&format!("the pod has the phase {phase:?}"), || {
-        let pod = machines.ask(Method::GET, &format!("{PODS}/extra"), None).unwrap_or_default();
+        let pod = hosts.ask(Method::GET, &format!("{PODS}/extra"), None).unwrap_or_default();
         (pod["status"]["phase"].as_str() == phase).then_some(())
     });
 }
 
 /// A policy that allows only UDP is enforced, and the Nodes say how pods could evade it.
-fn check_policy(machines: &Hosts) {
+fn check_policy(hosts: &Hosts) {
     let spec = json!({
         "podSelector": {"matchLabels": {"app": "web"}},
         "ingress": [{"ports": [{"protocol": "UDP"}]}],
     });
     let policy = json!({"metadata": {"name": "only-udp"}, "spec": spec});
     let path = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
-    machines.ask(Method::POST, path, Some(&policy)).expect("a NetworkPolicy");
-    machines.reports("NetworkPolicyUnavailable", "NetworkPolicyImpaired", "CNI plug-ins attach");
+    hosts.ask(Method::POST, path, Some(&policy)).expect("a NetworkPolicy");
+    hosts.reports("NetworkPolicyUnavailable", "NetworkPolicyImpaired", "CNI plug-ins attach");
 
     for (from, to) in [("one", "two"), ("two", "one")] {
-        let ip = machines.ip(to);
-        eventually("TCP is dropped", || machines.in_pod(from, || tcp(ip, 9000)).err());
-        eventually("UDP passes", || machines.in_pod(from, || udp(ip, 9000)));
+        let ip = hosts.ip(to);
+        eventually("TCP is dropped", || hosts.in_pod(from, || tcp(ip, 9000)).err());
+        eventually("UDP passes", || hosts.in_pod(from, || udp(ip, 9000)));
     }
 }
 
@@ -132,51 +131,51 @@ fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
     if !require(&[testing::CNI_PLUGINS, Need::Busybox]) {
         return;
     }
-    let Some(mut machines) = Hosts::new() else { return };
+    let Some(mut hosts) = Hosts::new() else { return };
     for (host, delegate) in [("n1", "bridge"), ("n2", "ptp")] {
-        let dir = cni_dir(&machines, host);
+        let dir = cni_dir(&hosts, host);
         std::fs::create_dir_all(&dir).expect("a directory");
         std::fs::write(dir.join("delegate"), delegate).expect("writes");
         std::fs::write(dir.join("kill"), "").expect("writes");
         let flags = flags(&dir.display().to_string());
-        machines.node_with(host, host, &flags.each_ref().map(String::as_str));
+        hosts.node_with(host, host, &flags.each_ref().map(String::as_str));
     }
-    machines.reports("NetworkUnavailable", "NetworkImpaired", "has no CNI configuration");
+    hosts.reports("NetworkUnavailable", "NetworkImpaired", "has no CNI configuration");
 
     let path = "/apis/apps/v1/namespaces/kube-system/daemonsets";
-    machines.ask(Method::POST, path, Some(&installer(&machines))).expect("a DaemonSet");
-    machines.create_service();
+    hosts.ask(Method::POST, path, Some(&installer(&hosts))).expect("a DaemonSet");
+    hosts.create_service();
     let taints = "get nodes n1 n2 -o jsonpath={.items[*].spec.taints}";
     eventually("both nodes take pods", || {
-        machines.kubectl(taints).filter(|taints| !taints.contains("key"))
+        hosts.kubectl(taints).filter(|taints| !taints.contains("key"))
     });
-    machines.pod("one", "n1", "n1");
-    machines.pod("two", "n2", "n2");
-    machines.await_both_endpoints();
-    machines.assert_connectivity("with plug-ins", [("one", "n1"), ("two", "n2")]);
-    check_policy(&machines);
+    hosts.pod("one", "n1", "n1");
+    hosts.pod("two", "n2", "n2");
+    hosts.await_both_endpoints();
+    hosts.assert_connectivity("with plug-ins", [("one", "n1"), ("two", "n2")]);
+    check_policy(&hosts);
 
     for when in ["before", "after"] {
-        kill_agent(&mut machines, &format!("{when} ADD"), create_pod);
-        await_phase(&machines, Some("Running"));
-        assert_eq!(reserved(&machines), 2, "{when} ADD");
-        kill_agent(&mut machines, &format!("{when} DEL"), delete_pod);
-        await_phase(&machines, None);
-        assert_eq!(reserved(&machines), 1, "{when} DEL");
+        kill_agent(&mut hosts, &format!("{when} ADD"), create_pod);
+        await_phase(&hosts, Some("Running"));
+        assert_eq!(reserved(&hosts), 2, "{when} ADD");
+        kill_agent(&mut hosts, &format!("{when} DEL"), delete_pod);
+        await_phase(&hosts, None);
+        assert_eq!(reserved(&hosts), 1, "{when} DEL");
     }
 
-    let broken = cni_dir(&machines, "n1").join("broken");
+    let broken = cni_dir(&hosts, "n1").join("broken");
     std::fs::write(&broken, "").expect("writes");
-    create_pod(&machines);
+    create_pod(&hosts);
     eventually("an Event has the plug-in's message", || {
-        let events = machines.kubectl("get events --field-selector reason=FailedCreatePodSandBox");
+        let events = hosts.kubectl("get events --field-selector reason=FailedCreatePodSandBox");
         events.filter(|events| events.contains("\"installed\" failed (ADD): my daemon is down"))
     });
     std::fs::remove_file(broken).expect("removes");
-    await_phase(&machines, Some("Running"));
+    await_phase(&hosts, Some("Running"));
 
-    let namespace = machines.namespace_of_pod("n1");
-    machines.kill("n1");
-    machines.purge("n1");
-    assert_eq!((reserved(&machines), namespace.exists()), (0, false));
+    let namespace = hosts.namespace_of_pod("n1");
+    hosts.machines.kill("n1");
+    hosts.machines.purge("n1");
+    assert_eq!((reserved(&hosts), namespace.exists()), (0, false));
 }

@@ -11,22 +11,22 @@ use testing::{Need, Process, eventually, require};
 const KUBE_PROXY: &str = "conda/kubernetes-node-1.34/bin/kube-proxy";
 
 /// Starts it on `n1`, with the rights of the user `system:kube-proxy`.
-fn start_kube_proxy(machines: &Hosts, program: &Path) -> Process {
-    let kubeconfig = machines.kubectl("config view --raw --flatten -o json").expect("a kubeconfig");
+fn start_kube_proxy(hosts: &Hosts, program: &Path) -> Process {
+    let kubeconfig = hosts.kubectl("config view --raw --flatten -o json").expect("a kubeconfig");
     let mut kubeconfig: Value = serde_json::from_str(&kubeconfig).expect("JSON");
     kubeconfig["users"][0]["user"]["as"] = "system:kube-proxy".into();
-    let file = machines.dir.path().join("kube-proxy.kubeconfig");
+    let file = hosts.machines.home("kube-proxy.kubeconfig");
     std::fs::write(&file, kubeconfig.to_string()).expect("writes");
 
     let mut command = Command::new(program);
     command.args(["--hostname-override=n1", "--detect-local-mode=NodeCIDR", "--oom-score-adj=0"]);
     // The limit of conntrack belongs to the whole machine.
     command.args(["--conntrack-max-per-core=0", "--kubeconfig"]).arg(file);
-    Process(machines.topology.run("n1", move || command.spawn()).expect("kube-proxy starts"))
+    Process(hosts.topology.run("n1", move || command.spawn()).expect("kube-proxy starts"))
 }
 
-fn rules(machines: &Hosts, host: &str, line: &str) -> String {
-    let output = machines.topology.run(host, || Command::new("sh").args(["-c", line]).output());
+fn rules(hosts: &Hosts, host: &str, line: &str) -> String {
+    let output = hosts.topology.run(host, || Command::new("sh").args(["-c", line]).output());
     text(&output.expect("sh runs").stdout)
 }
 
@@ -36,43 +36,37 @@ fn services_work_through_kube_proxy_and_iptables_and_a_node_can_change_its_proxy
     if !require(&[Need::Tool(KUBE_PROXY)]) {
         return;
     }
-    let Some(mut machines) = Hosts::new() else { return };
-    machines.node_with("n1", "n1", &["--services=external"]);
-    machines.node_with(
-        "n2",
-        "n2",
-        &["--services=iptables", "--node-labels=a=b", "--provider-id=c"],
-    );
-    let _kube_proxy = start_kube_proxy(&machines, &program);
-    machines.create_service();
+    let Some(mut hosts) = Hosts::new() else { return };
+    hosts.node_with("n1", "n1", &["--services=external"]);
+    hosts.node_with("n2", "n2", &["--services=iptables", "--node-labels=a=b", "--provider-id=c"]);
+    let _kube_proxy = start_kube_proxy(&hosts, &program);
+    hosts.create_service();
     let ports = json!([{"port": 8000, "targetPort": 9000}]);
     let spec = json!({"type": "LoadBalancer", "selector": {"app": "web"}, "ports": ports});
     let balanced = json!({"metadata": {"name": "balanced"}, "spec": spec});
     let path = "/api/v1/namespaces/default/services";
-    machines.ask(Method::POST, path, Some(&balanced)).expect("a Service");
-    machines.pod("one", "n1", "n1");
-    machines.pod("two", "n2", "n2");
+    hosts.ask(Method::POST, path, Some(&balanced)).expect("a Service");
+    hosts.pod("one", "n1", "n1");
+    hosts.pod("two", "n2", "n2");
 
-    machines.await_both_endpoints();
-    machines.assert_connectivity("with other proxies", [("one", "n1"), ("two", "n2")]);
+    hosts.await_both_endpoints();
+    hosts.assert_connectivity("with other proxies", [("one", "n1"), ("two", "n2")]);
     for host in ["n1", "n2"] {
-        let address = machines.topology.address(host);
-        eventually("the load balancer answers", || {
-            machines.topology.run("m1", || tcp(address, 8000))
-        });
+        let address = hosts.topology.address(host);
+        eventually("the load balancer answers", || hosts.topology.run("m1", || tcp(address, 8000)));
     }
     assert!(
-        !rules(&machines, "n1", "nft list ruleset ip | sed -n '/rutter_services/,/^}/p'")
+        !rules(&hosts, "n1", "nft list ruleset ip | sed -n '/rutter_services/,/^}/p'")
             .contains(SERVICE)
     );
 
-    assert!(rules(&machines, "n2", "iptables-save").contains(SERVICE));
-    machines.kill("n2");
-    machines.start("n2", &["node", "--name", "n2"]);
+    assert!(rules(&hosts, "n2", "iptables-save").contains(SERVICE));
+    hosts.machines.kill("n2");
+    hosts.machines.serve("n2", &["node", "--name", "n2"]);
     eventually("the chains of iptables are gone", || {
-        !rules(&machines, "n2", "iptables-save").contains("RU-")
+        !rules(&hosts, "n2", "iptables-save").contains("RU-")
     });
-    machines.await_both_endpoints();
-    let id = machines.kubectl("get nodes -l a=b -o jsonpath={.items[*].spec.providerID}");
+    hosts.await_both_endpoints();
+    let id = hosts.kubectl("get nodes -l a=b -o jsonpath={.items[*].spec.providerID}");
     assert_eq!(id.as_deref(), Some("c"), "the Node keeps the flags of its first start");
 }

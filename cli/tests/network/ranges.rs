@@ -25,7 +25,7 @@ fn prints(hosts: &Hosts, arguments: &str, expected: &str) {
 fn api_has_name(hosts: &Hosts, name: &str) -> bool {
     let mut command = Command::new(any_kubectl());
     command.args(["get", "--raw=/version", "--request-timeout=10s", "--tls-server-name", name]);
-    command.arg("--server=https://172.25.8.1").env("KUBECONFIG", hosts.kubeconfig());
+    command.arg("--server=https://172.25.8.1").env("KUBECONFIG", hosts.machines.config("m1"));
     hosts.in_pod("one", move || command.output()).expect("kubectl runs").status.success()
 }
 

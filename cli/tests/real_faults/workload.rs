@@ -16,13 +16,11 @@ pub(crate) const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/counters/deploymen
 pub(crate) const PODS: &str = "/api/v1/namespaces/counters/pods";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/counters/configmaps";
 
-/// An environment variable that identifies this test's containers.
-pub(crate) fn mark() -> (&'static str, String) {
-    ("MARK", format!("hosts-{}", std::process::id()))
-}
+/// An environment variable that identifies the containers of one run.
+pub(crate) const MARK: &str = "MARK";
 
 /// Creates the namespace, the counter and the Deployment.
-pub(crate) async fn prepare(client: &mut Client) {
+pub(crate) async fn prepare(client: &mut Client, mark: &str) {
     let namespace =
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": COUNTER.1}});
     ensure_created(client, "/api/v1/namespaces", namespace).await;
@@ -32,9 +30,8 @@ pub(crate) async fn prepare(client: &mut Client) {
     ensure_created(client, CONFIG_MAPS, counter).await;
     let labels = json!({"app": "web"});
     // Plain processes share their host's ports, so these need none.
-    let (name, value) = mark();
     let container = json!({"name": "c", "image": "rutter.dev/hello", "command": ["sleep", "1000"],
-        "env": [{"name": name, "value": value}]});
+        "env": [{"name": MARK, "value": mark}]});
     let spec = json!({"terminationGracePeriodSeconds": 1, "containers": [container]});
     let template = json!({"metadata": {"labels": labels}, "spec": spec});
     let spec = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": template});

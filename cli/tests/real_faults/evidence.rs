@@ -1,7 +1,7 @@
 //! Collects the evidence of a real run: the clients' records, the stopped members' logs, and the
 //! members' final status.
 use super::client::Recording;
-use super::processes::{MEMBERS, Processes};
+use super::{MEMBERS, Plan};
 use serde_json::Value;
 use simulation::evidence::Evidence;
 use simulation::evidence::log::{FinalState, LogEvidence, MemberLog, Recovery};
@@ -11,10 +11,10 @@ use std::sync::atomic::Ordering;
 use store::disk::real::RealDisk;
 use store::view::StateHash;
 
-pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Value) -> Evidence {
+pub(crate) fn collect(plan: &dyn Plan, record: &Recording, status: &Value) -> Evidence {
     let log = |(number, name): (u16, &str)| {
-        let disk =
-            RealDisk::open_read_only(&processes.home(name).join("log")).expect("the member's disk");
+        let disk = RealDisk::open_read_only(&plan.member_dir(name).join("log"))
+            .expect("the member's disk");
         let log = store::replay::open(Arc::new(disk)).expect("the member's log");
         MemberLog {
             member: Node(number),

@@ -5,9 +5,11 @@ use testing::netns::{NetworkNamespace, is_supported, must};
 
 const NETWORK: &str = "10.201.0";
 
+/// The default has no hosts: everything runs in the network of the caller.
+#[derive(Default)]
 pub(crate) struct Topology {
     /// Holds the bridge.
-    _switch: NetworkNamespace,
+    switch: Option<NetworkNamespace>,
     hosts: BTreeMap<&'static str, (NetworkNamespace, String)>,
 }
 
@@ -43,7 +45,11 @@ impl Topology {
             });
             hosts.insert(*name, (namespace, address));
         }
-        Some(Self { _switch: switch, hosts })
+        Some(Self { switch: Some(switch), hosts })
+    }
+
+    pub(crate) fn has_hosts(&self) -> bool {
+        self.switch.is_some()
     }
 
     pub(crate) fn address(&self, name: &str) -> &str {
@@ -52,7 +58,7 @@ impl Topology {
 
     /// Runs `body` in the host's namespace, which child processes inherit.
     pub(crate) fn run<T: Send>(&self, name: &str, body: impl FnOnce() -> T + Send) -> T {
-        self.hosts[name].0.run(body)
+        if self.has_hosts() { self.hosts[name].0.run(body) } else { body() }
     }
 
     /// Replaces all addresses of the host by one, such as `10.201.0.99/24`. `address` still returns
