@@ -11,6 +11,8 @@ use model::command::Write;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::revision::Millis;
+use reconciler::Reconciler;
+use reconciler::cluster_model::Model;
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::context::Context;
@@ -18,7 +20,7 @@ use store::view::View;
 
 /// A leader whose provider has the groups `a` and `b`, each for two nodes of one core.
 struct Leader {
-    view: View,
+    model: Model,
     observer: Observer,
     scaler: Scaler,
     started: rt::Instant,
@@ -95,9 +97,15 @@ fn local_volume(node: &str) -> Value {
 
 impl Leader {
     fn new() -> Self {
-        let (observer, scaler) = Default::default();
-        let mut leader =
-            Self { view: View::default(), observer, scaler, started: rt::now(), seconds: 0 };
+        let own = |one: &Reconciler| one.name().starts_with("cloud");
+        let own = Reconciler::builtin().into_iter().filter(own).collect();
+        let mut leader = Self {
+            model: Model::with_reconcilers(&View::default(), Millis(0), own),
+            observer: Observer::default(),
+            scaler: Scaler::default(),
+            started: rt::now(),
+            seconds: 0,
+        };
         for name in ["default", "kube-system"] {
             let metadata = json!({"name": name});
             leader.put(
@@ -105,7 +113,7 @@ impl Leader {
                 json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}),
             );
         }
-        leader.write(Vec::from_iter(description::announce(&leader.view)));
+        leader.write(Vec::from_iter(description::announce(leader.model.view())));
         leader.answer(Call::Describe, Ok(Answer::Cloud(offer())));
         leader
     }
@@ -126,36 +134,45 @@ impl Leader {
     }
 
     fn write(&mut self, writes: Vec<Write>) {
-        self.view = store::apply::preview(&self.view, writes);
+        self.model.set_time(Millis(self.seconds * 1_000));
+        self.model.write("test", "test", writes);
     }
 
     fn decide(&mut self, decide: impl FnOnce(&mut Self, Context<'_>) -> Decision) {
-        let view = self.view.clone();
+        let view = self.model.view().clone();
         let decision = decide(self, Context::at(&view, Millis(self.seconds * 1_000)));
         decision.commands.into_iter().for_each(|command| self.write(command.writes));
     }
 
     fn put(&mut self, resource: &str, value: Value) {
         let new = create(resource, &value).expect("the object is valid");
-        let old = self.view.get_key(&new.key).map(|old| replace(old, &value).expect("it is valid"));
+        let old = self
+            .model
+            .view()
+            .get_key(&new.key)
+            .map(|old| replace(old, &value).expect("it is valid"));
         self.write(Vec::from_iter(old.unwrap_or(Some(new))));
     }
 
     fn delete(&mut self, key: &Key) {
-        self.write(vec![remove(self.view.get_key(key).expect("the object exists"))]);
+        self.write(vec![remove(self.model.view().get_key(key).expect("the object exists"))]);
     }
 
     fn node(&self, name: &str) -> Value {
-        self.view.get("nodes", "", name).map(|node| node.value()).unwrap_or_default()
+        self.model.view().get("nodes", "", name).map(|node| node.value()).unwrap_or_default()
     }
 
     /// The groups of the added nodes.
     fn groups(&self) -> String {
-        self.view.list("nodes", None).filter_map(|node| node.facet.label(GROUP_LABEL)).collect()
+        self.model
+            .view()
+            .list("nodes", None)
+            .filter_map(|node| node.facet.label(GROUP_LABEL))
+            .collect()
     }
 
     fn events(&self, reason: &str) -> Vec<String> {
-        let events = self.view.list("events", None).map(|event| event.value());
+        let events = self.model.view().list("events", None).map(|event| event.value());
         let events = events.filter(|event| event["reason"] == reason);
         events.map(|event| format!("{} x{}", event["message"], event["count"])).collect()
     }
@@ -163,21 +180,31 @@ impl Leader {
     /// Runs the observer and the cloud's controllers until they rest, and returns the wanted calls.
     fn settle(&mut self) -> Vec<Call> {
         loop {
-            let (before, mut calls) = (self.view.revision(), Vec::new());
+            let (before, mut calls) = (self.model.view().revision(), Vec::new());
             self.decide(|leader, context| {
                 leader.observer.follow(context.view);
                 let decision;
                 (calls, decision) = leader.observer.plan(context);
                 decision
             });
-            for controller in controllers::all().iter().filter(|one| one.name.starts_with("cloud"))
-            {
-                for key in (controller.all)(&self.view) {
-                    self.decide(|_, context| controller.decision(context, &key));
-                }
-            }
-            if self.view.revision() == before {
+            self.run_controllers();
+            if self.model.view().revision() == before {
                 return calls;
+            }
+        }
+    }
+
+    /// Runs no nodes, so an evicted pod stays until the test deletes it.
+    fn run_controllers(&mut self) {
+        // The controllers take their time from the newest entry.
+        self.write(Vec::new());
+        self.model.queue_all();
+        loop {
+            let Some((controller, _)) = self.model.queued().next() else { return };
+            if controller.is_some() {
+                self.model.step();
+            } else {
+                self.model.skip();
             }
         }
     }
@@ -216,7 +243,7 @@ impl Leader {
 #[test]
 fn a_node_gets_its_zone_and_follows_a_replaced_machine_but_not_a_stale_list() {
     let (mut leader, mut new) = (Leader::new(), node("n1", "True"));
-    cloud::taint_new_node(&leader.view, &mut new);
+    cloud::taint_new_node(leader.model.view(), &mut new);
     leader.put("nodes", new);
     leader.list(Vec::new());
     assert!(cloud::has_taint(&leader.node("n1"), UNINITIALIZED_TAINT));
@@ -247,7 +274,7 @@ fn only_an_unready_node_is_deleted_after_its_machine_was_missing_for_a_minute() 
     ] {
         leader.seconds = seconds;
         leader.list(if is_listed { both() } else { Vec::new() });
-        assert_eq!(leader.view.count("nodes", None), nodes, "after {seconds} s");
+        assert_eq!(leader.model.view().count("nodes", None), nodes, "after {seconds} s");
     }
     assert!(leader.node("lost").is_null());
 }
@@ -344,7 +371,7 @@ fn an_idle_node_is_drained_and_goes_after_its_machine() {
     leader.scale(1);
     assert!(cloud::has_taint(&leader.node("a-1"), DRAINING_TAINT));
     assert!(leader.scale(60).is_empty(), "the pod is still there");
-    let due = leader.observer.due_calls(&leader.view, leader.now());
+    let due = leader.observer.due_calls(leader.model.view(), leader.now());
     assert!(matches!(due.last(), Some(Call::Evict { node, .. }) if node == "a-1"), "{due:?}");
 
     leader.delete(&Key::new("pods", "default", "p"));
@@ -468,7 +495,8 @@ fn a_machine_without_a_node_is_deleted_if_rutter_created_it_and_it_has_no_volume
 #[test]
 fn a_service_keeps_its_finalizer_until_its_load_balancer_is_deleted() {
     let mut leader = Leader::with_added_node();
-    let service = |leader: &Leader| leader.view.get("services", "default", "s").expect("s").value();
+    let service =
+        |leader: &Leader| leader.model.view().get("services", "default", "s").expect("s").value();
     let new = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "default", "name": "s"},
         "spec": {"type": "LoadBalancer", "ports": [{"port": 80, "nodePort": 30_080}]},

@@ -58,7 +58,7 @@ impl Scaled {
     /// sample.
     fn measure(&mut self, amounts: &[u64]) -> bool {
         self.0.advance(15);
-        let (view, time) = (self.0.view(), self.0.now);
+        let (view, time) = (self.0.view(), self.0.now());
         let Some(query) = Query::new(&view, &key()) else { return false };
         let usage = |amount: u64| Usage { cpu: amount * 1_000_000, memory: amount << 20 };
         let sample = |&amount: &u64| Sample {
@@ -89,7 +89,7 @@ impl Scaled {
             |(pod, value): (Value, _)| json!({"describedObject": pod["metadata"], "value": value});
         let items: Value = self.0.active("default").into_iter().zip(values).map(item).collect();
         let responses = vec![Ok(json!({"items": items}).to_string().into())];
-        let command = query.record(Readings { samples: Ok(Vec::new()), responses }, self.0.now);
+        let command = query.record(Readings { samples: Ok(Vec::new()), responses }, self.0.now());
         self.0.submit(command.expect("the first measurement is recorded").writes, "");
 
         let request = query.requests().remove(0).expect("a request");
@@ -173,7 +173,7 @@ fn the_cpu_usage_of_a_starting_pod_does_not_count() {
         let mut web = Scaled::new(2, json!({}));
         let (pod, changed) = (
             web.0.active("default").remove(0),
-            model::revision::Millis(web.0.now.0 + changed_after),
+            model::revision::Millis(web.0.now().0 + changed_after),
         );
         web.0.update("pods", "default", pod["metadata"]["name"].as_str().expect("a name"), |pod| {
             pod["status"]["conditions"] = json!([{
@@ -211,7 +211,7 @@ fn the_highest_metric_decides_and_the_log_says_what_was_measured() {
     let kind =
         api::kinds::builtin().iter().find(|kind| &*kind.resource == RESOURCE).expect("built in");
     assert_eq!(
-        api::table::cells(kind, &web.value(), web.0.now)[2],
+        api::table::cells(kind, &web.value(), web.0.now())[2],
         "cpu: 70%/50%, memory: 35Mi/20Mi"
     );
 }
@@ -267,13 +267,13 @@ fn the_usage_of_pods_can_come_from_an_aggregated_server() {
 
     let container = |name| json!({"name": name, "usage": {"cpu": "1999999n", "memory": "1Ki"}});
     let list = json!({"items": [{
-        "metadata": web.0.active("default")[1]["metadata"], "timestamp": web.0.now.rfc3339(),
+        "metadata": web.0.active("default")[1]["metadata"], "timestamp": web.0.now().rfc3339(),
         "window": "15.02s", "containers": [container("a"), container("b")],
     }]});
     let samples = query.samples_in(list.to_string().as_bytes()).expect("a list");
     let [None, Some(TimedSample { time, sample })] = &samples[..] else { panic!("{samples:?}") };
     let total = Usage { cpu: 4_000_000, memory: 2_048 };
-    assert_eq!((*time, sample.window, sample.total), (web.0.now, 15_020, total));
+    assert_eq!((*time, sample.window, sample.total), (web.0.now(), 15_020, total));
     assert!(query.samples_in(br#"{"items": [7]}"#).is_err());
 }
 
@@ -319,7 +319,7 @@ fn scaling_down_waits_five_minutes_across_leaders_and_small_changes_write_nothin
 fn an_old_measurement_scales_nothing() {
     let mut web = Scaled::new(2, json!({}));
     web.measure(&[100, 100]);
-    web.0.now.0 += 6_000;
+    web.0.pass(6);
     assert_eq!([web.replicas(), web.after(&[100, 100])], [2, 4]);
     assert_eq!(web.after(&[1; 4]), 4);
     web.0.advance(600);
@@ -455,7 +455,7 @@ fn edited_annotations_cannot_break_the_bounds() {
         (json!({"pods": u32::MAX, "requests": 0}), json!({"pods": 0, "requests": u64::MAX}));
     let totals = json!({"usage": u64::MAX, "measured": huge, "missing": huge, "unready": one});
     let forged = json!({
-        "time": web.0.now, "since": 0, "generation": 1, "replicas": 2,
+        "time": web.0.now(), "since": 0, "generation": 1, "replicas": 2,
         "metrics": [{"Ok": totals}],
     });
     web.0.update(RESOURCE, "default", "web", |web| {

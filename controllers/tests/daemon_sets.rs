@@ -212,7 +212,7 @@ fn bound(name: &str, node: &str, labels: Value) -> Value {
 fn orphans_are_adopted_and_the_older_of_two_pods_is_kept() {
     let mut cluster = Cluster::new(2);
     cluster.create("pods", bound("old", "n1", json!({"app": "d"})));
-    cluster.now.0 += 1_000;
+    cluster.pass(1);
     cluster.create("pods", bound("young", "n1", json!({"app": "d"})));
     cluster.create("pods", bound("other", "n1", json!({"app": "e"})));
     cluster.create(SETS, daemon_set("d"));
@@ -303,7 +303,7 @@ fn one_decision_creates_250_pods_and_the_next_creates_the_rest() {
     let controller =
         cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let key = model::object::key::Key::new(SETS, "default", "d");
-    let decision = controller.decision(Context::at(&view, cluster.now), &key);
+    let decision = controller.decision(Context::at(&view, cluster.now()), &key);
     let made = decision
         .commands
         .iter()
@@ -322,7 +322,7 @@ fn node_heartbeats_queue_no_daemon_set() {
     let mut woken = |change: &dyn Fn(&mut Value)| {
         let before = cluster.view().get("nodes", "", "n1").cloned();
         cluster.update("nodes", "", "n1", change);
-        let (view, time) = (cluster.view(), cluster.now);
+        let (view, time) = (cluster.view(), cluster.now());
         let object = view.get("nodes", "", "n1").cloned().expect("the node");
         let revision = object.revision;
         let event = model::watch_event::WatchEvent {

@@ -24,7 +24,7 @@ fn definition(cluster: &Cluster, plural: &str, kind: &str, schema_bytes: usize) 
         },
     });
     let taken = AcceptedNames::of_others(&cluster.view(), &definition);
-    names::update_status(&mut definition, &taken, cluster.now);
+    names::update_status(&mut definition, &taken, cluster.now());
     definition
 }
 

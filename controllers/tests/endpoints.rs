@@ -59,8 +59,8 @@ fn endpoints_list_ready_and_not_ready_pods() {
         (&empty["subsets"], &empty["metadata"]["annotations"][TRIGGERED]),
         (&Value::Null, &created)
     );
-    cluster.now.0 += 5_000;
-    let now = cluster.now.rfc3339();
+    cluster.pass(5);
+    let now = cluster.now().rfc3339();
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
     let full = endpoints(&cluster, "web");

@@ -240,7 +240,7 @@ fn decisions_about_many_pods_decode_none_of_them() {
     for name in ["endpoint_slice", "endpoints", "disruption", "resource_quota", "replica_set"] {
         let controller = all().iter().find(|one| one.name == name).expect("the controller");
         let key = (controller.all)(&view).remove(0);
-        let decide = || controller.decision(Context::at(&view, cluster.now), &key);
+        let decide = || controller.decision(Context::at(&view, cluster.now()), &key);
         let (_, bytes) = measure(usize::MAX, decide);
         assert!(bytes < PODS * POD_BYTES / 2, "{name} allocated {bytes} bytes");
     }

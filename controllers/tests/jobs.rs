@@ -248,7 +248,7 @@ fn a_job_managed_by_another_controller_is_not_reconciled() {
         if ours {
             end_all(&mut cluster, "Succeeded");
         } else {
-            let since = cluster.now.rfc3339();
+            let since = cluster.now().rfc3339();
             cluster.update(JOBS, "default", "w", |job| {
                 job["status"]["conditions"] =
                     json!([{"type": "Failed", "status": "True", "lastTransitionTime": since}]);
@@ -423,7 +423,7 @@ fn a_cron_job_creates_a_job_each_time_it_is_due() {
         (made.len(), at_work(&cluster), &made[0]["metadata"]["labels"]["a"]),
         (1, 1, &json!("b"))
     );
-    assert_eq!(made[0]["metadata"]["name"], format!("n-{}", cluster.now.0 / 300_000 * 5));
+    assert_eq!(made[0]["metadata"]["name"], format!("n-{}", cluster.now().0 / 300_000 * 5));
     for _ in 0..5 {
         end_all(&mut cluster, "Succeeded");
         assert_eq!(at_work(&cluster), 0);
@@ -472,7 +472,8 @@ fn overlapping_jobs_follow_the_concurrency_policy() {
             "{policy}"
         );
         let newest = cluster.list(JOBS, "default").remove(made - 1);
-        let first = newest["metadata"]["name"] == format!("n-{}", cluster.now.0 / 300_000 * 5 - 10);
+        let first =
+            newest["metadata"]["name"] == format!("n-{}", cluster.now().0 / 300_000 * 5 - 10);
         assert_eq!(first, policy == "Forbid");
     }
 }
@@ -482,7 +483,7 @@ fn a_suspended_or_late_cron_job_creates_no_job() {
     let mut cluster = nightly(json!({"suspend": true, "startingDeadlineSeconds": 30}));
     cluster.advance(60 * 60);
     assert!(cluster.list(JOBS, "default").is_empty());
-    let since_due = cluster.now.0 / 1_000 % 300;
+    let since_due = cluster.now().0 / 1_000 % 300;
     cluster.advance(300 - since_due + 60);
     cluster.update("cronjobs.batch", "default", "n", |cron| cron["spec"]["suspend"] = false.into());
     cluster.settle();

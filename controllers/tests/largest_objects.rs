@@ -21,7 +21,7 @@ const CLAIMS: &str = "persistentvolumeclaims";
 fn decide(cluster: &mut Cluster, controller: &str, resource: &str, name: &str) {
     let controller = all().iter().find(|one| one.name == controller).expect("the controller");
     let (view, key) = (cluster.view(), Key::new(resource, "default", name));
-    let context = Context::at(&view, cluster.now);
+    let context = Context::at(&view, cluster.now());
     let (decision, _) = measure(WORK_BYTES_MAX, || controller.decision(context, &key));
     for command in decision.commands {
         let bytes: usize = command.writes.iter().map(write_size).sum();

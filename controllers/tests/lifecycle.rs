@@ -557,7 +557,7 @@ fn a_bootstrap_token_is_deleted_when_it_expires() {
         ("bootstrap-token-later0", "bootstrap.kubernetes.io/token", 120),
         ("bootstrap-token-other0", "Opaque", 60),
     ] {
-        let at = model::revision::Millis(cluster.now.0 + expires * 1_000).rfc3339();
+        let at = model::revision::Millis(cluster.now().0 + expires * 1_000).rfc3339();
         cluster.create(
             "secrets",
             json!({
@@ -584,7 +584,7 @@ fn a_backlog_of_expired_events_is_swept_every_second() {
         cluster
             .create("events", json!({"apiVersion": "v1", "kind": "Event", "metadata": metadata}));
     }
-    cluster.now.0 += 3_600_000;
+    cluster.pass(3_600);
     cluster.new_leader();
     cluster.run_controllers();
     assert_eq!(cluster.view().count("events", None), 1);

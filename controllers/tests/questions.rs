@@ -46,7 +46,7 @@ impl Reconciliation {
     fn decide(&self, cluster: &Cluster) -> (Decision, Vec<OpenQuestion>) {
         let view = cluster.view();
         let controller = all().iter().find(|one| one.name == self.controller).expect("a name");
-        let context = Context { view: &view, now: cluster.now, answers: &self.answers };
+        let context = Context { view: &view, now: cluster.now(), answers: &self.answers };
         controller.decision_with(&Admission::of(&view), context, &self.key)
     }
 
@@ -114,7 +114,7 @@ proptest! {
         prop_assert_eq!(sync.decide(&cluster).0.commands, []);
         sync.ask(&cluster, |_| Ok(Review::default()));
 
-        cluster.now.0 += seconds * 1_000;
+        cluster.pass(seconds);
         let unrelated = json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "m", "namespace": "default"},

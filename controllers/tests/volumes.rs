@@ -44,7 +44,7 @@ impl Storage {
         api::admission::admit_controller_object(
             kind,
             &self.0.view(),
-            self.0.now,
+            self.0.now(),
             name,
             &mut object,
         )
@@ -145,7 +145,7 @@ impl Storage {
                 },
             )?;
         volumes.check(node)?;
-        Ok(volumes.bind(node, self.0.now, taken))
+        Ok(volumes.bind(node, self.0.now(), taken))
     }
 
     fn refusal(&self, pod: &str, node: &str, taken: &Taken) -> String {

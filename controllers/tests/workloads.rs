@@ -348,7 +348,7 @@ fn no_command_exceeds_the_size_of_a_log_entry() {
         writes.iter().map(body).sum()
     };
     // The pods are running, so deleting one rewrites it with a `deletionTimestamp`.
-    let (view, now) = (cluster.view(), cluster.now);
+    let (view, now) = (cluster.view(), cluster.now());
     let decide = |name: &str, key: &model::object::key::Key, view: &store::view::View| {
         let controller =
             cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
@@ -403,7 +403,7 @@ fn decided(
         cluster::all().iter().find(|found| found.name == controller).expect("a controller");
     let key = model::object::key::Key::new(resource, "default", name);
     let decision =
-        (controller.decide)(Context::at(&cluster.view(), cluster.now), &key).expect("a decision");
+        (controller.decide)(Context::at(&cluster.view(), cluster.now()), &key).expect("a decision");
     let writes = decision.commands.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {

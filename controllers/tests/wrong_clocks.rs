@@ -29,8 +29,8 @@ fn a_cron_job_fires_again_and_records_its_last_success() {
         end_all(&mut cluster, "Succeeded");
         let cron = cluster.get("cronjobs.batch", "default", "n").expect("the CronJob");
         let time = |field: &str| cron["status"][field].as_str().and_then(Millis::parse);
-        assert_eq!(time("lastScheduleTime"), Some(Millis(cluster.now.0 / 300_000 * 300_000)));
-        assert_eq!(time("lastSuccessfulTime"), Some(cluster.now));
+        assert_eq!(time("lastScheduleTime"), Some(Millis(cluster.now().0 / 300_000 * 300_000)));
+        assert_eq!(time("lastSuccessfulTime"), Some(cluster.now()));
         assert_eq!(cluster.list(JOBS, "default").len(), 1);
     };
     run_once(0);
@@ -83,7 +83,7 @@ fn events_and_tokens_expire() {
     assert_ends_after(cluster, 3_600, |cluster| cluster.list("events", "default").is_empty());
 
     let mut cluster = Cluster::new(0);
-    let expiration = Millis(cluster.now.0 + 60_000).rfc3339();
+    let expiration = Millis(cluster.now().0 + 60_000).rfc3339();
     let token = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
         "metadata": {"name": "bootstrap-token-abcdef", "namespace": "kube-system"},

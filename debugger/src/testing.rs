@@ -210,7 +210,7 @@ impl TestCluster {
     /// Appends the model's new entries to the log, with the splices that consensus would make.
     fn append_written(&mut self) {
         let mut has_new_kinds = false;
-        for Written { entry, state, events } in self.model.take_written() {
+        for Written { entry, state, events, .. } in self.model.take_written() {
             let commands = store::splicing::as_stored(&entry.commands, &self.logged);
             let entry = Entry { commands, ..entry };
             self.logged = state.view();

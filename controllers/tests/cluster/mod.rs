@@ -1,20 +1,23 @@
-//! An in-memory cluster for controller tests: the store, all controllers, and a fake kubelet.
+//! An in-memory cluster for controller tests: the forecast's model, without the scheduler.
 //!
-//! After each convergence it checks that no controller has more to write, and that every decision
-//! is reproducible.
+//! It checks that every decision is reproducible, and after each convergence that no controller has
+//! more to write.
 #![allow(dead_code, reason = "each scenario file uses a part of it")]
 pub mod daemons;
 pub mod jobs;
 pub mod work;
 
+use controllers::framework::admission::Admission;
 use controllers::framework::controller::Controller;
-use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
-use model::decision::{Decision, ProposedCommand};
+use model::command::{Change, Command, Condition, Entry, Outcome, Write};
+use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Millis;
+use reconciler::Reconciler;
+use reconciler::cluster_model::{Model, pods};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use store::apply::apply;
 use store::context::Context;
 use store::state::State;
@@ -25,13 +28,7 @@ use store::view::View;
 const DECISIONS_MAX: usize = 5_000;
 
 pub struct Cluster {
-    state: State,
-    pub now: Millis,
-    commands: u128,
-    queue: BTreeSet<(usize, Key)>,
-    timers: BTreeMap<(usize, Key), Millis>,
-    /// Every decision that wrote something: (controller, key, view, time, drafts).
-    made: Vec<(usize, Key, View, Millis, Vec<ProposedCommand>)>,
+    model: Model,
     /// The kubelet makes pods ready; otherwise they only start.
     pub pods_become_ready: bool,
     /// The kubelet of these nodes is silent.
@@ -47,21 +44,11 @@ impl Cluster {
     /// Returns a converged cluster with the standard namespaces and `nodes` ready nodes.
     pub fn new(nodes: usize) -> Self {
         let mut cluster = Self {
-            state: State::default(),
-            now: Millis(1_800_000_000_000),
-            commands: 0,
-            queue: BTreeSet::new(),
-            timers: BTreeMap::new(),
-            made: Vec::new(),
+            model: lead(&View::default(), Millis(1_800_000_000_000)),
             pods_become_ready: true,
             lost: BTreeSet::new(),
             pending_max: usize::MAX,
         };
-        for (number, controller) in all().iter().enumerate() {
-            cluster.queue.extend(
-                (controller.all)(&cluster.state.view()).into_iter().map(|key| (number, key)),
-            );
-        }
         for name in ["default", "kube-system"] {
             if cluster.view().get("namespaces", "", name).is_none() {
                 cluster.create("namespaces", namespace(name));
@@ -75,7 +62,11 @@ impl Cluster {
     }
 
     pub fn view(&self) -> View {
-        self.state.view()
+        self.model.view().clone()
+    }
+
+    pub fn now(&self) -> Millis {
+        self.model.now()
     }
 
     pub fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<Value> {
@@ -143,10 +134,10 @@ impl Cluster {
     pub fn bind(&mut self, pod: &Object, node: &str) -> BTreeSet<&'static str> {
         let node = self.view().get("nodes", "", node).cloned().expect("the node");
         self.submit(
-            api::kinds::core::pod::binding::bind(pod, &node, self.now).into_iter().collect(),
+            api::kinds::core::pod::binding::bind(pod, &node, self.now()).into_iter().collect(),
             "bind",
         );
-        self.queue.iter().map(|(number, _)| all()[*number].name).collect()
+        self.model.queued().filter_map(|(reconciler, _)| reconciler.map(Reconciler::name)).collect()
     }
 
     fn put(&mut self, object: &Object, value: &Value) {
@@ -175,7 +166,7 @@ impl Cluster {
             return;
         }
         let mut value = object.value();
-        value["metadata"]["deletionTimestamp"] = self.now.rfc3339().into();
+        value["metadata"]["deletionTimestamp"] = self.now().rfc3339().into();
         value["metadata"]["deletionGracePeriodSeconds"] =
             if resource == "pods" { 30 } else { 0 }.into();
         if !finalizer.is_empty() {
@@ -188,29 +179,7 @@ impl Cluster {
     }
 
     pub fn submit(&mut self, writes: Vec<Write>, note: &str) -> Outcome {
-        self.commands += 1;
-        let read = self.view().revision();
-        let command = Command {
-            id: CommandId(self.commands),
-            actor: "test".into(),
-            agent: "test".into(),
-            cause: Revision(0),
-            read,
-            read_index: 0,
-            note: note.into(),
-            writes,
-        };
-        let entry = Entry::new(self.now, 1, vec![command]);
-        let index = self.state.view().index() + 1;
-        let mut applied = apply(&mut self.state, index, &entry);
-        let view = self.view();
-        for event in &applied.events {
-            for (number, controller) in all().iter().enumerate() {
-                self.queue
-                    .extend((controller.keys)(event, &view).into_iter().map(|key| (number, key)));
-            }
-        }
-        applied.outcomes.pop().expect("one outcome for one command")
+        self.model.submit(Command { note: note.into(), ..store::testing::command(0, writes) })
     }
 
     /// Runs the controllers and the kubelet until the cluster converges, then checks it.
@@ -231,64 +200,77 @@ impl Cluster {
     /// the key of each decision.
     pub fn run_only(&mut self, selected: impl Fn(&str) -> bool) -> Vec<Key> {
         let mut decided = Vec::new();
-        while let Some((number, key)) = self.queue.pop_first() {
-            if !selected(all()[number].name) {
-                continue;
-            }
-            decided.push(key.clone());
-            assert!(decided.len() < DECISIONS_MAX, "hot loop: {} at {key}", all()[number].name);
-            let view = self.view();
-            let decision = all()[number].decision(Context::at(&view, self.now), &key);
-            self.timers.remove(&(number, key.clone()));
-            if let Some(at) = decision.wake_at {
-                self.timers.insert((number, key.clone()), at);
-            }
-            for draft in &decision.commands {
-                assert!(!draft.writes.is_empty(), "an empty draft of {}", all()[number].name);
-                let outcome = self.submit(draft.writes.clone(), &draft.note);
-                assert!(
-                    matches!(outcome, Outcome::Done { .. }),
-                    "{} at {key}: {outcome:?}",
-                    all()[number].name
-                );
-            }
-            if !decision.commands.is_empty() {
-                self.made.push((number, key, view, self.now, decision.commands));
+        loop {
+            let Some((reconciler, key)) = self.model.queued().next() else { return decided };
+            match reconciler {
+                Some(&Reconciler::Controller(controller)) if selected(controller.name) => {
+                    let key = key.clone();
+                    assert!(
+                        decided.len() < DECISIONS_MAX,
+                        "hot loop: {} at {key}",
+                        controller.name
+                    );
+                    self.check_step(controller, &key);
+                    decided.push(key);
+                }
+                _ => self.model.skip(),
             }
         }
-        decided
+    }
+
+    /// Makes the next decision, which must be accepted and reproducible.
+    fn check_step(&mut self, controller: Controller, key: &Key) {
+        let view = self.view();
+        self.model.take_written();
+        self.model.admission = Admission::of(&view);
+        self.model.step();
+        let written = self.model.take_written();
+        if written.is_empty() {
+            return;
+        }
+
+        let what = format!("{} at {key}", controller.name);
+        let again = controller.decision(Context::of(&view), key).commands;
+        assert_eq!(written.len(), again.len(), "{what} is not reproducible");
+        for (written, again) in written.iter().zip(again) {
+            let Command { writes, note, .. } = &written.entry.commands[0];
+            assert!(!writes.is_empty(), "an empty command of {what}");
+            assert!(
+                matches!(written.outcome, Outcome::Done { .. }),
+                "{what}: {:?}",
+                written.outcome
+            );
+            assert_eq!(
+                (writes, &**note),
+                (&again.writes, &*again.note),
+                "{what} is not reproducible"
+            );
+        }
     }
 
     /// Sets the log's time back, as the leader does when the clocks have jumped.
     pub fn set_time_back(&mut self, seconds: u64) {
-        let jump = TimeJump { from: self.now, to: Millis(self.now.0 - seconds * 1_000) };
-        self.commands += 1;
+        let jump = TimeJump { from: self.now(), to: Millis(self.now().0 - seconds * 1_000) };
         let record = vec![TimeJumps::record(&self.view(), jump)];
-        let entry = Entry::new(jump.to, 1, vec![store::testing::command(self.commands, record)]);
-        let index = self.state.view().index() + 1;
-        apply(&mut self.state, index, &Entry { sets_time: true, ..entry });
-        self.now = jump.to;
-        self.new_leader();
+        let entry = Entry::new(jump.to, 1, vec![store::testing::command(0, record)]);
+        let mut state = State::from(self.view());
+        apply(&mut state, self.view().index() + 1, &Entry { sets_time: true, ..entry });
+        self.model = lead(&state.view(), jump.to);
         self.settle();
     }
 
     /// Simulates a leader change: clears the queue and the timers, then queues all keys.
     pub fn new_leader(&mut self) {
-        self.queue.clear();
-        self.timers.clear();
-        for (number, controller) in all().iter().enumerate() {
-            self.queue.extend((controller.all)(&self.view()).into_iter().map(|key| (number, key)));
-        }
+        self.model = lead(&self.view(), self.now());
     }
 
-    /// Checks that no controller has more to write for any key, and that every decision is
-    /// reproducible.
+    /// Checks that no controller has more to write for any key.
     pub fn check_converged(&mut self) {
         let view = self.view();
         for controller in all() {
             for key in (controller.all)(&view) {
                 let Decision { commands, .. } =
-                    controller.decision(Context::at(&view, self.now), &key);
+                    controller.decision(Context::at(&view, self.now()), &key);
                 assert!(
                     commands.is_empty(),
                     "{} has not converged at {key}: {commands:?}",
@@ -296,86 +278,77 @@ impl Cluster {
                 );
             }
         }
-        for (number, key, view, now, commands) in self.made.drain(..) {
-            let again = all()[number].decision(Context::at(&view, now), &key);
-            assert_eq!(
-                again.commands,
-                commands,
-                "{} is not reproducible at {key}",
-                all()[number].name
-            );
-        }
     }
 
     /// Advances the time. Timers fire in order, and the cluster converges after each.
     pub fn advance(&mut self, seconds: u64) {
-        let end = Millis(self.now.0 + seconds * 1_000);
-        while let Some(at) = self.timers.values().min().copied().filter(|at| *at <= end) {
-            self.now = self.now.max(at);
-            let due: Vec<_> = self
-                .timers
-                .iter()
-                .filter(|(_, time)| **time <= self.now)
-                .map(|(key, _)| key.clone())
-                .collect();
-            for key in due {
-                self.timers.remove(&key);
-                self.queue.insert(key);
-            }
+        let end = Millis(self.now().0 + seconds * 1_000);
+        while let Some(at) = self.model.next_timer().filter(|at| *at <= end) {
+            self.set_time(at);
             self.settle();
         }
-        self.now = end;
+        self.set_time(end);
         self.settle();
+    }
+
+    /// Advances the time without running the controllers.
+    pub fn pass(&mut self, seconds: u64) {
+        self.set_time(Millis(self.now().0 + seconds * 1_000));
+    }
+
+    fn set_time(&mut self, time: Millis) {
+        self.model.set_time(time);
+        // A decision takes its time from the newest entry.
+        self.submit(Vec::new(), "");
     }
 
     /// Binds, starts, readies and removes pods, all at once; true if there was anything to do.
     pub fn kubelet(&mut self) -> bool {
         let view = self.view();
-        let nodes: Vec<String> =
-            view.list("nodes", None).map(|node| node.key.name.to_string()).collect();
-        let alive: Vec<&String> = nodes.iter().filter(|name| !self.lost.contains(*name)).collect();
-        let mut changed = false;
+        let nodes = view.list("nodes", None).map(|node| &*node.key.name);
+        let alive: Vec<&str> = nodes.filter(|name| !self.lost.contains(*name)).collect();
         for (number, pod) in view.list("pods", None).enumerate() {
-            let mut value = pod.value();
-            let node = value["spec"]["nodeName"].as_str().unwrap_or("").to_owned();
-            if node.is_empty() {
-                let named = named_node(&value);
-                let able = named.as_ref().map_or(!alive.is_empty(), |name| alive.contains(&name));
-                if pod.facet.deleting.is_none() && able && number < self.pending_max {
-                    let node = named.unwrap_or_else(|| alive[number % alive.len()].clone());
-                    value["spec"]["nodeName"] = node.into();
-                    self.put(pod, &value);
-                    changed = true;
-                }
-            } else if self.lost.contains(&node) || !nodes.contains(&node) {
-            } else if pod.facet.deleting.is_some() {
-                if !pod.facet.finalizers {
-                    let write = Write {
-                        key: pod.key.clone(),
-                        condition: Condition::Exists,
-                        change: Change::Delete,
+            match pods::node_of(pod) {
+                Some(node) if alive.contains(&node) => self.run_pod(pod),
+                None if pod.facet.deleting.is_none() && number < self.pending_max => {
+                    let mut value = pod.value();
+                    let node = match named_node(&value) {
+                        Some(name) => alive.iter().find(|node| **node == name),
+                        None => alive.iter().cycle().nth(number),
                     };
-                    self.submit(vec![write], "");
-                    changed = true;
+                    let Some(node) = node else { continue };
+                    value["spec"]["nodeName"] = (*node).into();
+                    self.put(pod, &value);
                 }
-            } else if value["status"]["phase"] == "Pending" {
-                let ready = if self.pods_become_ready { "True" } else { "False" };
-                let condition = |kind: &str| {
-                    json!({
-                        "type": kind, "status": ready, "lastTransitionTime": self.now.rfc3339(),
-                    })
-                };
-                value["status"] = json!({
-                    "phase": "Running", "podIP": format!("10.244.0.{}", number + 2),
-                    "startTime": self.now.rfc3339(),
-                    "conditions": [condition("Ready"), condition("ContainersReady")],
-                });
-                self.put(pod, &value);
-                changed = true;
+                _ => {}
             }
         }
-        changed
+        self.view().revision() != view.revision()
     }
+
+    fn run_pod(&mut self, pod: &Object) {
+        if pod.facet.deleting.is_some() {
+            // The test decides when and how a pod with a finalizer ends.
+            if !pod.facet.finalizers {
+                self.submit(Vec::from_iter(pods::stop(pod)), "");
+            }
+        } else if pod.facet.field("status.phase") == Some("Pending") {
+            let status = json!({"ready": self.pods_become_ready, "restartCount": 0});
+            let mut value = pods::with_containers(&self.view(), pod, &status, self.now());
+            // Tests change the readiness in the first condition.
+            let conditions = value["status"]["conditions"].as_array_mut().expect("conditions");
+            conditions.sort_by_key(|condition| condition["type"] != "Ready");
+            self.put(pod, &value);
+        }
+    }
+}
+
+/// A model in which a new leader has queued all keys.
+fn lead(view: &View, now: Millis) -> Model {
+    let controllers = all().iter().copied().map(Reconciler::Controller).collect();
+    let mut model = Model::with_reconcilers(view, now, controllers);
+    model.queue_all();
+    model
 }
 
 /// The node that a pod asks for by name.

@@ -35,8 +35,8 @@ pub struct Model {
     view: View,
     now: Millis,
     reconcilers: Vec<Reconciler>,
-    /// It has no webhooks and policies.
-    admission: Admission,
+    /// At first it has no webhooks and policies. Commands that need their answers are left out.
+    pub admission: Admission,
     queue: VecDeque<Item>,
     /// The newest revision that has queued each item of `queue`.
     causes: BTreeMap<Item, Revision>,
@@ -53,17 +53,24 @@ pub struct Written {
     /// The state after the entry.
     pub state: State,
     pub events: Vec<Arc<WatchEvent>>,
+    pub outcome: Outcome,
 }
 
 impl Model {
     /// A copy of `view` at the time `now`. Nothing is queued, so only later changes have effects.
     #[must_use]
     pub fn new(view: &View, now: Millis) -> Self {
+        Self::with_reconcilers(view, now, Reconciler::builtin())
+    }
+
+    /// Like `new`, with only these reconcilers.
+    #[must_use]
+    pub fn with_reconcilers(view: &View, now: Millis, reconcilers: Vec<Reconciler>) -> Self {
         Self {
             state: State::from(view.clone()),
             view: view.clone(),
             now: now.max(view.time()),
-            reconcilers: Reconciler::builtin(),
+            reconcilers,
             admission: Admission::default(),
             queue: VecDeque::new(),
             causes: BTreeMap::new(),
@@ -112,8 +119,15 @@ impl Model {
         for event in &applied.events {
             self.enqueue_affected(event);
         }
-        self.written.push(Written { entry, state: self.state.clone(), events: applied.events });
-        applied.outcomes.pop().expect("a command has an outcome")
+        let outcome = applied.outcomes.pop().expect("a command has an outcome");
+        let state = self.state.clone();
+        self.written.push(Written {
+            entry,
+            state,
+            events: applied.events,
+            outcome: outcome.clone(),
+        });
+        outcome
     }
 
     /// Submits `writes` as one command of `actor`, who has read the newest view.
@@ -132,6 +146,21 @@ impl Model {
             (Worker::Node, key) => self.run_pod(&key),
         }
         true
+    }
+
+    /// Drops the next queued key.
+    pub fn skip(&mut self) {
+        if let Some(item) = self.queue.pop_front() {
+            self.causes.remove(&item);
+        }
+    }
+
+    /// Returns the queued keys in order, each with its reconciler; `None` for a pod's node.
+    pub fn queued(&self) -> impl Iterator<Item = (Option<&Reconciler>, &Key)> {
+        self.queue.iter().map(|(worker, key)| match worker {
+            Worker::Reconciler(number) => (Some(&self.reconcilers[*number]), key),
+            Worker::Node => (None, key),
+        })
     }
 
     /// Returns the earliest time at which a controller wants to decide again.

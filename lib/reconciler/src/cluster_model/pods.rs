@@ -74,6 +74,7 @@ pub fn with_containers(view: &View, pod: &Object, status: &Value, now: Millis) -
 }
 
 /// Returns the write that removes a terminating pod, or that ends it if it has a finalizer.
+#[must_use]
 pub fn stop(pod: &Object) -> Option<Write> {
     if !pod.facet.finalizers {
         return Some(remove(pod));
