@@ -1,5 +1,5 @@
 //! The simulated ingress proxy passes the contract test of the real ones.
-use contracts::ingress::ProxyFixture;
+use contracts::ingress::IngressFixture;
 use futures::future::BoxFuture;
 use node_ingress::IngressProxy;
 use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
@@ -17,7 +17,7 @@ fn endpoints() -> [SocketAddr; 3] {
 
 struct Proxy(SimulatedIngress);
 
-impl ProxyFixture for Proxy {
+impl IngressFixture for Proxy {
     fn proxy(&self) -> &dyn IngressProxy {
         &self.0
     }

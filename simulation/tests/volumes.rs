@@ -1,5 +1,5 @@
 //! The simulated volumes pass the contract tests of volume drivers and plug-ins.
-use contracts::plugin::Host;
+use contracts::plugin::PluginHost;
 use contracts::volume::Storage;
 use node::volume::driver::VolumeDriver;
 use node::volume::plugin_volumes::PluginVolumes;
@@ -41,7 +41,7 @@ fn the_simulated_volume_driver_passes_the_contract_test() {
 
 struct Plugin(SimulatedPlugin);
 
-impl Host for Plugin {
+impl PluginHost for Plugin {
     async fn open(&self) -> PluginVolumes {
         self.0.open().await
     }

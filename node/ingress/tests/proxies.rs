@@ -1,6 +1,6 @@
 //! The three real ingress proxies: their contract, and the behaviour that needs sockets.
 use bytes::Bytes;
-use contracts::ingress::{ProxyFixture, add_route, apply};
+use contracts::ingress::{IngressFixture, add_route, apply};
 use futures::channel::mpsc;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -472,7 +472,7 @@ impl RealProxy {
     }
 }
 
-impl ProxyFixture for RealProxy {
+impl IngressFixture for RealProxy {
     fn proxy(&self) -> &dyn IngressProxy {
         &*self.proxy
     }

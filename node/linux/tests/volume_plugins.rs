@@ -2,7 +2,7 @@
 //! the place of `mount`. `make cgroup2` also runs NFS with a server.
 mod csi_driver;
 
-use contracts::plugin::{Host, request};
+use contracts::plugin::{PluginHost, request};
 use csi_driver::CsiDriver;
 use nix::mount::{MntFlags, umount2};
 use node::volume::plugin::VolumePlugin;
@@ -84,7 +84,7 @@ impl Drop for Machine {
     }
 }
 
-impl Host for Machine {
+impl PluginHost for Machine {
     async fn open(&self) -> PluginVolumes {
         let csi = CsiPlugin::start(&self.layout);
         csi.settle().await;

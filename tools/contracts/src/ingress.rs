@@ -18,7 +18,7 @@ const CHANGES: usize = 6;
 const HOSTILE: &str = "/x' h1_0; default h1_0; '\" #{$host}%[src]\\\n. h1_0\n";
 
 /// A proxy with clients and endpoints.
-pub trait ProxyFixture {
+pub trait IngressFixture {
     fn proxy(&self) -> &dyn IngressProxy;
     fn endpoints(&self) -> [SocketAddr; 3];
     /// Returns the endpoint that answered a request of this client, or the status code. Panics if a
@@ -31,7 +31,7 @@ pub trait ProxyFixture {
     async fn settle(&self) {}
 }
 
-pub async fn check(fixture: &impl ProxyFixture) {
+pub async fn check(fixture: &impl IngressFixture) {
     let certificates =
         ["a", "b", "c"].map(|name| TlsCertificate::self_signed(name).expect("a certificate"));
     check_routes(fixture).await;
@@ -68,12 +68,12 @@ pub fn add_certificate(config: &mut ProxyConfig, host: &str, certificate: &TlsCe
     config.certificates.insert(format!("../{host}"), certificate.clone());
 }
 
-pub async fn apply(fixture: &impl ProxyFixture, config: &ProxyConfig) {
+pub async fn apply(fixture: &impl IngressFixture, config: &ProxyConfig) {
     fixture.proxy().apply(config).await.expect("the configuration is valid");
     fixture.settle().await;
 }
 
-async fn check_routes(fixture: &impl ProxyFixture) {
+async fn check_routes(fixture: &impl IngressFixture) {
     let [a, b, c] = fixture.endpoints();
     let (mut config, long) = (ProxyConfig::default(), format!("/{}", "-".repeat(511)));
     let deep = "/-".repeat(256);
@@ -129,7 +129,7 @@ async fn check_routes(fixture: &impl ProxyFixture) {
 }
 
 /// A request gets the route of the path that its endpoint will see, or is refused.
-async fn check_ambiguous_requests(fixture: &impl ProxyFixture) {
+async fn check_ambiguous_requests(fixture: &impl IngressFixture) {
     let [public, secret, exact] = fixture.endpoints();
     let mut config = ProxyConfig::default();
     add_route(&mut config, "web.test", "/pub/caf%C3%A9", true, &[exact]);
@@ -168,7 +168,7 @@ async fn check_ambiguous_requests(fixture: &impl ProxyFixture) {
 }
 
 async fn check_guards_and_fallbacks(
-    fixture: &impl ProxyFixture,
+    fixture: &impl IngressFixture,
     [_, wildcard, default]: &[TlsCertificate; 3],
 ) {
     let [a, b, c] = fixture.endpoints();
@@ -235,7 +235,7 @@ async fn check_guards_and_fallbacks(
 }
 
 async fn check_certificates(
-    fixture: &impl ProxyFixture,
+    fixture: &impl IngressFixture,
     [own, wildcard, default]: &[TlsCertificate; 3],
 ) {
     assert_eq!(fixture.proxy().rejection(own).await.expect("the check runs"), None);
@@ -267,7 +267,10 @@ async fn check_certificates(
 }
 
 /// Each change replaces the rule, the endpoint and the certificate that the clients use.
-async fn check_changes_under_load(fixture: &impl ProxyFixture, certificates: &[TlsCertificate; 3]) {
+async fn check_changes_under_load(
+    fixture: &impl IngressFixture,
+    certificates: &[TlsCertificate; 3],
+) {
     let endpoints = fixture.endpoints();
     let config = |change: usize| {
         let mut config = ProxyConfig::default();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 /// A machine with a plug-in.
-pub trait Host {
+pub trait PluginHost {
     /// Returns new plug-ins, as after a restart of the agent.
     async fn open(&self) -> PluginVolumes;
     fn is_published(&self, target: &Path) -> bool;
@@ -33,7 +33,7 @@ pub fn request(name: &str, spec: &Value, uid: &str) -> VolumeRequest {
 }
 
 /// Takes the volumes `a` and `b` through their life. Every call goes to a new agent.
-pub async fn check(host: &impl Host, spec_of: impl Fn(&str) -> Value) {
+pub async fn check(host: &impl PluginHost, spec_of: impl Fn(&str) -> Value) {
     let publish =
         async |name, uid| host.open().await.publish(&request(name, &spec_of(name), uid)).await;
     let unpublish = async |uid| host.open().await.unpublish(uid).await;
