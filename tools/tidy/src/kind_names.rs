@@ -1,6 +1,6 @@
-//! The rules of a built-in kind belong in `api/src/kinds/` and in the kind's controller. This test
-//! finds all other production code that compares something with a kind's name, plural or storage
-//! resource.
+//! The rules of a built-in kind belong in `api/src/kinds/`, in admission, in the controllers and in
+//! the debugger. This test finds all other production code that compares something with a kind's
+//! name, plural or storage resource.
 //!
 //! It reads tokens, not types: it does not follow a name into a function. A call counts as a
 //! comparison if all functions of that name return `bool`, or if it is listed in `COMPARING`.
@@ -9,37 +9,18 @@ use crate::repository::{self, crate_folders, relative};
 use crate::tokens::{Token, tokens};
 use std::collections::{BTreeMap, BTreeSet};
 
-const PLUGIN: &str =
-    "an admission plug-in selects the requests that it applies to, as in Kubernetes";
-const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
-const EXPLAINS: &str = "`rutter why` knows how objects of these kinds fail";
-const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
+/// The folders whose job is to know kinds.
+const EXEMPT: [&str; 5] = [
+    "api/src/kinds",
+    "api/src/admission/",
+    "apiserver/src/admission/",
+    "controllers/",
+    "debugger/",
+];
 
 /// A file, the kinds that it may compare with, and the reason.
 #[rustfmt::skip]
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
-    ("api/src/admission/attributes.rs", "Namespace", "a namespace is its own `namespace`"),
-    ("api/src/admission/cloud_node.rs", "Node", PLUGIN),
-    ("api/src/admission/configuration.rs", "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding \
-        MutatingWebhookConfiguration ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding \
-        ValidatingWebhookConfiguration", "lists the resources that it is read from"),
-    ("api/src/admission/default_ingress_class.rs", "Ingress", PLUGIN),
-    ("api/src/admission/default_storage_class.rs", "PersistentVolumeClaim", PLUGIN),
-    ("api/src/admission/default_toleration_seconds.rs", "Pod", PLUGIN),
-    ("api/src/admission/deny_service_external_ips.rs", "Service", PLUGIN),
-    ("api/src/admission/ingress.rs", "ConfigMap Ingress", PLUGIN),
-    ("api/src/admission/limit_ranger.rs", "PersistentVolumeClaim Pod", PLUGIN),
-    ("api/src/admission/matching.rs", "Namespace", "a namespace is selected by its own labels"),
-    ("api/src/admission/persistent_volume_claim_resize.rs", "PersistentVolumeClaim", PLUGIN),
-    ("api/src/admission/pod_security.rs", "Namespace Pod", PLUGIN),
-    ("api/src/admission/pod_topology_labels.rs", "Pod", PLUGIN),
-    ("api/src/admission/priority.rs", "Pod PriorityClass", PLUGIN),
-    ("api/src/admission/priority/limited_scopes.rs", "Pod", PLUGIN),
-    ("api/src/admission/runtime_class.rs", "Pod", PLUGIN),
-    ("api/src/admission/service_account.rs", "Pod", PLUGIN),
-    ("api/src/admission/storage_object_in_use_protection.rs", "PersistentVolume \
-        PersistentVolumeClaim", PLUGIN),
-    ("api/src/admission/taint_nodes_by_condition.rs", "Node", PLUGIN),
     ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the \
         policy"),
     ("api/src/cloud.rs", "ConfigMap", "recognises the one object that describes the cloud"),
@@ -60,17 +41,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "names in a ResourceList whose quantities must be integers"),
     ("api/src/volume_binding.rs", "CSINode PersistentVolume PersistentVolumeClaim StorageClass",
         "lists the resources that the binding of volumes depends on"),
-    ("apiserver/src/admission/certificates.rs", "CertificateSigningRequest", PLUGIN),
-    ("apiserver/src/admission/namespace_lifecycle.rs", "Namespace", PLUGIN),
-    ("apiserver/src/admission/node_restriction.rs",
-        "CSINode CertificateSigningRequest Event Lease Node PersistentVolumeClaim Pod \
-        ResourceSlice",
-        "all limits on a node's writes are one security policy"),
-    ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim \
-        Secret",
-        "checks the owner of a mirror pod, and names its forbidden references"),
-    ("apiserver/src/admission/node_restriction/tokens.rs", "Pod",
-        "a node's token must be bound to a pod"),
     ("apiserver/src/authentication/token_request.rs", "Node Pod Secret",
         "the objects that a token can be bound to"),
     ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which \
@@ -140,111 +110,12 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("lib/feed/src/shared.rs", "EndpointSlice Node Service",
         "every node receives these kinds"),
     ("lib/feed/src/shared/texts.rs", "Node", "other nodes receive a Node as a route"),
-    ("controllers/src/api_service.rs", "CustomResourceDefinition", WATCHES),
-    ("controllers/src/attach_detach/keys.rs",
-        "CSIDriver Node PersistentVolume PersistentVolumeClaim Pod VolumeAttachment", WATCHES),
-    ("controllers/src/bootstrap.rs", "Namespace PriorityClass", WATCHES),
-    ("controllers/src/certificate_cleaner.rs", "CertificateSigningRequest", WATCHES),
-    ("controllers/src/cloud/drain.rs", "DaemonSet Node Pod",
-        "watches Nodes and their pods, and leaves those of DaemonSets"),
-    ("controllers/src/cloud/load_balancer.rs", "Service", WATCHES),
-    ("controllers/src/cloud/node.rs", "Node", WATCHES),
-    ("controllers/src/cluster_dns.rs", "EndpointSlice IPAddress Namespace Node Service", WATCHES),
-    ("controllers/src/cluster_role_aggregation.rs", "ClusterRole", WATCHES),
-    ("controllers/src/cron_job.rs", "Job", "watches and creates Jobs"),
-    ("controllers/src/daemon_set.rs", "ControllerRevision Node Pod ResourceQuota", WORKLOAD),
-    ("controllers/src/deployment.rs", "Pod ReplicaSet", WATCHES),
-    ("controllers/src/disruption.rs", "Pod PodDisruptionBudget", WATCHES),
-    ("controllers/src/disruption/scale.rs", "Deployment ReplicaSet ReplicationController \
-        StatefulSet",
-        "finds the workload whose replicas a disruption budget refers to"),
-    ("controllers/src/endpoint_slice.rs", "Pod Service", WATCHES),
-    ("controllers/src/endpoint_slice_mirroring.rs", "EndpointSlice Endpoints Service", WATCHES),
-    ("controllers/src/endpoints.rs", "EndpointSlice Service", WATCHES),
-    ("controllers/src/ephemeral_volume.rs", "PersistentVolumeClaim Pod", WATCHES),
-    ("controllers/src/event_ttl.rs", "Event", WATCHES),
-    ("controllers/src/flow_schema.rs", "PriorityLevelConfiguration", WATCHES),
-    ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass \
-        RuntimeClass ServiceAccount",
-        "watches the objects that can make admission accept a rejected pod"),
-    ("controllers/src/framework/writes.rs", "Event",
-        "drops Events from a command that is too large"),
-    ("controllers/src/horizontal_pod_autoscaler.rs", "CustomResourceDefinition", WATCHES),
-    ("controllers/src/horizontal_pod_autoscaler/metrics_api.rs", "Namespace",
-        "the metrics of a namespace have a path of their own"),
-    ("controllers/src/ingress.rs", "Event IngressClass Namespace Pod Secret Service", WATCHES),
-    ("controllers/src/ingress/proxy.rs", "Service", "finds the kind whose allocator it calls"),
-    ("controllers/src/job.rs", "Pod", WORKLOAD),
-    ("controllers/src/namespace.rs", "APIService Pod",
-        "waits for aggregated API servers, and deletes pods before the other objects"),
-    ("controllers/src/node_ipam.rs", "ConfigMap Event Node", WATCHES),
-    ("controllers/src/node_lease.rs", "Lease Namespace Node", WATCHES),
-    ("controllers/src/node_lifecycle.rs", "Node Pod", WATCHES),
-    ("controllers/src/persistent_volume.rs", "Deployment Node PersistentVolumeClaim Pod \
-        StorageClass",
-        WATCHES),
-    ("controllers/src/pod_gc.rs", "Node Pod", WATCHES),
-    ("controllers/src/replica_set.rs", "Pod ResourceQuota", WORKLOAD),
-    ("controllers/src/service_account.rs", "ConfigMap Namespace", WATCHES),
-    ("controllers/src/service_account_token_secret.rs", "Secret ServiceAccount", WATCHES),
-    ("controllers/src/service_cidr.rs", "IPAddress", WATCHES),
-    ("controllers/src/service_load_balancer.rs", "EndpointSlice Endpoints Namespace Node Service",
-        WATCHES),
-    ("controllers/src/stateful_set.rs", "ControllerRevision PersistentVolumeClaim Pod", WORKLOAD),
-    ("controllers/src/stateful_set/claims.rs", "Pod", "checks whether a pod owns a claim"),
-    ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
-        "the controller for the finalizers of claims and volumes; it watches pods"),
-    ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
-    ("debugger/src/describe.rs", "Event Lease Secret",
-        "hides the values of Secrets, and lists the kinds that change too often to be shown"),
-    ("debugger/src/forecast.rs", "MutatingAdmissionPolicyBinding ValidatingAdmissionPolicyBinding",
-        "names the policies that a forecast skips"),
     ("lib/reconciler/src/cluster_model.rs", "Pod", "the model's nodes watch pods"),
-    ("debugger/src/forecast/observer.rs", "Event Pod", "a forecast reports pods and warnings"),
-    ("debugger/src/moment.rs", "ConfigMap", "recognises the one object that holds the marks"),
-    ("debugger/src/testing.rs", "CustomResourceDefinition", "follows the served kinds"),
-    ("debugger/src/verify.rs", "Event", "names an Event only if no other write differs"),
-    ("debugger/src/why.rs", "Namespace Pod Service", EXPLAINS),
-    ("debugger/src/why/chain.rs", "Pod", EXPLAINS),
-    ("debugger/src/why/harmless.rs", "ConfigMap Secret", EXPLAINS),
-    ("debugger/src/why/inquiry.rs",
-        "CronJob DaemonSet Deployment Job Pod ReplicaSet ReplicationController \
-        StatefulSet", EXPLAINS),
-    ("debugger/src/why/overview.rs",
-        "Ingress Namespace Node PersistentVolumeClaim Pod Service", EXPLAINS),
-    ("debugger/src/why/problem.rs",
-        "CSIDriver IngressClass LimitRange NetworkPolicy Node PersistentVolume \
-        PriorityClass ResourceQuota StorageClass", EXPLAINS),
-    ("debugger/src/why/relation.rs",
-        "ClusterRole ClusterRoleBinding ConfigMap Event Lease LimitRange \
-        MutatingAdmissionPolicy MutatingAdmissionPolicyBinding MutatingWebhookConfiguration \
-        Namespace Pod PriorityClass Role RoleBinding RuntimeClass", EXPLAINS),
-    ("debugger/src/why/repair.rs",
-        "ConfigMap DaemonSet Deployment Job Node Secret StatefulSet", EXPLAINS),
-    ("debugger/src/why/rules.rs",
-        "APIService CronJob DaemonSet Deployment HorizontalPodAutoscaler Ingress Job Node \
-        PersistentVolumeClaim Pod ReplicaSet ReplicationController Service \
-        StatefulSet", EXPLAINS),
-    ("debugger/src/why/rules/deletion.rs",
-        "CustomResourceDefinition Namespace PersistentVolume PersistentVolumeClaim \
-        Pod", EXPLAINS),
-    ("debugger/src/why/rules/pod.rs", "ConfigMap PersistentVolumeClaim", EXPLAINS),
-    ("debugger/src/why/rules/workload.rs", "DaemonSet Deployment Job Pod", EXPLAINS),
-    ("debugger/src/why/suspects.rs", "APIService Namespace Node", EXPLAINS),
-    ("debugger/src/undo/kinds.rs",
-        "ClusterRoleBinding ConfigMap ControllerRevision CustomResourceDefinition Deployment \
-        EndpointSlice Endpoints IPAddress Job Namespace Node PersistentVolumeClaim Pod \
-        ReplicaSet ResourceQuota RoleBinding Secret Service ServiceAccount",
-        "the order of a transaction, and what a restore leaves out, are one policy"),
-    ("debugger/src/undo/plan.rs", "Secret", "a digest must not depend on a Secret's values"),
-    ("debugger/src/undo/reversal.rs", "PersistentVolumeClaim", "warns that data may be deleted"),
-    ("debugger/src/undo/revival.rs", "PersistentVolumeClaim", "a claim gets its volume again"),
-    ("debugger/src/undo/volumes.rs", "PersistentVolume", "recognises a volume that it has written"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),
     ("node/src/agent/network_worker.rs", "ConfigMap EndpointSlice Node Pod Service ServiceCIDR",
-        WATCHES),
+        "the agent stores these kinds"),
     ("node/src/agent/volume_manager.rs", "CSIDriver ConfigMap Node PersistentVolume Secret \
-        VolumeAttachment", WATCHES),
+        VolumeAttachment", "the agent stores these kinds"),
     ("node/src/agent/machine.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("node/src/agent/object_cache.rs", "EndpointSlice NetworkPolicy Service",
         "lists the resources that stay text, and those that each session sends again"),
@@ -253,13 +124,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("control/src/controller_manager.rs", "ResourceQuota", "the writers of a quota take turns"),
     ("control/src/controller_manager/reviews.rs", "Namespace", "a namespace is its own tenant"),
     ("control/src/cloud_manager.rs", "Node", "admits the Nodes that are added for waiting pods"),
-    ("controllers/src/framework/admission/accounts.rs", "Endpoints", "the name of a controller"),
-    ("controllers/src/framework/admission/questions.rs", "DaemonSet Event IPAddress Job Lease Pod \
-        ReplicaSet ReplicationController StatefulSet",
-        "lists the kinds that are exempt from admission, and those that create pods"),
-    ("controllers/src/framework/admission/review.rs", "ReplicaSet",
-        "a Deployment recognises its ReplicaSet by the template"),
-    ("controllers/src/framework/objects.rs", "Pod", "webhooks come before a pod's validation"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),
@@ -354,7 +218,7 @@ fn only_own_files_and_current_exceptions_are_allowed() {
     ] {
         assert_eq!(check_one(own, code, &[]), [""; 0]);
     }
-    let file = "controllers/src/job.rs";
+    let file = "node/src/job.rs";
     assert_eq!(check_one(file, code, &[(file, "CronJob", "a reason")]), [""; 0]);
     let expected =
         [format!("{file}:1 compares with CronJob"), format!("{file} no longer compares with Pod")];
@@ -380,14 +244,15 @@ fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
         functions.iter().map(|(name, _)| *name).filter(|name| !functions.contains(&(name, false)));
     let comparing: BTreeSet<&str> = COMPARING.split(' ').chain(predicates).collect();
     let (kinds, mut unused, mut errors) = (kinds_by_literal(), allowed.clone(), Vec::new());
-    for source in sources.iter().filter(|source| !source.path.starts_with("api/src/kinds")) {
+    let is_exempt = |path: &str| EXEMPT.iter().any(|folder| path.starts_with(folder));
+    for source in sources.iter().filter(|source| !is_exempt(&source.path)) {
         let path = source.path.as_str();
         for at in 0..source.tokens.len() {
             let Some(kind) = source.literal(at, sources).and_then(|literal| kinds.get(literal))
             else {
                 continue;
             };
-            if source.is_compared(at, &comparing) && !is_controller_of(path, kind) {
+            if source.is_compared(at, &comparing) {
                 unused.remove(&(path, kind));
                 if !allowed.contains(&(path, kind)) {
                     errors.push(format!("{path}:{} compares with {kind}", source.tokens[at].line));
@@ -398,12 +263,6 @@ fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
     errors
         .extend(unused.iter().map(|(path, kind)| format!("{path} no longer compares with {kind}")));
     errors
-}
-
-fn is_controller_of(path: &str, kind: &str) -> bool {
-    let module =
-        path.strip_prefix("controllers/src/").and_then(|rest| rest.split(['/', '.']).next());
-    module.is_some_and(|module| module.replace('_', "").eq_ignore_ascii_case(kind))
 }
 
 /// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, and the typed view `Job`, to
