@@ -168,6 +168,18 @@ fn lines_have_at_most_100_columns() {
 }
 
 #[test]
+fn crates_share_no_files_by_path() {
+    // The fuzzer is another workspace, loom compiles a file with other atomics, and an example is
+    // no library.
+    let allowed = ["tools/fuzz/", "publish/latest.rs", "docs/examples/", "cli/src/print.rs"];
+    let is_shared = |line: &str| {
+        line.starts_with("#[path = \"../") && !allowed.iter().any(|path| line.contains(path))
+    };
+    let sources = all_sources().into_iter().filter(|path| read(path).lines().any(is_shared));
+    assert_none(&Vec::from_iter(sources.map(|path| relative(&path))), "move the code into a crate");
+}
+
+#[test]
 fn tests_skip_only_for_a_missing_prerequisite() {
     let mut found = all_sources();
     found.retain(|path| {
