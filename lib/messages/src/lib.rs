@@ -301,4 +301,40 @@ pub enum StreamReply {
 
 /// How an exec ended: the command's exit code, or why it could not run at all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "ExitFields", into = "ExitFields")]
 pub struct ExecExit(pub Result<i32, String>);
+
+/// A pod's shim writes this form, and keeps running through upgrades. The API server reads it.
+#[derive(Serialize, Deserialize)]
+struct ExitFields {
+    code: i32,
+    error: String,
+}
+
+impl From<ExitFields> for ExecExit {
+    fn from(ExitFields { code, error }: ExitFields) -> Self {
+        Self(if error.is_empty() { Ok(code) } else { Err(error) })
+    }
+}
+
+impl From<ExecExit> for ExitFields {
+    fn from(ExecExit(result): ExecExit) -> Self {
+        Self { code: *result.as_ref().unwrap_or(&0), error: result.err().unwrap_or_default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exit_keeps_the_form_that_running_shims_write() {
+        for (result, json) in
+            [(Ok(7), r#"{"code":7,"error":""}"#), (Err("no".into()), r#"{"code":0,"error":"no"}"#)]
+        {
+            let exit = ExecExit(result);
+            assert_eq!(serde_json::to_string(&exit).expect("encodes"), json);
+            assert_eq!(serde_json::from_str(json).ok(), Some(exit));
+        }
+    }
+}
