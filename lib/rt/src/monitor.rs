@@ -20,7 +20,7 @@
 mod report;
 mod series;
 
-pub use report::{Problem, Report};
+pub use report::{Labels, Problem, Report};
 pub use series::{Metric, Series};
 
 use std::collections::BTreeMap;
@@ -34,8 +34,8 @@ pub struct Monitor(Arc<Mutex<Registry>>);
 
 #[derive(Default)]
 struct Registry {
-    /// By name and formatted labels.
-    series: BTreeMap<(&'static str, String), (Metric, Series)>,
+    /// By name and labels.
+    series: BTreeMap<(&'static str, Labels), (Metric, Series)>,
     problems: BTreeMap<&'static str, Problem>,
     sources: Vec<Weak<Source>>,
 }
@@ -52,8 +52,8 @@ impl Monitor {
     /// Returns the series with these labels, which starts at zero. Code that runs often keeps the
     /// handle. Clients must not be able to choose the labels.
     pub fn series(&self, metric: &Metric, labels: &[(&str, &str)]) -> Series {
-        let key = (metric.name, report::format_labels(labels));
-        self.lock().series.entry(key).or_insert_with(|| (*metric, Series::default())).1.clone()
+        let key = (metric.name, Labels::new(labels));
+        self.lock().series.entry(key).or_insert_with(|| (*metric, Series::new(metric))).1.clone()
     }
 
     /// Calls `source` for each report. It must not block.
@@ -87,7 +87,7 @@ impl Monitor {
         let mut report = Report::default();
         let registry = self.lock();
         for ((_, labels), (metric, series)) in &registry.series {
-            report.series(metric, labels, &series.0);
+            report.series(metric, labels, series);
         }
         report.problems.extend(registry.problems.values().cloned());
         let sources: Vec<_> = registry.sources.iter().filter_map(Weak::upgrade).collect();
@@ -128,6 +128,16 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is not in {text}");
         }
+    }
+
+    #[test]
+    fn bounds_are_printed_as_kubernetes_does() {
+        let monitor = Monitor::default();
+        let metric = Metric::histogram_with_bounds("a", "A.", &[5, 100, 1_000, 1_250, 60_000]);
+        monitor.series(&metric, &[]);
+        let text = monitor.report().text();
+        let shown: Vec<_> = text.lines().filter_map(|line| line.split('"').nth(1)).collect();
+        assert_eq!(shown, ["0.005", "0.1", "1", "1.25", "60", "+Inf"]);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The metrics and problems at one moment, and their text in Prometheus' exposition format.
-use super::series::{BUCKETS, Kind, Metric, Values};
+use super::series::{Kind, Metric, Series};
+use model::revision::Millis;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::atomic::Ordering::Relaxed;
 
 const PROBLEM: Metric =
@@ -17,6 +19,10 @@ pub struct Problem {
     pub remedy: String,
 }
 
+/// The labels of a series, formatted and escaped.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Labels(String);
+
 /// What a monitor has read.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -24,19 +30,36 @@ pub struct Report {
     pub problems: Vec<Problem>,
     /// Sentences that `rutter status` prints without failing.
     pub notices: Vec<String>,
+    /// The timestamp of the samples that are added from now on.
+    pub time: Option<Millis>,
     /// Each metric with its lines, by name.
     families: BTreeMap<&'static str, (Metric, String)>,
 }
 
 impl Report {
     /// Adds the value of a gauge or counter.
-    pub fn value(&mut self, metric: &Metric, labels: &[(&str, &str)], value: f64) {
-        self.line(metric, "", &format_labels(labels), value);
+    pub fn value(&mut self, metric: &Metric, labels: &[(&str, &str)], value: impl Display) {
+        self.line(metric, "", &Labels::new(labels), value);
     }
 
     /// Like `value`, for a whole number.
     pub fn count(&mut self, metric: &Metric, labels: &[(&str, &str)], count: u64) {
-        self.line(metric, "", &format_labels(labels), count);
+        self.line(metric, "", &Labels::new(labels), count);
+    }
+
+    /// Adds the usage of this process, under the names that Prometheus' libraries use.
+    pub fn process(&mut self) {
+        let Some(usage) = crate::process::usage() else { return };
+        let cpu = Metric::counter("process_cpu_seconds_total", "User and system CPU time.");
+        self.value(&cpu, &[], usage.cpu_micros as f64 / 1e6);
+        for (name, help, value) in [
+            ("process_resident_memory_bytes", "Resident memory.", usage.resident_bytes),
+            ("process_virtual_memory_bytes", "Virtual memory.", usage.virtual_bytes),
+            ("process_open_fds", "Open file descriptors.", usage.open_files),
+            ("process_start_time_seconds", "The start, since the epoch.", usage.started),
+        ] {
+            self.count(&Metric::gauge(name, help), &[], value);
+        }
     }
 
     /// Adds a metric that has no series at the moment.
@@ -68,35 +91,48 @@ impl Report {
         for name in names {
             self.count(&PROBLEM, &[("name", name)], 1);
         }
-
-        let family = |(Metric { name, kind, help }, lines): (Metric, String)| {
-            let kind = format!("{kind:?}").to_lowercase();
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}")
-        };
-        self.families.into_values().map(family).collect()
+        self.text_without_problems()
     }
 
-    pub(super) fn series(&mut self, metric: &Metric, labels: &str, values: &Values) {
-        let number = values.number.load(Relaxed);
-        if metric.kind != Kind::Histogram {
-            return self.line(metric, "", labels, number);
+    /// The page of a program that reports no problems.
+    #[must_use]
+    pub fn text_without_problems(self) -> String {
+        let mut page = String::new();
+        for (Metric { name, kind, help }, lines) in self.families.into_values() {
+            if !help.is_empty() {
+                page += &format!("# HELP {name} {help}\n");
+            }
+            let kind = match kind {
+                Kind::Counter => "counter",
+                Kind::Gauge => "gauge",
+                Kind::Histogram { .. } => "histogram",
+            };
+            page += &format!("# TYPE {name} {kind}\n{lines}");
         }
+        page
+    }
 
-        let separator = if labels.is_empty() { "" } else { "," };
+    /// Adds the current values of a series.
+    pub fn series(&mut self, metric: &Metric, labels: &Labels, series: &Series) {
+        let number = series.0.number.load(Relaxed);
+        let Kind::Histogram { bounds_ms } = metric.kind else {
+            return self.line(metric, "", labels, number);
+        };
+
+        let bounds = bounds_ms.iter().map(|bound| (*bound as f64 / 1e3).to_string());
         let mut count = 0;
-        for (index, bucket) in values.buckets.iter().enumerate() {
+        for (bound, bucket) in bounds.chain(["+Inf".into()]).zip(&series.0.buckets) {
             count += bucket.load(Relaxed);
-            let seconds = f64::from(1 << index) / 1e3;
-            let bound = if index == BUCKETS { "+Inf".into() } else { seconds.to_string() };
-            self.line(metric, "_bucket", &format!("{labels}{separator}le=\"{bound}\""), count);
+            self.line(metric, "_bucket", &labels.clone().with("le", &bound), count);
         }
         self.line(metric, "_sum", labels, number as f64 / 1e6);
         self.line(metric, "_count", labels, count);
     }
 
-    fn line(&mut self, metric: &Metric, suffix: &str, labels: &str, value: impl std::fmt::Display) {
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-        self.lines(metric).push_str(&format!("{}{suffix}{labels} {value}\n", metric.name));
+    fn line(&mut self, metric: &Metric, suffix: &str, labels: &Labels, value: impl Display) {
+        let labels = if labels.0.is_empty() { String::new() } else { format!("{{{}}}", labels.0) };
+        let time = self.time.map(|time| format!(" {}", time.0)).unwrap_or_default();
+        self.lines(metric).push_str(&format!("{}{suffix}{labels} {value}{time}\n", metric.name));
     }
 
     fn lines(&mut self, metric: &Metric) -> &mut String {
@@ -104,10 +140,26 @@ impl Report {
     }
 }
 
-pub(super) fn format_labels(labels: &[(&str, &str)]) -> String {
-    let label = |(name, value): &(&str, &str)| {
-        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        format!("{name}=\"{value}\"")
-    };
-    labels.iter().map(label).collect::<Vec<_>>().join(",")
+impl Labels {
+    /// Formats pairs of name and value, in their order.
+    #[must_use]
+    pub fn new(pairs: &[(&str, &str)]) -> Self {
+        let bytes = pairs.iter().map(|(name, value)| name.len() + value.len() + ",=\"\"".len());
+        let empty = Self(String::with_capacity(bytes.sum()));
+        pairs.iter().fold(empty, |labels, (name, value)| labels.with(name, value))
+    }
+
+    fn with(mut self, name: &str, value: &str) -> Self {
+        let separator = if self.0.is_empty() { "" } else { "," };
+        self.0.extend([separator, name, "=\""]);
+        for character in value.chars() {
+            match character {
+                '\n' => self.0.push_str("\\n"),
+                '\\' | '"' => self.0.extend(['\\', character]),
+                _ => self.0.push(character),
+            }
+        }
+        self.0.push('"');
+        self
+    }
 }

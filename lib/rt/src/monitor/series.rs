@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The buckets of a histogram end at 1 ms, 2 ms and so on to 8.192 s, as those of etcd.
-pub(super) const BUCKETS: usize = 14;
+/// The upper bounds of etcd's histograms.
+const BOUNDS_MS: [u64; 14] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 2_048, 4_096, 8_192];
 
 /// The name, type and help text of a metric. Names follow Prometheus' conventions.
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +18,7 @@ pub struct Metric {
 pub(super) enum Kind {
     Counter,
     Gauge,
-    Histogram,
+    Histogram { bounds_ms: &'static [u64] },
 }
 
 impl Metric {
@@ -37,23 +37,58 @@ impl Metric {
     /// The distribution of a duration. Its name ends with `_seconds`.
     #[must_use]
     pub const fn histogram(name: &'static str, help: &'static str) -> Self {
-        Self { name, kind: Kind::Histogram, help }
+        Self::histogram_with_bounds(name, help, &BOUNDS_MS)
+    }
+
+    /// A histogram whose buckets end at these ascending bounds.
+    #[must_use]
+    pub const fn histogram_with_bounds(
+        name: &'static str,
+        help: &'static str,
+        bounds_ms: &'static [u64],
+    ) -> Self {
+        Self { name, kind: Kind::Histogram { bounds_ms }, help }
     }
 }
 
 /// One metric with one set of labels. Clones share their value.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Series(pub(super) Arc<Values>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Values {
     /// For a histogram, the sum in microseconds.
     pub(super) number: AtomicU64,
+    pub(super) bounds_ms: &'static [u64],
     /// The last one has no upper bound.
-    pub(super) buckets: [AtomicU64; BUCKETS + 1],
+    pub(super) buckets: Box<[AtomicU64]>,
+}
+
+/// A series that no report reads.
+impl Default for Series {
+    fn default() -> Self {
+        Self::new(&Metric::counter("", ""))
+    }
 }
 
 impl Series {
+    /// Returns a series outside of any monitor. Its owner adds it to reports.
+    #[must_use]
+    pub fn new(metric: &Metric) -> Self {
+        let bounds_ms = match metric.kind {
+            Kind::Histogram { bounds_ms } => bounds_ms,
+            Kind::Counter | Kind::Gauge => &[],
+        };
+        let buckets = (0..=bounds_ms.len()).map(|_| AtomicU64::new(0)).collect();
+        Self(Arc::new(Values { number: AtomicU64::new(0), bounds_ms, buckets }))
+    }
+
+    /// The number of durations in a histogram.
+    #[must_use]
+    pub fn observations(&self) -> u64 {
+        self.0.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum()
+    }
+
     /// Raises a counter.
     pub fn add(&self, amount: u64) {
         self.0.number.fetch_add(amount, Relaxed);
@@ -67,7 +102,7 @@ impl Series {
     /// Adds a duration to a histogram.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        let bucket = (0..BUCKETS).find(|bucket| micros <= 1_000 << bucket).unwrap_or(BUCKETS);
+        let bucket = self.0.bounds_ms.partition_point(|bound| bound * 1_000 < micros);
         self.0.buckets[bucket].fetch_add(1, Relaxed);
         self.add(micros);
     }

@@ -5,13 +5,19 @@ use super::snapshot::{Pod, Reading, Snapshot};
 use model::revision::Millis;
 use node::agent::pressure::{Pressure, Signal};
 use node::runtime::ContainerView;
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
+use rt::monitor::{Metric, Report};
+use std::fmt::Display;
 
 /// Microseconds of the period to which a CPU quota applies.
 const CPU_PERIOD: u64 = 100_000;
 /// A counter, although its name does not say so.
 const EVICTIONS: &str = "kubelet_evictions";
+
+/// The metrics of CPU and memory in `/metrics/resource`.
+const NODE_USAGE: [&str; 2] = ["node_cpu_usage_seconds_total", "node_memory_working_set_bytes"];
+const POD_USAGE: [&str; 2] = ["pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes"];
+const CONTAINER_USAGE: [&str; 2] =
+    ["container_cpu_usage_seconds_total", "container_memory_working_set_bytes"];
 
 /// `/metrics`.
 pub(super) fn kubelet(snapshot: &Snapshot) -> String {
@@ -33,13 +39,7 @@ pub(super) fn kubelet(snapshot: &Snapshot) -> String {
     let removed = activities.removed_images;
     page.add("kubelet_image_garbage_collected_total", &[("reason", "space")], removed);
 
-    if let Some(usage) = rt::process::usage() {
-        page.add("process_cpu_seconds_total", &[], seconds(usage.cpu_micros * 1_000));
-        page.add("process_resident_memory_bytes", &[], usage.resident_bytes);
-        page.add("process_virtual_memory_bytes", &[], usage.virtual_bytes);
-        page.add("process_open_fds", &[], usage.open_files);
-        page.add("process_start_time_seconds", &[], usage.started);
-    }
+    page.0.process();
     page.print()
 }
 
@@ -52,14 +52,15 @@ pub(super) fn probes() -> String {
 
 /// `/metrics/resource`. metrics-server needs its timestamps.
 pub(super) fn resource(snapshot: &Snapshot) -> String {
-    let mut page = Page { time: Some(snapshot.time), ..Page::default() };
-    page.usage("node", &[], &snapshot.total);
+    let mut page = Page::default();
+    page.0.time = Some(snapshot.time);
+    page.usage(NODE_USAGE, &[], &snapshot.total);
     for pod in &snapshot.pods {
         let (namespace, name) = (&*pod.sandbox.namespace, &*pod.sandbox.name);
-        page.usage("pod", &[("namespace", namespace), ("pod", name)], &pod.total);
+        page.usage(POD_USAGE, &[("namespace", namespace), ("pod", name)], &pod.total);
         for (container, reading) in &pod.containers {
             let labels = [("container", &*container.name), ("namespace", namespace), ("pod", name)];
-            page.usage("container", &labels, reading);
+            page.usage(CONTAINER_USAGE, &labels, reading);
             page.add_some(
                 "container_start_time_seconds",
                 &labels,
@@ -67,7 +68,7 @@ pub(super) fn resource(snapshot: &Snapshot) -> String {
             );
         }
     }
-    page.time = None;
+    page.0.time = None;
     page.add("resource_scrape_error", &[], 0);
     page.print()
 }
@@ -110,40 +111,25 @@ pub(super) fn cadvisor(snapshot: &Snapshot) -> String {
 type Labels<'a> = [(&'a str, &'a str)];
 
 #[derive(Default)]
-struct Page {
-    /// The lines of each metric, which must be together.
-    families: BTreeMap<String, String>,
-    /// The timestamp of the samples that are added.
-    time: Option<Millis>,
-}
+struct Page(Report);
 
 impl Page {
-    fn add(&mut self, name: &str, labels: &Labels<'_>, value: impl Display) {
-        let text = self.families.entry(name.to_owned()).or_default();
-        text.push_str(name);
-        for (index, (label, value)) in labels.iter().enumerate() {
-            let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{}{label}=\"{value}\"", if index == 0 { '{' } else { ',' });
-        }
-        let end = if labels.is_empty() { "" } else { "}" };
-        let _ = match self.time {
-            Some(time) => writeln!(text, "{end} {value} {}", time.0),
-            None => writeln!(text, "{end} {value}"),
-        };
+    fn add(&mut self, name: &'static str, labels: &Labels<'_>, value: impl Display) {
+        let is_counter =
+            name.ends_with("_total") && name != "container_fs_inodes_total" || name == EVICTIONS;
+        let metric = if is_counter { Metric::counter(name, "") } else { Metric::gauge(name, "") };
+        self.0.value(&metric, labels, value);
     }
 
-    fn add_some(&mut self, name: &str, labels: &Labels<'_>, value: Option<impl Display>) {
+    fn add_some(&mut self, name: &'static str, labels: &Labels<'_>, value: Option<impl Display>) {
         if let Some(value) = value {
             self.add(name, labels, value);
         }
     }
 
-    fn usage(&mut self, subject: &str, labels: &Labels<'_>, reading: &Reading) {
-        let cpu = seconds(reading.counters.cpu_nanos);
-        self.add(&format!("{subject}_cpu_usage_seconds_total"), labels, cpu);
-        let memory = reading.counters.memory_bytes;
-        self.add(&format!("{subject}_memory_working_set_bytes"), labels, memory);
+    fn usage(&mut self, [cpu, memory]: [&'static str; 2], labels: &Labels<'_>, reading: &Reading) {
+        self.add(cpu, labels, seconds(reading.counters.cpu_nanos));
+        self.add(memory, labels, reading.counters.memory_bytes);
     }
 
     fn cgroup(
@@ -203,30 +189,19 @@ impl Page {
     fn network(&mut self, labels: &Labels<'_>, interfaces: &[Interface]) {
         for Interface { name, received, sent } in interfaces {
             let labels = [labels, &[("interface", name)]].concat();
-            for (direction, traffic) in [("receive", received), ("transmit", sent)] {
-                for (unit, value) in [
-                    ("bytes", traffic.bytes),
-                    ("packets", traffic.packets),
-                    ("errors", traffic.errors),
-                    ("packets_dropped", traffic.dropped),
-                ] {
-                    self.add(
-                        &format!("container_network_{direction}_{unit}_total"),
-                        &labels,
-                        value,
-                    );
-                }
-            }
+            self.add("container_network_receive_bytes_total", &labels, received.bytes);
+            self.add("container_network_receive_packets_total", &labels, received.packets);
+            self.add("container_network_receive_errors_total", &labels, received.errors);
+            self.add("container_network_receive_packets_dropped_total", &labels, received.dropped);
+            self.add("container_network_transmit_bytes_total", &labels, sent.bytes);
+            self.add("container_network_transmit_packets_total", &labels, sent.packets);
+            self.add("container_network_transmit_errors_total", &labels, sent.errors);
+            self.add("container_network_transmit_packets_dropped_total", &labels, sent.dropped);
         }
     }
 
     fn print(self) -> String {
-        let families = self.families.into_iter().map(|(name, lines)| {
-            let is_counter = name.ends_with("_total") && name != "container_fs_inodes_total"
-                || name == EVICTIONS;
-            format!("# TYPE {name} {}\n{lines}", if is_counter { "counter" } else { "gauge" })
-        });
-        families.collect()
+        self.0.text_without_problems()
     }
 }
 
@@ -247,7 +222,7 @@ mod tests {
         let mut page = Page::default();
         page.add("b_total", &[("image", "x\\\"} 1\nforged"), ("pod", "p")], seconds(1_500_000));
         page.add("a", &[], 2);
-        page.time = Some(Millis(7));
+        page.0.time = Some(Millis(7));
         page.add("b_total", &[], 3);
         let expected = [
             "# TYPE a gauge",
