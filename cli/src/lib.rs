@@ -1,7 +1,7 @@
 //! The command line of `rutter`. The public modules serve `rutter-bench` and the tests: the API
 //! client, and the processes of a local cluster.
 #[macro_use]
-mod print;
+extern crate rt;
 
 mod allocator;
 pub mod client;

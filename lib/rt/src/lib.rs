@@ -8,6 +8,7 @@ pub mod durable;
 pub mod fair;
 pub mod monitor;
 mod polling;
+mod print;
 pub mod process;
 mod race;
 mod runtime;

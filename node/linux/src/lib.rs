@@ -1,7 +1,7 @@
 //! Implements the agent's interfaces on Linux: runtimes and their shim, images, the pod network,
 //! Service proxies, the DNS server and volumes. It takes no decisions about pods.
 #[macro_use]
-mod print;
+extern crate rt;
 
 mod address;
 pub mod agent;

@@ -1,9 +1,7 @@
 //! `rutter-bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover, state
 //! size, history and large clusters. They report numbers and have no pass or fail result.
 #[macro_use]
-#[allow(unused_macros, reason = "results are printed by `cli`")]
-#[path = "../../../cli/src/print.rs"]
-mod print;
+extern crate rt;
 
 mod api;
 mod api_suite;

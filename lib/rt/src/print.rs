@@ -1,6 +1,8 @@
-//! Shadows the standard macros for printing, which panic if the write fails.
+//! Shadows the standard macros for printing, which panic if the write fails. A crate that prints
+//! begins with `#[macro_use] extern crate rt`.
 
 /// Like the standard macro, but drops the line if it cannot be written, as on a full disk.
+#[macro_export]
 macro_rules! println {
     ($($argument:tt)*) => {{
         let line = format!($($argument)*) + "\n";
@@ -9,6 +11,7 @@ macro_rules! println {
 }
 
 /// Like the standard macro, but drops the line if it cannot be written, as on a full disk.
+#[macro_export]
 macro_rules! eprintln {
     ($($argument:tt)*) => {{
         let line = format!($($argument)*) + "\n";
