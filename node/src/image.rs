@@ -6,16 +6,6 @@ pub use error::ImageError;
 
 use sha2::{Digest as _, Sha256};
 
-/// This machine's architecture, as Go names it.
-#[must_use]
-pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 #[must_use]
 pub fn digest_of(bytes: &[u8]) -> String {
     digest_text(&Sha256::digest(bytes))

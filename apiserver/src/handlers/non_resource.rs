@@ -197,11 +197,12 @@ fn root(catalog: &Catalog) -> Value {
 
 /// Clients parse `gitVersion` as a semantic version.
 fn version() -> Value {
+    let platform = format!("linux/{}", rt::process::architecture());
     json!({
         "major": "1", "minor": "36",
         "gitVersion": concat!("v1.36.0+rutter-", env!("CARGO_PKG_VERSION")), "gitCommit": "",
         "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
-        "compiler": "rustc", "platform": "linux/amd64", "emulationMajor": "1",
+        "compiler": "rustc", "platform": platform, "emulationMajor": "1",
         "emulationMinor": "36", "minCompatibilityMajor": "1", "minCompatibilityMinor": "35",
     })
 }

@@ -1,6 +1,16 @@
 //! Reads this process's resource usage from `/proc`.
 use std::fs;
 
+/// This machine's architecture, as Go names it.
+#[must_use]
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
 /// USER_HZ: a hundred ticks a second on every Linux that Rust runs on.
 const MICROS_PER_TICK: u64 = 10_000;
 const TICKS_PER_SECOND: u64 = 100;

@@ -17,8 +17,9 @@ mod unpack;
 mod zstd;
 
 use crate::limits::IMAGE_LAYERS_MAX;
-use node::image::{ImageError, architecture};
+use node::image::ImageError;
 use node::runtime::ImageInfo;
+use rt::process::architecture;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

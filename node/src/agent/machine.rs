@@ -2,10 +2,10 @@
 //! `MachineInfo`).
 use super::node_settings::NodeSettings;
 use super::resource_settings::ResourceSettings;
-use crate::image::architecture;
 use crate::limits::PODS_MAX;
 use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
+use rt::process::architecture;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]

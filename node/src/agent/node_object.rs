@@ -2,7 +2,6 @@
 use super::machine::Machine;
 use super::network_sync::{NetworkPart, NetworkProblem};
 use super::pressure::Pressure;
-use crate::image::architecture;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX};
 use crate::network::conditions::{IMPAIRED, NOT_WRITTEN, WRITTEN};
 use crate::runtime::{ImageInfo, RuntimeInfo};
@@ -10,6 +9,7 @@ use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, NodeStatus};
 use api::volume_binding::local_path::STORAGE_DIRECTORY;
 use model::revision::Millis;
+use rt::process::architecture;
 use serde_json::{Value, json};
 
 /// Kubernetes' scheduler places pods that need a feature only on nodes that declare it.

@@ -166,7 +166,7 @@ fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, Archi
     let index: Index = images.read_json(&descriptor.digest)?;
     let chosen = index.choose().ok_or_else(|| ImageError::NoPlatform {
         image: "the image".into(),
-        architecture: node::image::architecture(),
+        architecture: rt::process::architecture(),
     })?;
     Ok(chosen.digest.clone())
 }

@@ -119,7 +119,7 @@ impl Registry<'_> {
             let chosen = index.choose().ok_or_else(|| {
                 RuntimeError::InvalidImage(ImageError::NoPlatform {
                     image: reference.to_string(),
-                    architecture: node::image::architecture(),
+                    architecture: rt::process::architecture(),
                 })
             })?;
             (digest, bytes) = self.manifest(&chosen.digest).await?;

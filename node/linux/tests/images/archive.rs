@@ -154,7 +154,7 @@ impl Layout {
     pub(crate) fn image(&mut self, name: &str, config: &Value, layers: &[Value]) {
         let diff_ids: Vec<&Value> = layers.iter().map(|layer| &layer["digest"]).collect();
         let config = json!({
-            "architecture": node::image::architecture(), "os": "linux", "config": config,
+            "architecture": rt::process::architecture(), "os": "linux", "config": config,
             "rootfs": {"type": "layers", "diff_ids": diff_ids},
         });
         let manifest = json!({

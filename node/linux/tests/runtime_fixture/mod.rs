@@ -224,7 +224,7 @@ fn busybox_with_command(path: &Path, name: &str, command: &[&str]) -> Result<(),
     let layer = layer.into_inner().map_err(|error| error.to_string())?;
     let digest = |bytes: &[u8]| node::image::digest_of(bytes);
     let config = json!({
-        "architecture": node::image::architecture(), "os": "linux",
+        "architecture": rt::process::architecture(), "os": "linux",
         "config": {"Env": ["PATH=/bin"], "Cmd": command},
         "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
     })
@@ -246,7 +246,7 @@ fn busybox_with_command(path: &Path, name: &str, command: &[&str]) -> Result<(),
         "manifests": [{
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
             "digest": digest(manifest.as_bytes()), "size": manifest.len(),
-            "platform": {"os": "linux", "architecture": node::image::architecture()},
+            "platform": {"os": "linux", "architecture": rt::process::architecture()},
             "annotations": {"io.containerd.image.name": name},
         }],
     })

@@ -153,7 +153,7 @@ pub(super) fn node(planned: &PlannedNode, ready: ConditionStatus, since: &str) -
         "apiVersion": "v1", "kind": "Node",
         "metadata": {"name": name, "labels": {
             "kubernetes.io/hostname": name, "kubernetes.io/os": "linux",
-            "kubernetes.io/arch": node::image::architecture(), ROLE_LABEL: role.label(),
+            "kubernetes.io/arch": rt::process::architecture(), ROLE_LABEL: role.label(),
         }},
         "status": {
             "capacity": size, "allocatable": size,
@@ -169,7 +169,7 @@ pub(super) fn node(planned: &PlannedNode, ready: ConditionStatus, since: &str) -
                 {"type": "Hostname", "address": name},
             ],
             "nodeInfo": {
-                "architecture": node::image::architecture(), "operatingSystem": "linux",
+                "architecture": rt::process::architecture(), "operatingSystem": "linux",
                 "kernelVersion": "hollow", "osImage": "hollow",
                 "machineID": name, "systemUUID": name, "bootID": name,
                 "containerRuntimeVersion": "hollow://hollow",
