@@ -4,7 +4,6 @@ use crate::function::{Function, Library};
 use crate::meter::Meter;
 use crate::value::{Opaque, Value};
 use std::any::Any;
-use std::cmp::Ordering;
 
 pub(super) static LIBRARY: Library = Library {
     functions: &[
@@ -25,42 +24,17 @@ pub(super) static LIBRARY: Library = Library {
 
 /// A version without its build metadata, which no comparison reads.
 #[derive(PartialEq, Eq)]
-struct Version {
-    numbers: [u64; 3],
-    prerelease: Option<Box<str>>,
-}
+struct Version(semver::Version);
 
 impl Version {
     fn parse(text: &str) -> Option<Self> {
-        let (text, build) = text.split_once('+').map_or((text, None), |(a, b)| (a, Some(b)));
-        let (text, prerelease) = text.split_once('-').map_or((text, None), |(a, b)| (a, Some(b)));
-        let is_word = |word: &str| {
-            !word.is_empty()
-                && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        let mut version = semver::Version::parse(text).ok()?;
+        version.build = semver::BuildMetadata::EMPTY;
+        // Kubernetes refuses a number of a prerelease that exceeds 64 bits.
+        let overflows = |word: &str| {
+            word.bytes().all(|byte| byte.is_ascii_digit()) && word.parse::<u64>().is_err()
         };
-        let is_identifier = |word: &str| {
-            is_word(word) && (number(word).is_some() || !word.bytes().all(|b| b.is_ascii_digit()))
-        };
-        if build.is_some_and(|build| !build.split('.').all(is_word))
-            || prerelease.is_some_and(|prerelease| !prerelease.split('.').all(is_identifier))
-        {
-            return None;
-        }
-
-        let mut parts = text.splitn(3, '.').map(number);
-        let numbers = [parts.next()??, parts.next()??, parts.next()??];
-        Some(Self { numbers, prerelease: prerelease.map(Into::into) })
-    }
-
-    fn compare(&self, other: &Self) -> Ordering {
-        // Numbers come before words.
-        fn identifiers(text: &str) -> impl Iterator<Item = Result<u64, &str>> {
-            text.split('.').map(|word| number(word).ok_or(word))
-        }
-        self.numbers.cmp(&other.numbers).then_with(|| match (&self.prerelease, &other.prerelease) {
-            (Some(left), Some(right)) => identifiers(left).cmp(identifiers(right)),
-            (left, right) => left.is_none().cmp(&right.is_none()),
-        })
+        if version.pre.split_terminator('.').any(overflows) { None } else { Some(Self(version)) }
     }
 }
 
@@ -81,12 +55,12 @@ impl Opaque for Version {
         let mut order = || {
             let other = arguments[0].downcast::<Self>()?;
             meter.charge((self.size_bytes() + other.size_bytes()) as u64 / 4)?;
-            Ok::<_, Error>(self.compare(other))
+            Ok::<_, Error>(self.0.cmp(&other.0))
         };
         Ok(match method {
-            "major" => Value::Int(self.numbers[0].cast_signed()),
-            "minor" => Value::Int(self.numbers[1].cast_signed()),
-            "patch" => Value::Int(self.numbers[2].cast_signed()),
+            "major" => Value::Int(self.0.major.cast_signed()),
+            "minor" => Value::Int(self.0.minor.cast_signed()),
+            "patch" => Value::Int(self.0.patch.cast_signed()),
             "compareTo" => Value::Int(order()? as i64),
             "isGreaterThan" => Value::Bool(order()?.is_gt()),
             "isLessThan" => Value::Bool(order()?.is_lt()),
@@ -103,7 +77,7 @@ impl Opaque for Version {
     }
 
     fn size_bytes(&self) -> usize {
-        self.prerelease.as_deref().map_or(0, str::len)
+        self.0.pre.len()
     }
 }
 
@@ -136,12 +110,4 @@ fn read(all: &[Value<'_>], meter: &mut Meter) -> Result<Option<Version>, Error> 
     }
     parts.resize(3, "0");
     Ok(Version::parse(&parts.join(".")))
-}
-
-/// Digits without a leading zero.
-fn number(text: &str) -> Option<u64> {
-    match text.as_bytes() {
-        [b'0'] | [b'1'..=b'9', ..] => text.parse().ok(),
-        _ => None,
-    }
 }
