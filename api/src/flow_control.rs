@@ -1,8 +1,7 @@
 //! API Priority and Fairness (KEP-1040): the default flow schemas and priority levels
-//! (`data/flow.txt`), request classification, and the seats and queues of the levels.
+//! (`data/flow.txt`), request classification, and the seats of the levels.
 mod flow_schema;
 pub mod priority_level;
-pub mod queues;
 
 pub use flow_schema::{Distinguisher, FlowSchema, Requester};
 

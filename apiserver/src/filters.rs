@@ -2,5 +2,6 @@
 pub mod holder;
 pub mod impersonation;
 pub mod priority_and_fairness;
+pub mod queues;
 pub mod seat;
 pub mod timeout;

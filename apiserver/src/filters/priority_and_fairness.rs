@@ -1,12 +1,12 @@
 //! API Priority and Fairness (KEP-1040): finds the flow schema and priority level of a request, and
 //! the seats that it needs. `seat` waits for them.
+use crate::filters::queues::SeatClaim;
 use crate::filters::seat::{Demand, Dispatcher};
 use crate::http::request::Response;
 use crate::limits::{LIST_OBJECTS_PER_SEAT, REQUEST_SEATS_MAX, SEATS, UNCLASSIFIED_SEATS};
 use crate::metrics::flow_control::FlowMetrics;
 use crate::request::context::RequestContext;
 use api::flow_control::priority_level::{Limits, shares};
-use api::flow_control::queues::SeatClaim;
 use api::flow_control::{Distinguisher, FlowSchema, LEVELS, Requester, SCHEMAS};
 use api::typed::flowcontrol_v1::PriorityLevelConfiguration;
 use api::user::UserInfo;

@@ -1,9 +1,9 @@
 //! The seats of requests: waits in the queues of `api::flow_control`, counts for the metrics, and
 //! frees the seats of a request that ends or waits for somebody else.
 use crate::filters::holder::Holder;
+use crate::filters::queues::{Queues, Rejection, SeatClaim, Ticket};
 use crate::limits::{REJECTION_DELAY, UNSEATED_REQUESTS_MAX};
 use crate::metrics::flow_control::FlowMetrics;
-use api::flow_control::queues::{Queues, Rejection, SeatClaim, Ticket};
 use api::status::Status;
 use futures::FutureExt as _;
 use rt::fair::Slots;

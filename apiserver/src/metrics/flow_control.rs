@@ -1,6 +1,6 @@
 //! The counters of one flow schema, for the metrics `apiserver_flowcontrol_*`.
 use super::BOUNDS_MS;
-use api::flow_control::queues::Rejection;
+use crate::filters::queues::Rejection;
 use rt::monitor::{Metric, Series};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! Each flow has a queue of its own. A free seat goes to the waiting flow that holds the fewest,
 //! and equal flows take turns. A flow must leave some seats free, so a flood does not make another
 //! flow wait at all. The result depends only on the order of the calls.
-use crate::flow_control::priority_level::Limits;
+use api::flow_control::priority_level::Limits;
 use model::object::Uid;
 use std::collections::BTreeMap;
 
