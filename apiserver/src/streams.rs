@@ -13,7 +13,6 @@ mod port_forward_spdy;
 mod port_forward_websocket;
 mod proxy;
 mod proxy_html;
-mod spdy;
 mod spdy_transport;
 mod tls;
 mod websocket_message;

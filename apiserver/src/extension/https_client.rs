@@ -12,8 +12,8 @@ use consensus::Member;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};
+use https::Protocol;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -40,10 +40,8 @@ impl ExtensionClient for HttpsExtensionClient {
             let endpoints = known.endpoints(&self.member.view(), server)?;
             let first = usize::try_from(rt::random() % endpoints.len() as u64).unwrap_or_default();
 
-            if let Some(mut connection) = known.take(&endpoints[first])
-                && connection.sender.ready().await.is_ok()
-            {
-                match connection.sender.try_send_request(encode(server, &request)?).await {
+            if let Some(mut connection) = known.take(&endpoints[first]) {
+                match connection.sender.try_send(encode(server, &request)?).await {
                     Ok(response) => return decode(response, connection, known).await,
                     // The server may have closed the connection at the same moment.
                     Err(error) if request.repeatable || error.message().is_some() => {}
@@ -54,7 +52,7 @@ impl ExtensionClient for HttpsExtensionClient {
             // Boxed, because a TLS handshake is large and most calls have none.
             let mut connection =
                 Box::pin(self.connect_to_any(server, &known, &endpoints, first)).await?;
-            let response = connection.sender.send_request(encode(server, &request)?).await;
+            let response = connection.sender.send(encode(server, &request)?).await;
             decode(response.map_err(|error| broken(&error))?, connection, known).await
         })
     }
@@ -95,15 +93,9 @@ impl HttpsExtensionClient {
         let stream = endpoint.connect(&self.member, self.nodes.as_deref()).await?;
         let stream = known.tls.connect(&server.address.server_name(), stream).await;
         let stream = stream.map_err(|error| CallError::Tls(error.to_string()))?;
-        let handshake =
-            http1::Builder::new().max_buf_size(HEADER_BYTES_MAX).handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake.await.map_err(|error| broken(&error))?;
-
-        drop(rt::spawn("extension connection", async move {
-            if let Err(error) = connection.with_upgrades().await {
-                tracing::debug!(%error, "a connection to a webhook or an API server failed");
-            }
-        }));
+        let protocol = Protocol::Http1Limited { head_bytes_max: HEADER_BYTES_MAX };
+        let sender =
+            https::connect(Box::new(stream), protocol).await.map_err(|error| broken(&error))?;
         Ok(ServerConnection { endpoint: endpoint.clone(), sender })
     }
 }

@@ -3,10 +3,7 @@
 use super::client::{CallError, Server, Trust};
 use super::endpoints::{self, Endpoint};
 use crate::limits::{EXTENSION_IDLE_CONNECTIONS_MAX, EXTENSION_IDLE_TIMEOUT};
-use bytes::Bytes;
-use http_body_util::Full;
 use https::{Identity, Tls};
-use hyper::client::conn::http1::SendRequest;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use store::view::{ResourceSubset, View};
@@ -32,7 +29,7 @@ struct ServerUse {
 
 pub(super) struct ServerConnection {
     pub endpoint: Endpoint,
-    pub sender: SendRequest<Full<Bytes>>,
+    pub sender: https::Sender,
 }
 
 impl ServerPool {

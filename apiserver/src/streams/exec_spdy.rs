@@ -5,7 +5,6 @@ use super::node_frames::{
     END, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame,
 };
 use super::pod_target::open;
-use super::spdy::{self, Frame, FrameReader, VERSION};
 use super::spdy_transport::{Outgoing, over_connection};
 use crate::http::request::{Content, Duplex, Request, Response, TEXT};
 use crate::limits::{RESIZE_BYTES_MAX, STREAMS_LINGER, STREAMS_WAIT_MAX};
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::BoxStream;
+use https::spdy::{self, Frame, FrameReader, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -215,7 +215,7 @@ impl SpdyClient {
     /// The next frame; `None` if the client disconnected or sent invalid data.
     async fn frame(&mut self) -> Option<Frame> {
         loop {
-            match self.reader.next() {
+            match self.reader.next_frame() {
                 Ok(Some(frame)) => return Some(frame),
                 Ok(None) => self.reader.push(&self.incoming.next().await?),
                 Err(error) => {
@@ -275,8 +275,8 @@ async fn serve(client: Box<dyn Duplex>, node: Box<dyn Duplex>, mut streams: Stre
     let mut client = SpdyClient {
         incoming,
         outgoing,
-        reader: FrameReader::new(),
-        writer: spdy::FrameWriter::new(),
+        reader: FrameReader::default(),
+        writer: spdy::FrameWriter::default(),
     };
     let (from_node, mut to_node) = tokio::io::split(node);
     let opened =

@@ -3,7 +3,6 @@
 //! stream to the pod's node.
 use super::pod_connection::relay;
 use super::pod_target::{open, pod};
-use super::spdy::{self, Frame, FrameReader, VERSION};
 use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websocket};
 use crate::http::request::{Content, Duplex, Response, TEXT};
 use crate::http::websocket::Handshake;
@@ -14,6 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, select};
 use futures::stream::BoxStream;
+use https::spdy::{self, Frame, FrameReader, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
 use model::object::Object;
 use serde_json::Value;
@@ -79,14 +79,14 @@ struct Session {
 
 /// Reads the client's frames until it is done.
 async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
-    let (mut reader, mut writer) = (FrameReader::new(), spdy::FrameWriter::new());
+    let (mut reader, mut writer) = (FrameReader::default(), spdy::FrameWriter::default());
     // Error streams by request id, and the input queue of each data stream.
     let (mut errors, mut connections) =
         (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
     while let Some(bytes) = incoming.next().await {
         reader.push(&bytes);
         loop {
-            let frame = match reader.next() {
+            let frame = match reader.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
                 Err(error) => {

@@ -17,8 +17,8 @@ use api::status::Status;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, Full};
+use https::Protocol;
 use hyper::HeaderMap;
-use hyper::client::conn::http1;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper_util::rt::TokioIo;
 use model::object::Object;
@@ -165,13 +165,8 @@ async fn send(
     port: u16,
 ) -> Result<Response, Status> {
     let broken = |error: hyper::Error| unreachable_backend(&error);
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    drop(rt::spawn("proxy", async move {
-        if let Err(error) = connection.with_upgrades().await {
-            tracing::debug!(%error, "proxy connection to a pod failed");
-        }
-    }));
-    let response = sender.send_request(backend_request(request, port)?).await.map_err(broken)?;
+    let mut sender = https::connect(Box::new(stream), Protocol::Http1).await.map_err(broken)?;
+    let response = sender.send(backend_request(request, port)?).await.map_err(broken)?;
     if response.status() == hyper::StatusCode::SWITCHING_PROTOCOLS {
         return Ok(relay_upgraded(response));
     }

@@ -1,12 +1,18 @@
-//! Outgoing HTTPS: the TLS settings of every client, and an HTTP client that reuses connections.
+//! Outgoing HTTP: the TLS settings of every client, single connections, proxies, a client that
+//! reuses connections, and the frames of a connection that is upgraded to SPDY.
 //! Sessions between members and nodes have their own settings, in `link`.
 mod bundle;
 mod client;
+mod connection;
 mod machine;
+mod proxy;
+pub mod spdy;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod unverified;
 
 pub use client::Client;
+pub use connection::{Protocol, Sender, Stream, connect, dial, root_cause};
+pub use proxy::Proxy;
 pub use tls::{Identity, Tls, TlsError, Trust};

@@ -13,7 +13,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/pki", "model rt"),
     ("lib/messages", "model"),
     ("lib/link", "model rt pki messages"),
-    ("lib/https", ""),
+    ("lib/https", "rt"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),

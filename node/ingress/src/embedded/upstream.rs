@@ -2,15 +2,14 @@
 use crate::limits::{CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
+use https::{Protocol, Sender};
 use hyper::body::Incoming;
-use hyper::client::conn::{TrySendError, http1, http2};
+use hyper::client::conn::TrySendError;
 use hyper::{Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// Requests on one HTTP/2 connection. Servers should allow as many (RFC 9113, section 6.5.2).
 const STREAMS_MAX: u32 = 100;
@@ -27,15 +26,15 @@ pub(super) struct EndpointPool {
     pub(super) address: SocketAddr,
     pub(super) http2: bool,
     /// Each connection with the time of its last use, oldest first.
-    idle: Mutex<VecDeque<(rt::Instant, http1::SendRequest<ProxyBody>)>>,
+    idle: Mutex<VecDeque<(rt::Instant, Sender<ProxyBody>)>>,
     /// Each request in flight holds one reference.
-    shared: tokio::sync::Mutex<Vec<Arc<http2::SendRequest<ProxyBody>>>>,
+    shared: tokio::sync::Mutex<Vec<Arc<Sender<ProxyBody>>>>,
 }
 
 /// The use of a connection for one request.
 pub(super) enum UpstreamConnection {
-    Http1(http1::SendRequest<ProxyBody>, Arc<EndpointPool>),
-    Http2(Arc<http2::SendRequest<ProxyBody>>),
+    Http1(Sender<ProxyBody>, Arc<EndpointPool>),
+    Http2(Arc<Sender<ProxyBody>>),
 }
 
 impl EndpointPool {
@@ -57,7 +56,7 @@ impl EndpointPool {
         }
     }
 
-    fn take_idle(&self, idle_max: Duration) -> Option<http1::SendRequest<ProxyBody>> {
+    fn take_idle(&self, idle_max: Duration) -> Option<Sender<ProxyBody>> {
         let now = rt::now();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         while idle
@@ -75,8 +74,7 @@ impl EndpointPool {
 
     async fn connect(self: Arc<Self>) -> Result<UpstreamConnection, ConnectError> {
         if !self.http2 {
-            let (sender, connection) = http1::handshake(self.dial().await?).await?;
-            rt::spawn("ingress upstream", connection.with_upgrades());
+            let sender = self.open(Protocol::Http1).await?;
             return Ok(UpstreamConnection::Http1(sender, self));
         }
         let mut shared = self.shared.lock().await;
@@ -86,20 +84,18 @@ impl EndpointPool {
         {
             return Ok(UpstreamConnection::Http2(sender.clone()));
         }
-        let mut http = http2::Builder::new(TokioExecutor::new());
-        http.initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(2 * STREAMS_MAX * STREAM_WINDOW);
-        let (sender, connection) = http.handshake(self.dial().await?).await?;
-        rt::spawn("ingress upstream", connection);
-        let sender = Arc::new(sender);
+        let protocol = Protocol::Http2Windowed {
+            stream_bytes: STREAM_WINDOW,
+            connection_bytes: 2 * STREAMS_MAX * STREAM_WINDOW,
+        };
+        let sender = Arc::new(self.open(protocol).await?);
         shared.push(sender.clone());
         Ok(UpstreamConnection::Http2(sender))
     }
 
-    async fn dial(&self) -> std::io::Result<TokioIo<TcpStream>> {
-        let socket = TcpStream::connect(self.address).await?;
-        socket.set_nodelay(true)?;
-        Ok(TokioIo::new(socket))
+    async fn open(&self, protocol: Protocol) -> Result<Sender<ProxyBody>, ConnectError> {
+        let stream = https::dial(&self.address.ip().to_string(), self.address.port(), None).await?;
+        Ok(https::connect(stream, protocol).await?)
     }
 }
 
@@ -110,10 +106,8 @@ impl UpstreamConnection {
         request: Request<ProxyBody>,
     ) -> Result<Response<Incoming>, Box<TrySendError<Request<ProxyBody>>>> {
         match self {
-            Self::Http1(sender, _) => sender.try_send_request(request).await.map_err(Box::new),
-            Self::Http2(sender) => {
-                (**sender).clone().try_send_request(request).await.map_err(Box::new)
-            }
+            Self::Http1(sender, _) => sender.try_send(request).await,
+            Self::Http2(sender) => sender.share().expect("it is HTTP/2").try_send(request).await,
         }
     }
 

@@ -15,7 +15,6 @@ mod client;
 mod forward;
 mod log_rotation;
 mod messages;
-mod spdy;
 mod spec;
 mod stream;
 

@@ -1,13 +1,14 @@
 //! Exec and attach through a CRI runtime's streaming server: converts between Rutter's channel
 //! frames and the protocol `v4.channel.k8s.io` over SPDY. Over WebSocket, that version cannot end
 //! the input, and containerd 1.6 has no later one.
-use super::spdy;
 use crate::context::Context as _;
 use crate::limits::CRI_WAIT;
 use crate::shim::protocol::{frame, take_frame};
 use bytes::Bytes;
 use futures::future::select;
-use http_body_util::Empty;
+use http_body_util::Full;
+use https::spdy::{self, Frame, FrameReader, FrameWriter};
+use https::{Protocol, Tls};
 use hyper::{StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use messages::ExecExit;
@@ -18,9 +19,8 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use tokio::io::{
-    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream, ReadBuf,
+    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf,
 };
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 /// The ids of the SPDY streams. Those of a client are odd and increase.
@@ -50,8 +50,11 @@ pub(super) async fn open(url: &str, streams: Streams) -> Result<BoxDuplex, Runti
     wanted.push(if streams.tty { (RESIZE, "resize") } else { (STDERR, "stderr") });
     let opening = async {
         let mut server = upgrade(url).await?;
+        let mut writer = FrameWriter::default();
         // The server handles a stream's frames in order, so data need not wait for its reply.
-        send(&mut server, &spdy::open_streams(&wanted)?).await?;
+        for (stream, kind) in wanted {
+            send(&mut server, &writer.open(stream, &[("streamtype", kind)])).await?;
+        }
         Ok::<_, io::Error>(server)
     };
     let opened = rt::timeout(CRI_WAIT, opening).await;
@@ -72,26 +75,18 @@ async fn upgrade(url: &str) -> io::Result<BoxDuplex> {
     let host = authority.host().trim_matches(['[', ']']);
     let tls = url.scheme_str() == Some("https");
     let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
-    let socket = TcpStream::connect((host, port)).await?;
-    socket.set_nodelay(true)?;
-    let socket: BoxDuplex = match tls {
-        // The runtime has named the address itself, and signs its own certificate.
-        true => Box::new(https::Tls::unverified().connect(host, socket).await?),
-        false => Box::new(socket),
-    };
+    // The runtime has named the address itself, and signs its own certificate.
+    let socket = https::dial(host, port, tls.then(Tls::unverified).as_ref()).await?;
 
     let request = hyper::Request::post(url.path())
         .header(header::HOST, authority.as_str())
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "SPDY/3.1")
-        .header("x-stream-protocol-version", "v4.channel.k8s.io")
-        .body(Empty::<Bytes>::new())
+        .header(spdy::VERSION, "v4.channel.k8s.io")
+        .body(Full::<Bytes>::default())
         .map_err(io::Error::other)?;
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-    // The request sees any error of the connection.
-    drop(rt::spawn("cri-upgrade", connection.with_upgrades()));
-    let response = sender.send_request(request).await.map_err(io::Error::other)?;
+    let mut sender = https::connect(socket, Protocol::Http1).await.map_err(io::Error::other)?;
+    let response = sender.send(request).await.map_err(io::Error::other)?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(io::Error::other(format!("it answered {}", response.status())));
     }
@@ -124,17 +119,17 @@ async fn send_input(
     while client.read_buf(&mut buffer).await? > 0 {
         while let Some((channel, bytes)) = take_frame(&mut buffer).map_err(io::Error::other)? {
             match channel {
-                0 if stdin_open => send(&mut server, &spdy::data(STDIN, &bytes)).await?,
-                4 if streams.tty => send(&mut server, &spdy::data(RESIZE, &bytes)).await?,
+                0 if stdin_open => send(&mut server, &spdy::data(STDIN, &bytes, false)).await?,
+                4 if streams.tty => send(&mut server, &spdy::data(RESIZE, &bytes, false)).await?,
                 255 if stdin_open && bytes == [0] => {
                     stdin_open = false;
-                    send(&mut server, &spdy::end(STDIN)).await?;
+                    send(&mut server, &spdy::data(STDIN, &[], true)).await?;
                 }
                 _ => {}
             }
         }
     }
-    if stdin_open { send(&mut server, &spdy::end(STDIN)).await } else { Ok(()) }
+    if stdin_open { send(&mut server, &spdy::data(STDIN, &[], true)).await } else { Ok(()) }
 }
 
 async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
@@ -143,12 +138,12 @@ async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()
 }
 
 async fn receive_output(
-    server: impl AsyncRead + Unpin,
+    mut server: impl AsyncRead + Unpin,
     mut client: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
-    let mut server = BufReader::new(server);
+    let mut reader = FrameReader::default();
     let exit = loop {
-        let (channel, bytes) = match spdy::read_data(&mut server).await {
+        let (channel, bytes) = match read_data(&mut server, &mut reader).await {
             Ok((STDOUT, bytes)) => (1, bytes),
             Ok((STDERR, bytes)) => (2, bytes),
             // The server writes the Status last, and in one frame.
@@ -165,6 +160,25 @@ async fn receive_output(
         }
     };
     client.write_all(&frame(3, &serde_json::to_vec(&exit)?)).await
+}
+
+/// Returns the stream and the bytes of the next data frame. The server has no flow control.
+async fn read_data(
+    server: &mut (impl AsyncRead + Unpin),
+    reader: &mut FrameReader,
+) -> io::Result<(u32, Bytes)> {
+    loop {
+        while let Some(frame) = reader.next_frame().map_err(io::Error::other)? {
+            if let Frame::Data { stream, bytes, .. } = frame {
+                return Ok((stream, bytes));
+            }
+        }
+        let mut chunk = Vec::with_capacity(STREAM_FRAME_MAX);
+        if server.read_buf(&mut chunk).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        reader.push(&chunk);
+    }
 }
 
 /// Converts the `Status` that ends a session.

@@ -2,12 +2,10 @@
 use crate::limits::{PROBE_BODY_MAX, PROBE_REQUESTS_MAX};
 use crate::pod::spec::HttpGet;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Full};
+use https::{Protocol, Tls};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
-use hyper_util::rt::TokioIo;
 use std::fmt::{self, Write as _};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 /// The version in the `User-Agent`.
 const VERSION: &str = "1.36";
@@ -102,30 +100,13 @@ async fn request(url: &Url, headers: &HeaderMap) -> Result<Response, Cause> {
     for (name, value) in headers {
         request = request.header(name, value);
     }
-    let request = request.body(Empty::new())?;
+    let request = request.body(Full::<Bytes>::default())?;
 
-    let stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
-    if !url.tls {
-        return Ok(exchange(stream, request).await?);
-    }
     // Like the kubelet, accept any certificate: the address identifies the pod, and no secret is
     // sent.
-    let stream = https::Tls::unverified().connect(&url.host, stream).await?;
-    Ok(exchange(stream, request).await?)
-}
-
-async fn exchange<S>(
-    stream: S,
-    request: hyper::Request<Empty<Bytes>>,
-) -> Result<Response, hyper::Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut send, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The request sees any error of the connection.
-    drop(rt::spawn("probe", connection));
-    let (head, mut rest) = send.send_request(request).await?.into_parts();
+    let stream = https::dial(&url.host, url.port, url.tls.then(Tls::unverified).as_ref()).await?;
+    let mut sender = https::connect(stream, Protocol::Http1).await?;
+    let (head, mut rest) = sender.send(request).await?.into_parts();
 
     // Read the start of the body, so that the server is not interrupted while it writes a short
     // response. Only the status counts, so an error just ends the body.

@@ -9,11 +9,11 @@ const FRAME_BYTES_MAX: usize = 1 << 20;
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 /// The header that negotiates the stream protocol.
-pub(super) const VERSION: &str = "x-stream-protocol-version";
+pub const VERSION: &str = "x-stream-protocol-version";
 
-/// A frame from the client.
+/// A received frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Frame {
+pub enum Frame {
     /// A new stream and its headers, names in lower case.
     Open {
         stream: u32,
@@ -30,32 +30,35 @@ pub(super) enum Frame {
     Ping {
         body: Bytes,
     },
-    /// The client ends the session.
+    /// The peer ends the session.
     GoAway,
     /// SETTINGS, WINDOW_UPDATE and the like: nothing to do.
     Other,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct InvalidFrame(pub(super) &'static str);
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidFrame(pub &'static str);
 
 /// Reads frames.
-pub(super) struct FrameReader {
+pub struct FrameReader {
     buffer: BytesMut,
     inflate: Decompress,
 }
 
-impl FrameReader {
-    pub(super) fn new() -> Self {
+impl Default for FrameReader {
+    fn default() -> Self {
         Self { buffer: BytesMut::new(), inflate: Decompress::new(true) }
     }
+}
 
-    pub(super) fn push(&mut self, bytes: &[u8]) {
+impl FrameReader {
+    pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     /// The next whole frame, if it is there.
-    pub(super) fn next(&mut self) -> Result<Option<Frame>, InvalidFrame> {
+    pub fn next_frame(&mut self) -> Result<Option<Frame>, InvalidFrame> {
         let Some(head) = self.buffer.first_chunk::<8>().copied() else { return Ok(None) };
         let [a, b, c, d, flags, x, y, z] = head;
         let length = u32::from_be_bytes([0, x, y, z]) as usize;
@@ -85,8 +88,8 @@ impl FrameReader {
             3 => Frame::Reset { stream: stream.unwrap_or_default() },
             6 => Frame::Ping { body },
             7 => Frame::GoAway,
-            // HEADERS is unused, but must be decompressed to keep the zlib context in sync.
-            8 if body.len() >= 4 => {
+            // The headers of SYN_REPLY and HEADERS are unused, but belong to the zlib stream.
+            2 | 8 if body.len() >= 4 => {
                 self.headers(&body[4..])?;
                 Frame::Other
             }
@@ -149,32 +152,49 @@ fn pairs(mut block: &[u8]) -> Option<BTreeMap<String, String>> {
 }
 
 /// Writes frames.
-pub(super) struct FrameWriter {
+pub struct FrameWriter {
     deflate: Compress,
 }
 
-impl FrameWriter {
-    pub(super) fn new() -> Self {
+impl Default for FrameWriter {
+    fn default() -> Self {
         let mut deflate = Compress::new(Compression::fast(), true);
         // Setting the dictionary of a new deflate stream cannot fail.
         let _ = deflate.set_dictionary(&dictionary());
         Self { deflate }
     }
+}
+
+impl FrameWriter {
+    /// SYN_STREAM, without an associated stream, a priority or a slot.
+    pub fn open(&mut self, stream: u32, headers: &[(&str, &str)]) -> Bytes {
+        control(1, &[&stream.to_be_bytes()[..], &[0; 6], &self.block(headers)].concat())
+    }
 
     /// SYN_REPLY without headers: the stream is accepted.
-    pub(super) fn reply(&mut self, stream: u32) -> Bytes {
-        let mut block = Vec::with_capacity(64);
+    pub fn reply(&mut self, stream: u32) -> Bytes {
+        control(2, &[&stream.to_be_bytes()[..], &self.block(&[])].concat())
+    }
+
+    fn block(&mut self, headers: &[(&str, &str)]) -> Vec<u8> {
+        let mut plain = (headers.len() as u32).to_be_bytes().to_vec();
+        for text in headers.iter().flat_map(|(name, value)| [name, value]) {
+            plain.extend((text.len() as u32).to_be_bytes());
+            plain.extend(text.as_bytes());
+        }
+
+        let mut block = Vec::with_capacity(2 * plain.len() + 64);
         // Compression cannot fail, because the buffer is large enough.
-        let _ = self.deflate.compress_vec(&0_u32.to_be_bytes(), &mut block, FlushCompress::Sync);
-        control(2, &[&stream.to_be_bytes()[..], &block].concat())
+        let _ = self.deflate.compress_vec(&plain, &mut block, FlushCompress::Sync);
+        block
     }
 }
 
-pub(super) fn ping(body: &[u8]) -> Bytes {
+pub fn ping(body: &[u8]) -> Bytes {
     control(6, body)
 }
 
-pub(super) fn data(stream: u32, bytes: &[u8], end: bool) -> Bytes {
+pub fn data(stream: u32, bytes: &[u8], end: bool) -> Bytes {
     let mut frame = Vec::with_capacity(bytes.len() + 8);
     frame.extend_from_slice(&stream.to_be_bytes());
     frame.extend_from_slice(&head(u8::from(end), bytes.len()));
@@ -193,7 +213,8 @@ fn control(kind: u16, body: &[u8]) -> Bytes {
 
 /// Flags and a length of 24 bits.
 fn head(flags: u8, length: usize) -> [u8; 4] {
-    let [_, x, y, z] = u32::try_from(length).unwrap_or(0).to_be_bytes();
+    assert!(length < 1 << 24, "a frame's length has 24 bits");
+    let [_, x, y, z] = (length as u32).to_be_bytes();
     [flags, x, y, z]
 }
 
@@ -235,18 +256,6 @@ fn dictionary() -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// A SYN_STREAM as a client would send it.
-    fn open(deflate: &mut Compress, stream: u32, headers: &[(&str, &str)]) -> Bytes {
-        let mut block = u32::try_from(headers.len()).expect("few").to_be_bytes().to_vec();
-        for text in headers.iter().flat_map(|(name, value)| [name, value]) {
-            block.extend_from_slice(&u32::try_from(text.len()).expect("short").to_be_bytes());
-            block.extend_from_slice(text.as_bytes());
-        }
-        let mut small = Vec::with_capacity(4_096);
-        deflate.compress_vec(&block, &mut small, FlushCompress::Sync).expect("compresses");
-        control(1, &[&stream.to_be_bytes()[..], &[0; 6], &small].concat())
-    }
-
     #[test]
     fn the_dictionary_is_that_of_spdy_3() {
         let bytes = dictionary();
@@ -259,24 +268,21 @@ mod tests {
 
     #[test]
     fn frames_are_read_for_any_chunking() {
-        let mut deflate = Compress::new(Compression::fast(), true);
-        deflate.set_dictionary(&dictionary()).expect("fresh");
+        let mut writer = FrameWriter::default();
         let mut bytes = Vec::new();
         for stream in [1, 3] {
-            bytes.extend_from_slice(&open(
-                &mut deflate,
-                stream,
-                &[("streamtype", "data"), ("Port", "80"), ("requestid", "0")],
-            ));
+            bytes.extend_from_slice(
+                &writer.open(stream, &[("streamtype", "data"), ("Port", "80"), ("requestid", "0")]),
+            );
         }
         bytes.extend_from_slice(&data(3, b"hello", true));
         bytes.extend_from_slice(&ping(&[0, 0, 0, 1]));
         for size in [1, 7, bytes.len()] {
-            let mut reader = FrameReader::new();
+            let mut reader = FrameReader::default();
             let mut frames = Vec::new();
             for chunk in bytes.chunks(size) {
                 reader.push(chunk);
-                while let Some(frame) = reader.next().expect("frames") {
+                while let Some(frame) = reader.next_frame().expect("frames") {
                     frames.push(frame);
                 }
             }
@@ -300,10 +306,10 @@ mod tests {
             bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300),
         ) {
             for prefix in [&[][..], &[0x80, 3, 0, 1, 0, 0, 1, 0]] {
-                let mut reader = FrameReader::new();
+                let mut reader = FrameReader::default();
                 reader.push(prefix);
                 reader.push(&bytes);
-                while let Ok(Some(_)) = reader.next() {}
+                while let Ok(Some(_)) = reader.next_frame() {}
             }
         }
     }
