@@ -1,5 +1,6 @@
 //! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints
 //! and host ports. Resource fit and scoring are in the scheduler.
+use crate::unstructured::{items, text};
 use model::object::facet::label;
 use serde_json::Value;
 
@@ -18,20 +19,12 @@ pub struct Taint {
     pub effect: String,
 }
 
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get(field).and_then(Value::as_str).unwrap_or("")
-}
-
-fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
 /// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one
 /// matches nothing.
 #[must_use]
 pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
     let label = label(labels, text(requirement, "key"));
-    let values = list(requirement, "values");
+    let values = items(requirement, "values");
     let named = || label.is_some_and(|label| values.iter().any(|value| value == label));
     let number = |text: &str| text.parse::<i64>().ok();
     let compared = |wanted: std::cmp::Ordering| {
@@ -53,7 +46,7 @@ pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
 /// nothing.
 #[must_use]
 pub fn term_matches(term: &Value, name: &str, labels: &Labels) -> bool {
-    let (expressions, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
+    let (expressions, fields) = (items(term, "matchExpressions"), items(term, "matchFields"));
     let known = |field: &Value| {
         text(field, "key") == NAME && requirement_matches(field, &[(NAME.into(), name.into())])
     };
@@ -72,7 +65,7 @@ pub fn matches_node_selector(spec: &Value, name: &str, labels: &Labels) -> bool 
     let mut selector = selector.map(|(key, value)| label(labels, key) == value.as_str());
     let required =
         &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let mut terms = list(required, "nodeSelectorTerms").iter();
+    let mut terms = items(required, "nodeSelectorTerms").iter();
     selector.all(|holds| holds)
         && (required.is_null() || terms.any(|term| term_matches(term, name, labels)))
 }
@@ -85,7 +78,7 @@ pub fn taints(node: &Value) -> Vec<Taint> {
         value: text(taint, "value").into(),
         effect: text(taint, "effect").into(),
     };
-    list(&node["spec"], "taints").iter().map(taint).collect()
+    items(&node["spec"], "taints").iter().map(taint).collect()
 }
 
 /// Whether any toleration matches the taint.
@@ -135,8 +128,8 @@ impl HostPort {
 #[must_use]
 pub fn host_ports(pod: &Value) -> Vec<HostPort> {
     let sidecar = |container: &&Value| text(container, "restartPolicy") == "Always";
-    let containers = list(&pod["spec"], "containers").iter();
-    let containers = containers.chain(list(&pod["spec"], "initContainers").iter().filter(sidecar));
+    let containers = items(&pod["spec"], "containers").iter();
+    let containers = containers.chain(items(&pod["spec"], "initContainers").iter().filter(sidecar));
     let port = |port: &Value| {
         let number = port.get("hostPort").and_then(Value::as_i64).filter(|number| *number > 0)?;
         let protocol =
@@ -147,7 +140,7 @@ pub fn host_ports(pod: &Value) -> Vec<HostPort> {
             port: number,
         })
     };
-    containers.flat_map(|container| list(container, "ports").iter().filter_map(port)).collect()
+    containers.flat_map(|container| items(container, "ports").iter().filter_map(port)).collect()
 }
 
 #[cfg(test)]

@@ -2,29 +2,39 @@
 //! as empty.
 use serde_json::{Map, Value};
 
+pub use self::items as list;
+
 static NULL: Value = Value::Null;
 
-/// Returns the value at a JSON pointer (RFC 6901), or null.
-pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
-    value.pointer(pointer).unwrap_or(&NULL)
+/// Returns the value at `path`, or null. A path is the name of one field, or a JSON pointer
+/// (RFC 6901) if it is empty or begins with a slash.
+pub fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
+    let is_pointer = path.is_empty() || path.starts_with('/');
+    let found = if is_pointer { value.pointer(path) } else { value.get(path) };
+    found.unwrap_or(&NULL)
 }
 
-/// Returns the string at `pointer`, or an empty string.
-pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    at(value, pointer).as_str().unwrap_or("")
+/// Returns the string at `path`, or an empty string.
+pub fn text<'a>(value: &'a Value, path: &str) -> &'a str {
+    at(value, path).as_str().unwrap_or("")
 }
 
-pub fn number(value: &Value, pointer: &str) -> Option<i64> {
-    at(value, pointer).as_i64()
+pub fn number(value: &Value, path: &str) -> Option<i64> {
+    at(value, path).as_i64()
 }
 
-pub fn flag(value: &Value, pointer: &str) -> bool {
-    at(value, pointer).as_bool().unwrap_or(false)
+pub fn flag(value: &Value, path: &str) -> bool {
+    at(value, path).as_bool().unwrap_or(false)
 }
 
-/// Returns the array at `pointer`, or an empty slice.
-pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
-    at(value, pointer).as_array().map_or(&[], Vec::as_slice)
+/// Returns the array at `path`, or an empty slice.
+pub fn items<'a>(value: &'a Value, path: &str) -> &'a [Value] {
+    elements(at(value, path))
+}
+
+/// Returns an empty slice if the value is no array.
+pub fn elements(array: &Value) -> &[Value] {
+    array.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Sets the field at `path` and creates missing parent objects.

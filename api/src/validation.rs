@@ -14,6 +14,7 @@ use crate::kind::Kind;
 use crate::kinds;
 use crate::kinds::strategy::Validate;
 use crate::status::{Cause, Status};
+use crate::unstructured::text;
 use cel::Effort;
 use errors::FieldErrors;
 use serde_json::Value;
@@ -74,7 +75,7 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
     }
 
     let warnings = (strategy.validate_expressions)(kind, old, new, effort, &mut errors);
-    errors.into_result(kind, checks::text(&new["metadata"], "name")).map(|()| warnings)
+    errors.into_result(kind, text(&new["metadata"], "name")).map(|()| warnings)
 }
 
 /// The errors of `new` that `old` does not have. An object that an earlier version accepted can

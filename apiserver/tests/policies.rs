@@ -1,14 +1,11 @@
 //! Validating and mutating admission policies. `policies/cases.yaml` explains its format.
 use crate::serve::{self, Reply, ask, ask_as};
+use api::unstructured::elements;
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
 
 /// `base` with the fields of `more`.
 fn with(mut base: Value, more: &Value) -> Value {
@@ -43,7 +40,7 @@ fn mutation(short: &Value) -> Value {
 
 /// Creates the policies and bindings of a case.
 pub async fn configure(server: &ApiServer, case: &Value) -> Result<(), Reply> {
-    for (index, spec) in items(&case["policies"]).iter().enumerate() {
+    for (index, spec) in elements(&case["policies"]).iter().enumerate() {
         let name = format!("{}-{index}", case["name"].as_str().expect("a name"));
         let mut spec = spec.clone();
         let rule = spec.as_object_mut().expect("a spec").remove("rule").unwrap_or_default();
@@ -55,7 +52,7 @@ pub async fn configure(server: &ApiServer, case: &Value) -> Result<(), Reply> {
         let (mut pass, mut binding) = ("validating", json!({"validationActions": ["Deny"]}));
         if spec["mutations"].is_array() {
             (pass, binding) = ("mutating", json!({}));
-            spec["mutations"] = items(&spec["mutations"]).iter().map(mutation).collect();
+            spec["mutations"] = elements(&spec["mutations"]).iter().map(mutation).collect();
             spec = with(json!({"reinvocationPolicy": "Never"}), &spec);
         }
         binding["policyName"] = name.as_str().into();
@@ -90,7 +87,8 @@ fn is_expected(case: &Value, reply: &Reply) -> bool {
     let body = reply.json();
     let message = body["message"].as_str().unwrap_or_default();
     let warnings = reply.headers.get_all("warning").iter().map(|value| value.as_bytes().to_vec());
-    let wanted = items(&case["warnings"]).iter().map(|text| format!("299 - {text}").into_bytes());
+    let wanted =
+        elements(&case["warnings"]).iter().map(|text| format!("299 - {text}").into_bytes());
     let mut fields = case["fields"].as_object().into_iter().flatten();
     case["code"] == reply.code
         && case.get("reason").is_none_or(|reason| *reason == body["reason"])
@@ -102,11 +100,11 @@ fn is_expected(case: &Value, reply: &Reply) -> bool {
 /// Creates the fixtures, and returns the cases.
 async fn prepare(server: &ApiServer) -> Vec<Value> {
     let table = api::codec::yaml::parse(include_bytes!("policies/cases.yaml")).expect("YAML").value;
-    for fixture in items(&table["fixtures"]) {
+    for fixture in elements(&table["fixtures"]) {
         let path = fixture["path"].as_str().expect("a path");
         assert_eq!(create(server, path, &fixture["object"]).await.code, 201, "{fixture}");
     }
-    items(&table["cases"]).to_vec()
+    elements(&table["cases"]).to_vec()
 }
 
 #[tokio::test]

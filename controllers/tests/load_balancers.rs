@@ -1,7 +1,7 @@
 //! Tests of the built-in load balancer.
 use crate::cluster::{Cluster, condition, namespace, node, pod};
 use api::kinds::core::service::allocation::{self, PORTS};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use controllers::service_load_balancer::CONDITION;
 use controllers::service_load_balancer::ports::LINK_PORTS;
 use model::decision::Decision;
@@ -48,7 +48,7 @@ fn create(cluster: &mut Cluster, name: &str, ports: &[(u16, &str)]) {
 fn addresses(cluster: &mut Cluster, name: &str) -> String {
     cluster.settle();
     let service = cluster.get("services", "default", name).expect("the Service");
-    list(&service, "/status/loadBalancer/ingress")
+    items(&service, "/status/loadBalancer/ingress")
         .iter()
         .map(|entry| text(entry, "/ip"))
         .collect::<Vec<_>>()

@@ -1,7 +1,8 @@
 //! DefaultTolerationSeconds: makes a pod tolerate a not-ready or unreachable node for five minutes,
 //! unless it has its own tolerations for these taints.
-use super::request::{AdmissionRequest, Operation, Plugin, text};
+use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::text;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =

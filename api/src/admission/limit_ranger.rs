@@ -4,10 +4,11 @@ mod amounts;
 #[cfg(test)]
 mod tests;
 
-use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::kinds::core::pod::resources::amounts;
 use crate::quantity::Amounts;
 use crate::status::Status;
+use crate::unstructured::{items, text};
 use amounts::{ResourceRequirements, of_claim, of_container, of_pod};
 use model::limits::OBJECT_BYTES_MAX;
 use serde_json::{Value, json};

@@ -9,8 +9,9 @@ mod violation;
 
 pub use baseline::is_safe_sysctl;
 
-use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::{items, text};
 use model::object::Object;
 use policy::{LevelVersion, NamespacePolicies, SecurityLevel, violations};
 use serde_json::Value;

@@ -1,7 +1,8 @@
 //! PodTopologyLabels (KEP-4742): copies the region and zone labels of a node to its pods, where
 //! containers can read them. Existing labels are kept.
-use super::request::{AdmissionRequest, Operation, Plugin, text};
+use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::text;
 use model::object::Object;
 use serde_json::{Value, json};
 

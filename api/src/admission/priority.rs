@@ -2,8 +2,9 @@
 //! default class. `limited_scopes` restricts the system classes.
 mod limited_scopes;
 
-use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::text;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =

@@ -101,18 +101,6 @@ pub struct Plugin {
     pub validate: Option<Validate>,
 }
 
-/// Returns a string field, or `""` if it is missing.
-#[must_use]
-pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get(field).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Returns a list field, or an empty slice if it is missing.
-#[must_use]
-pub fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
 /// An annotation of a decoded object; empty if there is none.
 #[must_use]
 pub fn annotation<'a>(value: &'a Value, name: &str) -> &'a str {

@@ -1,8 +1,9 @@
 //! RuntimeClass (KEP-688, KEP-585): copies the overhead, node selector and tolerations of a
 //! RuntimeClass to the pods that name it.
-use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::quantity::Quantity;
 use crate::status::Status;
+use crate::unstructured::{items, text};
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =

@@ -1,7 +1,8 @@
 //! StorageObjectInUseProtection: adds a finalizer to new claims and volumes. A controller removes
 //! it when the object is deleted and no longer in use.
-use super::request::{AdmissionRequest, Operation, Plugin, items};
+use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::items;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =

@@ -1,7 +1,8 @@
 //! The admission plug-in TaintNodesByCondition: a new Node gets the not-ready taint. The node
 //! lifecycle controller removes it.
-use super::request::{AdmissionRequest, Operation, Plugin, items, text};
+use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::status::Status;
+use crate::unstructured::{items, text};
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =

@@ -1,5 +1,6 @@
 //! Matches a request against a FlowSchema. The caller tries the schemas in order of precedence.
 use crate::authorization::AuthorizationAttributes;
+use crate::unstructured::elements;
 use serde_json::Value;
 
 /// A parsed FlowSchema.
@@ -71,7 +72,7 @@ impl FlowSchema {
                 Some("ByNamespace") => Some(Distinguisher::Namespace),
                 _ => None,
             },
-            rules: items(&spec["rules"]).map(RulesWithSubjects::of).collect(),
+            rules: elements(&spec["rules"]).iter().map(RulesWithSubjects::of).collect(),
         }
     }
 
@@ -92,9 +93,9 @@ impl RulesWithSubjects {
     fn of(rule: &Value) -> Self {
         let path = |rule: &Value| (patterns(&rule["verbs"]), patterns(&rule["nonResourceURLs"]));
         Self {
-            subjects: items(&rule["subjects"]).filter_map(Subject::of).collect(),
-            resources: items(&rule["resourceRules"]).map(ResourceRule::of).collect(),
-            paths: items(&rule["nonResourceRules"]).map(path).collect(),
+            subjects: elements(&rule["subjects"]).iter().filter_map(Subject::of).collect(),
+            resources: elements(&rule["resourceRules"]).iter().map(ResourceRule::of).collect(),
+            paths: elements(&rule["nonResourceRules"]).iter().map(path).collect(),
         }
     }
 
@@ -167,12 +168,8 @@ impl ResourceRule {
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn patterns(list: &Value) -> Patterns {
-    items(list).filter_map(Value::as_str).map(Into::into).collect()
+    elements(list).iter().filter_map(Value::as_str).map(Into::into).collect()
 }
 
 fn matches(pattern: &str, wanted: &str) -> bool {

@@ -1,5 +1,5 @@
 //! Reads and sets `status.conditions` of any kind.
-use crate::unstructured::{list, set, text};
+use crate::unstructured::{items, set, text};
 use model::revision::Millis;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_
     if update_time {
         condition["lastUpdateTime"] = now.rfc3339().into();
     }
-    let mut conditions = list(object, "/status/conditions").to_vec();
+    let mut conditions = items(object, "/status/conditions").to_vec();
     match conditions.iter_mut().find(|condition| text(condition, "/type") == wanted.kind) {
         Some(existing) => *existing = condition,
         None => conditions.push(condition),
@@ -73,7 +73,7 @@ pub fn replace(
 
 /// Sets only the `lastUpdateTime` of a condition.
 pub fn touch(object: &mut Value, kind: &str, now: Millis) {
-    let mut conditions = list(object, "/status/conditions").to_vec();
+    let mut conditions = items(object, "/status/conditions").to_vec();
     for condition in conditions.iter_mut().filter(|condition| text(condition, "/type") == kind) {
         condition["lastUpdateTime"] = now.rfc3339().into();
     }

@@ -1,6 +1,6 @@
 //! Encodes the ConversionReview for the conversion webhook of a custom kind, and checks the answer
 //! (Kubernetes' `conversion/webhook_converter.go`). The errors are Kubernetes' messages.
-use crate::validation::checks::text;
+use crate::unstructured::text;
 use crate::validation::errors::FieldErrors;
 use crate::validation::labels;
 use serde::Deserialize;

@@ -10,7 +10,7 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::kinds::version_order;
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
-use crate::validation::checks::{items, text};
+use crate::unstructured::{items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::metadata;
 use bytes::Bytes;

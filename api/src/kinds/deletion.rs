@@ -1,6 +1,6 @@
 //! Starts the deletion of an object for a controller or the scheduler, as a client's DELETE without
 //! options would.
-use crate::unstructured::{bump_generation, list, set};
+use crate::unstructured::{bump_generation, items, set};
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::Value;
@@ -13,7 +13,7 @@ pub fn mark_deleted(object: &Object, value: &mut Value, now: Millis) -> bool {
         .delete
         .grace_seconds
         .map_or(0, |seconds| seconds(value, None));
-    if grace == 0 && list(value, "/metadata/finalizers").is_empty() {
+    if grace == 0 && items(value, "/metadata/finalizers").is_empty() {
         return false;
     }
     let millis = grace.saturating_mul(1_000);

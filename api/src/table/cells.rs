@@ -1,6 +1,7 @@
 //! Formatting that the table columns of several kinds share. A missing value gives a placeholder,
 //! never an error.
 use crate::format::age;
+use crate::unstructured::elements;
 use model::revision::Millis;
 use serde_json::Value;
 
@@ -22,10 +23,6 @@ pub(crate) fn scalar(value: &Value) -> Option<String> {
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
         _ => None,
     }
-}
-
-pub(crate) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 pub(crate) fn join(items: impl Iterator<Item = impl Into<String>>, none: &str) -> String {
@@ -54,9 +51,9 @@ pub(crate) fn selector(selector: &Value) -> String {
     let labels = selector["matchLabels"].as_object().into_iter().flatten();
     let mut parts: Vec<String> =
         labels.map(|(key, value)| format!("{key}={}", scalar(value).unwrap_or_default())).collect();
-    for expression in list(&selector["matchExpressions"]) {
+    for expression in elements(&selector["matchExpressions"]) {
         let key = scalar(&expression["key"]).unwrap_or_default();
-        let values = join(list(&expression["values"]).iter().filter_map(scalar), "");
+        let values = join(elements(&expression["values"]).iter().filter_map(scalar), "");
         parts.push(match expression["operator"].as_str() {
             Some("In") => format!("{key} in ({values})"),
             Some("NotIn") => format!("{key} notin ({values})"),
@@ -79,13 +76,13 @@ pub(crate) fn flag(value: &Value) -> String {
 
 /// Counts the items of a list or the entries of a map.
 pub(crate) fn count(value: &Value) -> i64 {
-    let count = value.as_object().map_or_else(|| list(value).len(), serde_json::Map::len);
+    let count = value.as_object().map_or_else(|| elements(value).len(), serde_json::Map::len);
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
 /// Joins one field of each item with commas.
 pub(crate) fn join_field(items: &Value, field: &str) -> String {
-    join(list(items).iter().filter_map(|item| scalar(&item[field])), "")
+    join(elements(items).iter().filter_map(|item| scalar(&item[field])), "")
 }
 
 /// Formats an object reference as `Kind/name`.

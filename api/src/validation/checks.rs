@@ -1,22 +1,13 @@
 //! Helpers for validation: reading JSON fields, common checks, and Go's formatting of values in
 //! errors.
 use crate::status::Cause;
+use crate::unstructured::{items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
 
 pub(crate) const IMMUTABLE: &str = "field is immutable";
 const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
-
-/// Returns a string field, or `""` if it is missing.
-pub(crate) fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().unwrap_or_default()
-}
-
-/// Returns a list field, or an empty slice if it is missing.
-pub(crate) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value[field].as_array().map_or(&[], Vec::as_slice)
-}
 
 /// Iterates over a map field, which may be missing.
 pub(crate) fn entries<'a>(

@@ -1,8 +1,7 @@
 //! Validates labels, annotations and label selectors.
 use crate::selector::LabelSelector;
-use crate::validation::checks::{
-    entries, go_selector, invalid_each, invalid_formatted, items, text,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{entries, go_selector, invalid_each, invalid_formatted};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;

@@ -1,7 +1,8 @@
 //! Validates object metadata: name, labels, annotations, owner references and finalizers.
 use crate::kind::Kind;
 use crate::kinds::strategy::Strategy;
-use crate::validation::checks::{immutable, invalid_each, items, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{immutable, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::Value;

@@ -7,7 +7,7 @@ use crate::quantity::Quantity;
 use crate::scheduling::term_matches;
 use crate::selector::LabelSelector;
 use crate::typed::apps_v1::Deployment;
-use crate::unstructured::{annotation, at, list, set, text, unset};
+use crate::unstructured::{annotation, at, items, set, text, unset};
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -118,7 +118,7 @@ impl Class {
         let holds = |requirement: &Value| {
             let label = node.facet.label(text(requirement, "/key"));
             label.is_some_and(|label| {
-                list(requirement, "/values").iter().any(|value| value == label)
+                items(requirement, "/values").iter().any(|value| value == label)
             })
         };
         let Some(terms) =
@@ -126,7 +126,7 @@ impl Class {
         else {
             return true;
         };
-        let mut terms = terms.iter().map(|term| list(term, "/matchLabelExpressions"));
+        let mut terms = terms.iter().map(|term| items(term, "/matchLabelExpressions"));
         terms.any(|requirements| !requirements.is_empty() && requirements.iter().all(holds))
     }
 }
@@ -249,7 +249,7 @@ impl Claim {
 
     #[must_use]
     pub fn has_mode(&self, mode: &str) -> bool {
-        list(&self.value, "/spec/accessModes").iter().any(|own| own == mode)
+        items(&self.value, "/spec/accessModes").iter().any(|own| own == mode)
     }
 
     /// Checks everything except the selector and the node. The class of a reserved volume does not
@@ -260,7 +260,7 @@ impl Claim {
     pub fn check_volume(&self, volume: &Volume) -> Result<(), &'static str> {
         let differs = |pointer: &str| text(&self.value, pointer) != text(&volume.value, pointer);
         let is_block = |object: &Value| object["spec"]["volumeMode"] == "Block";
-        let modes = list(&volume.value, "/spec/accessModes");
+        let modes = items(&volume.value, "/spec/accessModes");
         if volume.object.facet.deleting.is_some() {
             Err("the volume is marked for deletion")
         } else if self.request().exceeds(&volume.capacity()) {
@@ -271,7 +271,7 @@ impl Claim {
             Err("volumeAttributesClassName does not match")
         } else if is_block(&self.value) != is_block(&volume.value) {
             Err("incompatible volumeMode")
-        } else if !list(&self.value, "/spec/accessModes").iter().all(|mode| modes.contains(mode)) {
+        } else if !items(&self.value, "/spec/accessModes").iter().all(|mode| modes.contains(mode)) {
             Err("incompatible accessMode")
         } else {
             Ok(())
@@ -297,7 +297,7 @@ impl Claim {
         volumes.sort_by_cached_key(|volume| {
             (
                 !volume.is_claimed(),
-                list(&volume.value, "/spec/accessModes").len(),
+                items(&volume.value, "/spec/accessModes").len(),
                 volume.capacity().thousandths(),
             )
         });

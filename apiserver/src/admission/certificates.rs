@@ -1,9 +1,10 @@
 //! The admission plug-ins CertificateApproval, CertificateSigning and
 //! CertificateSubjectRestriction. Approving or signing a CertificateSigningRequest needs a
 //! permission for its signer. A request may not ask for an administrator group or a member's name.
-use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
+use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::unstructured::text;
 use api::user::{ADMINISTRATORS, MASTERS};
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;

@@ -1,6 +1,6 @@
 //! The CEL expressions of an OIDC issuer in an AuthenticationConfiguration (KEP-3331): claim
 //! mappings, and the validation rules for claims and for the user.
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use api::validation::names;
 use cel::limits::OBJECT_COST_MAX;
 use cel::{Bindings, Budget, Effort, Program};
@@ -43,7 +43,7 @@ impl ClaimExpressions {
             claim_rules: rules(jwt, "claimValidationRules", "claims")?,
             user_rules: rules(jwt, "userValidationRules", "user")?,
         };
-        for (index, extra) in list(jwt, "/claimMappings/extra").iter().enumerate() {
+        for (index, extra) in items(jwt, "/claimMappings/extra").iter().enumerate() {
             let (path, key) = (format!("claimMappings.extra[{index}]"), text(extra, "/key"));
             check_extra_key(key).map_err(|error| format!("{path}.key: {key:?} {error}"))?;
             if all.extra.iter().any(|(known, _)| known == key) {
@@ -168,7 +168,7 @@ fn rules(
     variable: &'static str,
 ) -> Result<Vec<(ClaimExpression, String)>, String> {
     let mut all = Vec::new();
-    for (index, rule) in list(jwt, &format!("/{field}")).iter().enumerate() {
+    for (index, rule) in items(jwt, &format!("/{field}")).iter().enumerate() {
         let (path, source) = (format!("{field}[{index}]"), text(rule, "/expression"));
         match (text(rule, "/claim"), source) {
             ("", _) => {

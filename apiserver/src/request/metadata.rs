@@ -32,12 +32,8 @@ pub fn fields_mut<'a>(
 
 /// A string field of the metadata; empty if it is absent.
 #[must_use]
-pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value
-        .get("metadata")
-        .and_then(|meta| meta.get(field))
-        .and_then(Value::as_str)
-        .unwrap_or_default()
+pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    api::unstructured::text(&object["metadata"], field)
 }
 
 /// Checks `apiVersion` and `kind` against the URL, and fills them in if they are missing.

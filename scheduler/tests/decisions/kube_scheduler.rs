@@ -1,6 +1,7 @@
 //! Compares the scheduler with the recorded answers of kube-scheduler 1.36.
 //! `tools/scripts/kube-scheduler/` draws the clusters and holds the recording.
 use crate::cluster::TestCluster;
+use api::unstructured::elements;
 use model::object::key::Key;
 use model::revision::Millis;
 use scheduler::explanation::{Explanation, NodeExplanation};
@@ -40,14 +41,10 @@ const SCORES: [&str; 7] = [
     "ImageLocality",
 ];
 
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
 fn load(cluster: &Value) -> TestCluster {
     let mut world = TestCluster::new();
     for (resource, objects) in cluster["objects"].as_object().expect("objects by resource") {
-        items(objects).iter().for_each(|object| world.put(resource, object.clone()));
+        elements(objects).iter().for_each(|object| world.put(resource, object.clone()));
     }
     let profiles = json!({
         "apiVersion": "v1",
@@ -191,7 +188,7 @@ fn decisions_equal_those_of_kube_scheduler() {
         let case: Value = serde_json::from_str(&line.expect("a line")).expect("JSON");
         let mut world = load(&case["cluster"]);
         for (pod, answer) in
-            items(&case["cluster"]["pending"]).iter().zip(items(&case["recorded"]["answers"]))
+            elements(&case["cluster"]["pending"]).iter().zip(elements(&case["recorded"]["answers"]))
         {
             comparison.subject =
                 format!("seed {}, pod {}", case["recorded"]["seed"], pod["metadata"]["name"]);

@@ -20,7 +20,7 @@ use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
 use crate::workloads::webhooks::UNANSWERED;
 use api::kinds::conditions;
-use api::unstructured::list;
+use api::unstructured::items;
 use model::object::Object;
 use model::object::uid::Uid;
 use node::runtime::ContainerView;
@@ -136,7 +136,7 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
         let reported = ["NetworkUnavailable", "DNSUnavailable", "NetworkPolicyUnavailable"]
             .iter()
             .any(|kind| conditions::is_true(&node, kind));
-        let tainted = list(&node, "/spec/taints")
+        let tainted = items(&node, "/spec/taints")
             .iter()
             .any(|taint| taint["key"] == "node.kubernetes.io/network-unavailable");
         if reported

@@ -2,7 +2,7 @@
 //! in the same namespace names it in the view of the decision.
 use crate::evidence::Evidence;
 use api::kinds::networking::ingress::route_table::{RouteTable, TABLE_KEY};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use model::object::Object;
 use model::watch_event::EventType;
 use std::collections::BTreeSet;
@@ -31,14 +31,14 @@ fn named_by_ingresses(view: &View) -> BTreeSet<String> {
     let mut named = BTreeSet::new();
     for ingress in view.list("ingresses.networking.k8s.io", None) {
         let (namespace, spec) = (&ingress.key.namespace, &ingress.value()["spec"]);
-        let paths = list(spec, "/rules").iter().flat_map(|rule| list(rule, "/http/paths"));
+        let paths = items(spec, "/rules").iter().flat_map(|rule| items(rule, "/http/paths"));
         let backends = paths.map(|path| &path["backend"]).chain([&spec["defaultBackend"]]);
         named.extend(
             backends
                 .map(|backend| format!("Service {namespace}/{}", text(backend, "/service/name"))),
         );
         named.extend(
-            list(spec, "/tls")
+            items(spec, "/tls")
                 .iter()
                 .map(|tls| format!("Secret {namespace}/{}", text(tls, "/secretName"))),
         );
@@ -53,11 +53,11 @@ fn exposed_by(object: &Object) -> Vec<String> {
     let mut exposed: Vec<_> =
         table.backends.values().map(|backend| format!("Service {}", backend.service)).collect();
     exposed.extend(table.tls.values().map(|secret| format!("Secret {secret}")));
-    for rule in list(&value, "/rules")
+    for rule in items(&value, "/rules")
         .iter()
-        .filter(|rule| list(rule, "/resources").contains(&"secrets".into()))
+        .filter(|rule| items(rule, "/resources").contains(&"secrets".into()))
     {
-        let names = list(rule, "/resourceNames");
+        let names = items(rule, "/resourceNames");
         exposed.extend(names.is_empty().then(|| "all Secrets".to_owned()));
         exposed.extend(
             names.iter().map(|name| format!("Secret {}/{}", object.key.namespace, text(name, ""))),

@@ -2,7 +2,7 @@
 //! Ingresses names it. No workload shares a host.
 use crate::evidence::Evidence;
 use api::kinds::networking::ingress::route_table::{HOST_CLAIMS, RouteTable, TABLE_KEY};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use model::object::Object;
 use std::collections::BTreeMap;
 use store::view::View;
@@ -49,7 +49,7 @@ fn check_release(view: &View, claim: &Object) -> Result<(), String> {
         view.get("namespaces", "", namespace).is_none_or(|one| one.facet.deleting.is_none());
     let names_host = view.list("ingresses.networking.k8s.io", Some(namespace)).any(|ingress| {
         ingress.facet.deleting.is_none()
-            && list(&ingress.value(), "/spec/rules").iter().any(|rule| text(rule, "/host") == host)
+            && items(&ingress.value(), "/spec/rules").iter().any(|rule| text(rule, "/host") == host)
     });
     if is_active && names_host {
         return Err(format!("namespace {namespace} loses host {host:?}, which it still names"));

@@ -1,7 +1,7 @@
 //! The healthy part of a cluster serves while the rest stays broken, and its nodes stay Ready, also
 //! when the rest returns. `harness/service.rs` makes the requests.
 use crate::evidence::Evidence;
-use api::unstructured::list;
+use api::unstructured::items;
 
 pub(crate) fn check(evidence: &Evidence) -> Result<(), String> {
     let service = &evidence.service;
@@ -14,7 +14,7 @@ pub(crate) fn check(evidence: &Evidence) -> Result<(), String> {
         if !is_healthy || node.revision <= service.from {
             continue;
         }
-        for condition in list(&node.value(), "/status/conditions") {
+        for condition in items(&node.value(), "/status/conditions") {
             if condition["type"] == "Ready" && condition["status"] != "True" {
                 let (name, revision) = (&node.key.name, node.revision.0);
                 return Err(format!(

@@ -5,7 +5,7 @@ use super::violation::{
     PodParts, Violation, context, describe_containers, describe_setters, disallowed, name, plural,
     quoted, violation,
 };
-use crate::admission::request::items;
+use crate::unstructured::items;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -11,8 +11,9 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::typed::admissionregistration_v1::MutatingAdmissionPolicy;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, items, one_of, optional_one_of, require_name, require_text, text, texts,
+    child_path, one_of, optional_one_of, require_name, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

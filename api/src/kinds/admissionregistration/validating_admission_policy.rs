@@ -8,8 +8,9 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::typed::admissionregistration_v1::ValidatingAdmissionPolicy;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts,
+    child_path, invalid_each, one_of, optional_one_of, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

@@ -10,8 +10,9 @@ use crate::table::column::Column;
 use crate::typed::admissionregistration_v1::{
     ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
 };
+use crate::unstructured::text;
 use crate::validation::checks::{
-    child_path, invalid_each, one_of, require_name, require_text, text, texts,
+    child_path, invalid_each, one_of, require_name, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};

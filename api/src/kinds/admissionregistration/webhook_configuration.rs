@@ -5,8 +5,9 @@ use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, number, one_of, optional_one_of, require_name, text, texts,
+    child_path, invalid_each, number, one_of, optional_one_of, require_name, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};

@@ -8,9 +8,10 @@ use crate::status::Status;
 use crate::table::column::Column;
 use crate::typed::apiregistration_v1::{APIService, APIServiceCondition};
 use crate::unstructured;
+use crate::unstructured::text;
 use crate::usage;
 use crate::validation::checks::{
-    child_path, invalid_each, number, require_text, text, validate_port_number,
+    child_path, invalid_each, number, require_text, validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

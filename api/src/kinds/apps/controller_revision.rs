@@ -2,6 +2,7 @@
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::elements;
 use crate::validation::checks::{immutable, not_negative, number};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
@@ -29,7 +30,7 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn controller_cell(value: &Value) -> String {
-    let owner = cells::list(&value["metadata"]["ownerReferences"])
+    let owner = elements(&value["metadata"]["ownerReferences"])
         .iter()
         .find(|owner| owner["controller"] == true);
     let Some(owner) = owner else { return "<none>".into() };

@@ -5,9 +5,9 @@ use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::selector::LabelSelector;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::text;
 use crate::validation::checks::{
     IMMUTABLE, child_path, go_map, go_selector, invalid_formatted, not_negative, number, one_of,
-    text,
 };
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;

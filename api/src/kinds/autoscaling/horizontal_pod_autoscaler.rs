@@ -9,8 +9,9 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity::{Quantity, thousandths};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{elements, items, text};
 use crate::validation::checks::{
-    child_path, items, not_negative, number, one_of, optional_one_of, require_name, text,
+    child_path, not_negative, number, one_of, optional_one_of, require_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
@@ -335,7 +336,7 @@ pub fn source_field(metric: &Value) -> &'static str {
 }
 
 fn targets_cell(value: &Value) -> String {
-    let shown = cells::list(&value["spec"]["metrics"]).iter().enumerate().map(|(index, metric)| {
+    let shown = elements(&value["spec"]["metrics"]).iter().enumerate().map(|(index, metric)| {
         let field = source_field(metric);
         let (target, current) =
             (&metric[field]["target"], &value["status"]["currentMetrics"][index][field]["current"]);

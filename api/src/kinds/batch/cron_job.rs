@@ -8,8 +8,9 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::text;
 use crate::validation::checks::{
-    go_selector, invalid_each, invalid_formatted, not_negative, one_of, text,
+    go_selector, invalid_each, invalid_formatted, not_negative, one_of,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

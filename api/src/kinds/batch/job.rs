@@ -11,8 +11,9 @@ use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy};
 use crate::selector::LabelSelector;
 use crate::table::column::Column;
+use crate::unstructured::text;
 use crate::validation::checks::{
-    go_map, go_selector, immutable, invalid_formatted, not_negative, number, one_of, text,
+    go_map, go_selector, immutable, invalid_formatted, not_negative, number, one_of,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

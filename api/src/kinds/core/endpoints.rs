@@ -3,9 +3,8 @@ use crate::kinds::field_setters::{items_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    items, one_of, optional_name, require_text, text, validate_port_number,
-};
+use crate::unstructured::{elements, items, text};
+use crate::validation::checks::{one_of, optional_name, require_text, validate_port_number};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names};
 use serde_json::{Value, json};
@@ -72,12 +71,12 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 
 fn endpoints_cell(value: &Value) -> String {
     let mut all = Vec::new();
-    for subset in cells::list(&value["subsets"]) {
-        let addresses = cells::list(&subset["addresses"])
+    for subset in elements(&value["subsets"]) {
+        let addresses = elements(&subset["addresses"])
             .iter()
             .filter_map(|address| cells::scalar(&address["ip"]));
         for address in addresses {
-            let ports = cells::list(&subset["ports"]);
+            let ports = elements(&subset["ports"]);
             if ports.is_empty() {
                 all.push(address.clone());
             }

@@ -2,7 +2,8 @@
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::quantity::thousandths;
-use crate::validation::checks::{entries, invalid_each, items, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{entries, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{names, resources};
 use serde_json::Value;

@@ -7,7 +7,8 @@ use crate::kinds::strategy::{DeleteStrategy, Strategy, SubresourceStrategy, copy
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{invalid_each, text, texts};
+use crate::unstructured::text;
+use crate::validation::checks::{invalid_each, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::key::Key;

@@ -9,9 +9,8 @@ use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    IMMUTABLE, entries, immutable, optional_name, optional_one_of, text,
-};
+use crate::unstructured::text;
+use crate::validation::checks::{IMMUTABLE, entries, immutable, optional_name, optional_one_of};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::key::Key;

@@ -7,9 +7,8 @@ use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::quota::scope::Scope;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    child_path, immutable, items, name_or_empty, one_of, require_text, text,
-};
+use crate::unstructured::{elements, items, text};
+use crate::validation::checks::{child_path, immutable, name_or_empty, one_of, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names, resources};
 use serde_json::{Value, json};
@@ -225,7 +224,7 @@ pub(crate) fn phase_cell(object: &Value) -> String {
 }
 
 pub(crate) fn access_modes_cell(modes: &Value) -> String {
-    cells::join(cells::list(modes).iter().filter_map(Value::as_str).map(abbreviate_access_mode), "")
+    cells::join(elements(modes).iter().filter_map(Value::as_str).map(abbreviate_access_mode), "")
 }
 
 fn abbreviate_access_mode(mode: &str) -> &str {

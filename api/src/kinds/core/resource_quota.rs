@@ -2,7 +2,8 @@
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{IMMUTABLE, entries, invalid_each, items, text, texts};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{IMMUTABLE, entries, invalid_each, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{names, resources};
 use serde_json::Value;

@@ -11,7 +11,7 @@ use crate::quantity::{Amounts, Quantity};
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::items;
+use crate::unstructured::{elements, items};
 use crate::validation::names;
 use serde_json::{Value, json};
 
@@ -154,11 +154,11 @@ fn quota_usage(spec: &Value, total: &mut Amounts) {
 fn external_ip_cell(service: &Value) -> String {
     let spec = &service["spec"];
     let external: Vec<String> =
-        cells::list(&spec["externalIPs"]).iter().filter_map(cells::scalar).collect();
+        elements(&spec["externalIPs"]).iter().filter_map(cells::scalar).collect();
     match spec["type"].as_str() {
         Some("ExternalName") => cells::scalar(&spec["externalName"]).unwrap_or_default(),
         Some("LoadBalancer") => {
-            let ingress = cells::list(&service["status"]["loadBalancer"]["ingress"]).iter();
+            let ingress = elements(&service["status"]["loadBalancer"]["ingress"]).iter();
             let name = ingress.filter_map(|point| {
                 cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"]))
             });

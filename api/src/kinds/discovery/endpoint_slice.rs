@@ -4,9 +4,10 @@ use crate::kinds::field_setters::{items_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    immutable, invalid_each, items, name_or_empty, number, one_of, optional_name, require_text,
-    text, texts, validate_port_number,
+    immutable, invalid_each, name_or_empty, number, one_of, optional_name, require_text, texts,
+    validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};

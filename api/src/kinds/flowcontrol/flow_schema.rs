@@ -3,9 +3,8 @@ use crate::kinds::field_setters::{object_mut, set_if_zero};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    child_path, invalid_each, items, number, one_of, require_text, text, texts,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, invalid_each, number, one_of, require_text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};

@@ -2,7 +2,8 @@
 use crate::kinds::field_setters::{object_mut, set, set_if_zero};
 use crate::kinds::flowcontrol::flow_schema;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
-use crate::validation::checks::{child_path, number, one_of, text};
+use crate::unstructured::text;
+use crate::validation::checks::{child_path, number, one_of};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 

@@ -8,8 +8,9 @@ use crate::kinds::core::service::validation::validate_load_balancer_status;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, number, one_of, optional_name, require_name, text, texts,
+    child_path, invalid_each, number, one_of, optional_name, require_name, texts,
     validate_port_number,
 };
 use crate::validation::errors::FieldErrors;

@@ -4,9 +4,8 @@ use crate::kinds::networking::ingress;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    immutable, invalid_each, one_of, optional_name, require_text, text,
-};
+use crate::unstructured::text;
+use crate::validation::checks::{immutable, invalid_each, one_of, optional_name, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};

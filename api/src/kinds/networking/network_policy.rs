@@ -3,8 +3,9 @@ use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::items;
 use crate::validation::checks::{
-    invalid_each, items, one_of, optional_one_of, require_text, texts, validate_port_number,
+    invalid_each, one_of, optional_one_of, require_text, texts, validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};

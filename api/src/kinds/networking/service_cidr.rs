@@ -2,6 +2,7 @@
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::elements;
 use crate::validation::checks::{IMMUTABLE, invalid_each, invalid_without_value, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::ip;
@@ -20,10 +21,7 @@ pub const STRATEGY: Strategy = Strategy {
 const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::text("CIDRs", "The ranges for cluster IPs.", |object, _| {
-        cells::join(
-            cells::list(&object["spec"]["cidrs"]).iter().filter_map(cells::scalar),
-            "<none>",
-        )
+        cells::join(elements(&object["spec"]["cidrs"]).iter().filter_map(cells::scalar), "<none>")
     }),
     Column::AGE,
 ];

@@ -1,6 +1,6 @@
 //! Role: a set of RBAC permissions in one namespace. ClusterRole is the same for the whole cluster.
 use crate::kinds::strategy::Strategy;
-use crate::validation::checks::items;
+use crate::unstructured::items;
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::Value;

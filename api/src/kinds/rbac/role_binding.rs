@@ -4,7 +4,8 @@ use crate::kinds::field_setters::{items_mut, object_mut, set, set_if_zero};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{invalid_formatted, items, one_of, text};
+use crate::unstructured::{elements, items, text};
+use crate::validation::checks::{invalid_formatted, one_of};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -116,7 +117,7 @@ fn format_role_ref(role: &Value) -> String {
 }
 
 fn subjects_cell(binding: &Value, kind: &str) -> String {
-    let found = cells::list(&binding["subjects"]).iter().filter(|subject| subject["kind"] == kind);
+    let found = elements(&binding["subjects"]).iter().filter(|subject| subject["kind"] == kind);
     let name = |subject: &Value| {
         let name = cells::scalar(&subject["name"]).unwrap_or_default();
         if kind == "ServiceAccount" {

@@ -1,6 +1,7 @@
 //! DeviceClass: selects and configures devices for dynamic resource allocation.
 use crate::kinds::strategy::Strategy;
-use crate::validation::checks::{child_path, items, text, validate_driver_name};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, validate_driver_name};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 

@@ -2,9 +2,10 @@
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::resource::device_class;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    IMMUTABLE, child_path, immutable, invalid_each, invalid_formatted, items, number, one_of,
-    optional_name, require_name, require_text, text, texts,
+    IMMUTABLE, child_path, immutable, invalid_each, invalid_formatted, number, one_of,
+    optional_name, require_name, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};

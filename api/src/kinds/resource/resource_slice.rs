@@ -4,8 +4,9 @@ use crate::kinds::resource::device_class;
 use crate::kinds::resource::device_class::LIST_MAX;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::Strategy;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, entries, immutable, invalid_each, items, number, require_name, require_text, text,
+    child_path, entries, immutable, invalid_each, number, require_name, require_text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

@@ -7,9 +7,8 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    child_path, immutable, items, one_of, require_name, require_text, text,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, immutable, one_of, require_name, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;

@@ -3,7 +3,8 @@ use crate::kinds::field_setters::set;
 use crate::kinds::strategy::{DeleteStrategy, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{immutable, number, one_of, text};
+use crate::unstructured::text;
+use crate::validation::checks::{immutable, number, one_of};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! Workload: the templates from which an application's controller creates PodGroups (KEP-4671).
 use crate::kinds::strategy::Strategy;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, immutable, items, number, optional_name, optional_one_of, require_name, text,
+    child_path, immutable, number, optional_name, optional_one_of, require_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

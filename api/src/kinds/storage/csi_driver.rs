@@ -3,9 +3,8 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{
-    child_path, immutable, items, one_of, optional_one_of, text, texts,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, immutable, one_of, optional_one_of, texts};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -2,9 +2,9 @@
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, immutable, invalid_each, items, not_negative, require_text, text, texts,
-    validate_driver_name,
+    child_path, immutable, invalid_each, not_negative, require_text, texts, validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

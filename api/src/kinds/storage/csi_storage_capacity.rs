@@ -1,7 +1,8 @@
 //! CSIStorageCapacity: the free capacity of a storage class in one topology segment.
 use crate::kinds::strategy::Strategy;
 use crate::quantity::Quantity;
-use crate::validation::checks::{immutable, invalid_each, text};
+use crate::unstructured::text;
+use crate::validation::checks::{immutable, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::Value;

@@ -3,8 +3,9 @@ use crate::kinds::field_setters::{set, set_if_zero};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, entries, immutable, invalid_each, items, optional_one_of, require_text, text, texts,
+    child_path, entries, immutable, invalid_each, optional_one_of, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

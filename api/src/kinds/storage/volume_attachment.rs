@@ -8,8 +8,9 @@ use crate::table::cells;
 use crate::table::column::Column;
 use crate::typed::core_v1::PersistentVolume;
 use crate::typed::storage_v1::CSIDriver;
+use crate::unstructured::text;
 use crate::validation::checks::{
-    IMMUTABLE, child_path, entries, invalid_each, number, optional_name, require_text, text,
+    IMMUTABLE, child_path, entries, invalid_each, number, optional_name, require_text,
     validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;

@@ -8,6 +8,7 @@ mod root;
 pub(super) mod rules;
 
 use super::node::{self, SchemaNode};
+use crate::unstructured::text;
 use crate::validation::errors::FieldErrors;
 use nested::SchemaPosition;
 use serde_json::Value;
@@ -150,10 +151,6 @@ fn check_object_fields(
             implicitly specified";
         errors.forbidden(format!("{path}.properties[metadata]"), detail);
     }
-}
-
-fn text<'a>(schema: &'a Value, field: &str) -> &'a str {
-    schema[field].as_str().unwrap_or_default()
 }
 
 fn flag(schema: &Value, field: &str) -> bool {

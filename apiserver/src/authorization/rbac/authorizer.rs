@@ -3,6 +3,7 @@
 use api::authorization::AuthorizationAttributes;
 use api::rbac::rule::Rule;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
+use api::unstructured::text;
 use api::user::UserInfo;
 use model::object::Object;
 use serde_json::Value;
@@ -306,10 +307,6 @@ fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
         }
     };
     binding["subjects"].as_array().into_iter().flatten().filter_map(grant).collect()
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn role_not_found(grant: &Grant) -> String {

@@ -5,6 +5,7 @@ use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
+use api::unstructured::text;
 use api::user::UserInfo;
 use api::validation::errors::FieldErrors;
 use serde_json::{Value, json};
@@ -61,10 +62,6 @@ pub(super) async fn evaluate(
         status["reason"] = reason.into();
     }
     Ok(status)
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn texts(value: &Value) -> impl Iterator<Item = Box<str>> {

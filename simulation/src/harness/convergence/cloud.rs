@@ -3,7 +3,7 @@
 use crate::adapters::cloud::{CloudMachine, SimulatedCloud};
 use api::cloud::{DRAINING_TAINT, SHUTDOWN_TAINT, UNINITIALIZED_TAINT, has_taint};
 use api::parts::{self, Choice, Part};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use api::volume_binding::local_path;
 use serde_json::json;
 use store::view::View;
@@ -21,7 +21,7 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
     let mut left = cloud.load_balancers();
     for object in view.list("services", None) {
         let (key, service) = (&object.key, object.value());
-        let (spec, entries) = (&service["spec"], list(&service, "/status/loadBalancer/ingress"));
+        let (spec, entries) = (&service["spec"], items(&service, "/status/loadBalancer/ingress"));
         if !is_on || spec["type"] != "LoadBalancer" || !spec["loadBalancerClass"].is_null() {
             if object.facet.finalizers
                 || (!entries.is_empty() && spec["loadBalancerClass"].is_null())
@@ -35,7 +35,7 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
         };
         let ports = asked.ports.iter().map(|port| json!([port.port, port.node_port]));
         let wanted =
-            list(spec, "/ports").iter().map(|port| json!([port["port"], port["nodePort"]]));
+            items(spec, "/ports").iter().map(|port| json!([port["port"], port["nodePort"]]));
         let mut targets: Vec<&str> = asked.targets.iter().map(|one| &*one.instance_id).collect();
         targets.sort_unstable();
         let addresses = entries.iter().map(|entry| text(entry, "/ip"));
@@ -56,7 +56,7 @@ fn check_machine(view: &View, machine: &CloudMachine) -> Result<(), String> {
     let external = json!({"type": "ExternalIP", "address": machine.instance.external_addresses[0]});
     if node["spec"]["providerID"] != format!("simulated://{id}")
         || object.facet.label("topology.kubernetes.io/zone") != Some(machine.zone())
-        || !list(&node, "/status/addresses").contains(&external)
+        || !items(&node, "/status/addresses").contains(&external)
         || [UNINITIALIZED_TAINT, SHUTDOWN_TAINT, DRAINING_TAINT]
             .iter()
             .any(|key| has_taint(&node, key))

@@ -5,7 +5,7 @@ use super::workloads::ready;
 use crate::adapters::ingress::SimulatedIngress;
 use crate::harness::ingress::{BROKEN_KEY, NAMESPACE, OTHER_NAMESPACE};
 use api::kinds::networking::ingress::route_table::{HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use apiserver::encryption::Keys;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -51,7 +51,7 @@ pub(super) fn check_ingress(
             .map(|one| one.value())
             .unwrap_or_default();
         let addresses =
-            |object| list(object, "/status/loadBalancer/ingress").iter().map(|one| &one["ip"]);
+            |object| items(object, "/status/loadBalancer/ingress").iter().map(|one| &one["ip"]);
         if !addresses(&value).eq(addresses(&service)) {
             return Err(format!("{key} does not have the proxy's addresses: {}", value["status"]));
         }

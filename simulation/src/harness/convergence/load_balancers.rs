@@ -6,7 +6,7 @@ use crate::adapters::services::{SimulatedServices, Source};
 use api::kinds::conditions;
 use api::kinds::core::service::allocation::port_key;
 use api::parts::{self, Choice, Part};
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use controllers::service_load_balancer::{CONDITION, ports};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub(super) fn check_load_balancers(
     let mut served = BTreeSet::new();
     for object in view.list("services", None) {
         let (key, service) = (&object.key, object.value());
-        let entries = list(&service, "/status/loadBalancer/ingress");
+        let entries = items(&service, "/status/loadBalancer/ingress");
         let foreign = !service["spec"]["loadBalancerClass"].is_null()
             || entries.iter().any(|one| one["ports"].is_null());
         match (foreign, on && service["spec"]["type"] == "LoadBalancer", entries.is_empty()) {
@@ -52,7 +52,7 @@ fn is_refused(view: &View, service: &Value) -> bool {
     let claim =
         |port: &Value| port_key(port["port"].as_u64().unwrap_or(0), text(port, "/protocol"));
     text(condition, "/message").contains("is reserved")
-        || list(service, "/spec/ports").iter().any(|port| view.get_key(&claim(port)).is_some())
+        || items(service, "/spec/ports").iter().any(|port| view.get_key(&claim(port)).is_some())
 }
 
 fn check_address(
@@ -70,14 +70,14 @@ fn check_address(
     else {
         return Err(format!("no node has the load balancer address {address}"));
     };
-    let open = list(service, "/spec/loadBalancerSourceRanges").is_empty();
+    let open = items(service, "/spec/loadBalancerSourceRanges").is_empty();
     let Some(pods) = ready_pods(view, service).filter(|_| open) else { return Ok(()) };
     let policy = &service["spec"]["externalTrafficPolicy"];
     if policy == "Local" && !pods.is_empty() && !pods.values().any(|on| on == node.0) {
         return Err(format!("{address} is a load balancer address, but its node has no endpoint"));
     }
     let refused = |port: &u16| {
-        list(entry, "/ports").iter().any(|one| one["port"] == *port && !one["error"].is_null())
+        items(entry, "/ports").iter().any(|one| one["port"] == *port && !one["error"].is_null())
     };
     tcp_ports(service)
         .filter(|port| !refused(port))

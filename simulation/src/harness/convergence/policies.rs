@@ -2,7 +2,7 @@
 //! the objects of the whole cluster for each connection.
 use api::parts::{self, Choice, Part};
 use api::selector::LabelSelector;
-use api::unstructured::list;
+use api::unstructured::{items, text};
 use node::network::address::Cidr;
 use node::network::policy::{Connection, Direction, PolicyTable, Ports};
 use node::service_proxy::table::Protocol;
@@ -27,7 +27,7 @@ pub(super) fn check_policies(
         cluster = Cluster {
             policies: values(POLICIES).collect(),
             pods: pods
-                .filter_map(|pod| Some((text(&pod["status"]["podIP"]).parse().ok()?, pod)))
+                .filter_map(|pod| Some((text(&pod, "/status/podIP").parse().ok()?, pod)))
                 .collect(),
             namespaces: values("namespaces").collect(),
         };
@@ -96,7 +96,7 @@ impl Cluster {
         let name = if direction == Direction::Ingress { "Ingress" } else { "Egress" };
         self.policies.iter().filter(move |policy| {
             policy["metadata"]["namespace"] == pod["metadata"]["namespace"]
-                && list(policy, "/spec/policyTypes").iter().any(|one| one == name)
+                && items(policy, "/spec/policyTypes").iter().any(|one| one == name)
                 && selects(&policy["spec"]["podSelector"], pod)
         })
     }
@@ -108,8 +108,8 @@ impl Cluster {
             Direction::Egress => (connection.from, connection.to, "/spec/egress", "/to"),
         };
         self.selecting(direction, &self.pods[&pod]).any(|policy| {
-            list(policy, rules).iter().any(|rule| {
-                let (peers, ports) = (list(rule, peers), list(rule, "/ports"));
+            items(policy, rules).iter().any(|rule| {
+                let (peers, ports) = (items(rule, peers), items(rule, "/ports"));
                 (ports.is_empty() || ports.iter().any(|port| self.is_port(port, connection)))
                     && (peers.is_empty() || peers.iter().any(|one| self.is_peer(policy, one, peer)))
             })
@@ -119,7 +119,7 @@ impl Cluster {
     fn is_peer(&self, policy: &Value, peer: &Value, address: Ipv4Addr) -> bool {
         if let Some(block) = peer.get("ipBlock") {
             return holds(&block["cidr"], address)
-                && !list(block, "/except").iter().any(|range| holds(range, address));
+                && !items(block, "/except").iter().any(|range| holds(range, address));
         }
 
         let Some(pod) = self.pods.get(&address) else { return false };
@@ -140,8 +140,8 @@ impl Cluster {
             Value::Null => true,
             Value::String(name) => {
                 let pod = self.pods.get(&connection.to).into_iter();
-                let containers = pod.flat_map(|pod| list(pod, "/spec/containers"));
-                containers.flat_map(|container| list(container, "/ports")).any(|one| {
+                let containers = pod.flat_map(|pod| items(pod, "/spec/containers"));
+                containers.flat_map(|container| items(container, "/ports")).any(|one| {
                     one["name"] == *name
                         && one["containerPort"] == number
                         && one["protocol"] == port["protocol"]
@@ -152,7 +152,7 @@ impl Cluster {
                 first.as_u64() <= Some(number) && Some(number) <= last.as_u64()
             }
         };
-        matches && text(&port["protocol"]).eq_ignore_ascii_case(connection.protocol.text())
+        matches && text(port, "protocol").eq_ignore_ascii_case(connection.protocol.text())
     }
 }
 
@@ -174,19 +174,16 @@ fn connections(
     connections
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 fn selects(selector: &Value, object: &Value) -> bool {
     let selector = LabelSelector::of(selector).expect("the API server has validated the selector");
     selector.matches_map(&object["metadata"]["labels"])
 }
 
 fn holds(range: &Value, address: Ipv4Addr) -> bool {
-    let parsed = text(range).split_once('/').and_then(|(network, length)| {
-        Some(Cidr::around(network.parse().ok()?, length.parse().ok()?))
-    });
+    let parsed =
+        range.as_str().unwrap_or_default().split_once('/').and_then(|(network, length)| {
+            Some(Cidr::around(network.parse().ok()?, length.parse().ok()?))
+        });
     parsed.is_some_and(|range| range.holds(address))
 }
 

@@ -3,7 +3,7 @@
 use super::dns;
 use super::routes::range_and_address;
 use crate::adapters::services::{SimulatedServices, Source};
-use api::unstructured::{list, number, text};
+use api::unstructured::{items, number, text};
 use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
 use model::object::Object;
 use node::network::address::Cidr;
@@ -45,7 +45,7 @@ pub(super) fn check_services(
 
 /// An endpoint that is not ready gets no connections, so no other check would notice it.
 fn check_pods_exist(view: &View, slice: &Object, value: &Value) -> Result<(), String> {
-    let mut pods = list(value, "/endpoints")
+    let mut pods = items(value, "/endpoints")
         .iter()
         .filter(|one| one["targetRef"]["kind"] == "Pod")
         .map(|one| text(one, "/targetRef/name"));
@@ -95,7 +95,7 @@ pub(super) fn ready_pods(view: &View, service: &Value) -> Option<BTreeMap<String
 
 /// The Service's TCP ports, except those with a named target port, which not every pod may have.
 pub(super) fn tcp_ports(service: &Value) -> impl Iterator<Item = u16> {
-    let ports = list(service, "/spec/ports")
+    let ports = items(service, "/spec/ports")
         .iter()
         .filter(|port| port["protocol"] == "TCP" && !port["targetPort"].is_string());
     ports.filter_map(|port| number(port, "/port")?.try_into().ok())

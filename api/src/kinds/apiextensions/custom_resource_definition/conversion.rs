@@ -1,6 +1,7 @@
 //! Validates `spec.conversion` of a CRD.
 use crate::kinds::admissionregistration::webhook_configuration::validate_client_config;
-use crate::validation::checks::{invalid_each, items, one_of, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{invalid_each, one_of};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;

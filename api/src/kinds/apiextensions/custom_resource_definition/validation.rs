@@ -5,7 +5,8 @@ use crate::kinds::apiextensions::custom_resource_definition::{approval, conversi
 use crate::kinds::names::builtin;
 use crate::schema::structural::RuleLinter;
 use crate::status::qualified;
-use crate::validation::checks::{immutable, items, one_of, require_text, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{immutable, one_of, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Validates one version of a CRD: schema, subresources, printer columns and selectable fields.
 use crate::schema::structural::lint;
-use crate::validation::checks::{items, text};
+use crate::unstructured::{items, text};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;

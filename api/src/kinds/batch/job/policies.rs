@@ -1,7 +1,8 @@
 //! Validates a Job's failure policy (KEP-3329, KEP-3850), success policy (KEP-3998), pod
 //! replacement policy (KEP-3939) and `managedBy` (KEP-4368).
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    invalid_each, invalid_without_value, items, not_negative, number, one_of, text,
+    invalid_each, invalid_without_value, not_negative, number, one_of,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

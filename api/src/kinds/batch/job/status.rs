@@ -1,8 +1,7 @@
 //! Validates updates of a Job's status (KEP-4368): counters never decrease, terminal conditions
 //! remain, and conditions are consistent.
-use crate::validation::checks::{
-    child_path, invalid_without_value, items, not_negative, number, text, texts,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, invalid_without_value, not_negative, number, texts};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;

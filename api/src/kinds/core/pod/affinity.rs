@@ -1,7 +1,6 @@
 //! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
-use crate::validation::checks::{
-    child_path, invalid_each, items, number, one_of, optional_one_of, text, texts,
-};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, invalid_each, number, one_of, optional_one_of, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use model::limits::POD_TOPOLOGY_RULES_MAX;

@@ -4,6 +4,7 @@ use crate::kinds::conditions;
 use crate::kinds::core::pod::conditions::{INITIALIZED, POD_READY, POD_SCHEDULED};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::elements;
 use model::revision::Millis;
 use serde_json::Value;
 
@@ -75,7 +76,7 @@ fn pod_reason(state: &Value) -> String {
     let gated = |condition: &Value| {
         condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated"
     };
-    if cells::list(&state["conditions"]).iter().any(gated) {
+    if elements(&state["conditions"]).iter().any(gated) {
         return "SchedulingGated".into();
     }
     text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default())
@@ -84,12 +85,12 @@ fn pod_reason(state: &Value) -> String {
 fn summarize(pod: &Value, now: Millis) -> PodSummary {
     let (spec, state) = (&pod["spec"], &pod["status"]);
     let restartable = |name: &Value| {
-        cells::list(&spec["initContainers"])
+        elements(&spec["initContainers"])
             .iter()
             .any(|init| init["name"] == *name && init["restartPolicy"] == "Always")
     };
-    let total = cells::list(&spec["containers"]).len()
-        + cells::list(&spec["initContainers"])
+    let total = elements(&spec["containers"]).len()
+        + elements(&spec["initContainers"])
             .iter()
             .filter(|init| init["restartPolicy"] == "Always")
             .count();
@@ -97,7 +98,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
     let mut count = ContainerCounts::default();
     let mut sidecars = ContainerCounts::default();
     let mut initializing = false;
-    for (index, status) in cells::list(&state["initContainerStatuses"]).iter().enumerate() {
+    for (index, status) in elements(&state["initContainerStatuses"]).iter().enumerate() {
         count.add_restarts(status);
         let sidecar = restartable(&status["name"]);
         if sidecar {
@@ -111,7 +112,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             sidecars.ready += usize::from(status["ready"] == true);
             continue;
         }
-        let total = cells::list(&spec["initContainers"]).len();
+        let total = elements(&spec["initContainers"]).len();
         reason = match (termination_reason(terminated), text(&waiting["reason"])) {
             (Some(ended), _) => format!("Init:{ended}"),
             (None, Some(detail)) if detail != "PodInitializing" => format!("Init:{detail}"),
@@ -124,7 +125,7 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
     if !initializing || conditions::is_true(pod, INITIALIZED) {
         count = sidecars;
         let mut running = false;
-        for status in cells::list(&state["containerStatuses"]).iter().rev() {
+        for status in elements(&state["containerStatuses"]).iter().rev() {
             count.add_restarts(status);
             let (terminated, waiting) =
                 (&status["state"]["terminated"], &status["state"]["waiting"]);
@@ -175,7 +176,7 @@ fn text(value: &Value) -> Option<String> {
 }
 
 fn readiness_gates_cell(pod: &Value) -> String {
-    let gates = cells::list(&pod["spec"]["readinessGates"]);
+    let gates = elements(&pod["spec"]["readinessGates"]);
     if gates.is_empty() {
         return "<none>".into();
     }

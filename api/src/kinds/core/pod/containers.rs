@@ -1,8 +1,9 @@
 //! Validates the containers of a pod.
 use crate::kinds::core::pod::{environment, probes, security_context, volumes};
 use crate::quantity::thousandths;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, entries, invalid_each, items, number, one_of, optional_one_of, require_text, text,
+    child_path, entries, invalid_each, number, one_of, optional_one_of, require_text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};

@@ -1,5 +1,6 @@
 //! Validates environment variables, and the downward API references in variables and volumes.
-use crate::validation::checks::{child_path, invalid_each, items, one_of, require_text, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, invalid_each, one_of, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;

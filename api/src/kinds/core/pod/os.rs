@@ -1,5 +1,6 @@
 //! Rejects fields that do not apply to the operating system in `spec.os`.
-use crate::validation::checks::{child_path, items, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::child_path;
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 

@@ -1,6 +1,7 @@
 //! Validates the probes and lifecycle hooks of containers.
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, not_negative, number, optional_one_of, require_text, text,
+    child_path, invalid_each, not_negative, number, optional_one_of, require_text,
     validate_port_number,
 };
 use crate::validation::errors::FieldErrors;

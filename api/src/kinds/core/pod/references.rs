@@ -3,6 +3,7 @@
 //!
 //! The node authorizer, the objects sent to a node, admission, the scheduler and storage protection
 //! all use these lists. A name is returned once for each reference.
+use crate::unstructured::elements;
 use model::object::cursor::JsonCursor;
 use model::object::key::Key;
 use model::object::{Object, raw};
@@ -85,7 +86,7 @@ pub fn secrets(pod: &Value) -> impl Iterator<Item = &str> {
     });
     let projected = projected_sources(pod).map(|source| &source["secret"]);
     let references = environment(pod, "secretRef", "secretKeyRef").chain(projected);
-    references.chain(items(&pod["spec"]["imagePullSecrets"])).filter_map(name).chain(mounted)
+    references.chain(elements(&pod["spec"]["imagePullSecrets"])).filter_map(name).chain(mounted)
 }
 
 /// Returns the names of the ConfigMaps in environment variables and volumes.
@@ -110,8 +111,9 @@ pub fn volume_claims(pod: &Value) -> impl Iterator<Item = VolumeClaim<'_>> {
 /// records.
 pub fn resource_claims(pod: &Value) -> impl Iterator<Item = &str> {
     let status = &pod["status"];
-    let claims =
-        items(&pod["spec"]["resourceClaims"]).chain(items(&status["resourceClaimStatuses"]));
+    let claims = elements(&pod["spec"]["resourceClaims"])
+        .iter()
+        .chain(elements(&status["resourceClaimStatuses"]));
     claims
         .chain([&status["extendedResourceClaimStatus"]])
         .filter_map(|claim| non_empty(&claim["resourceClaimName"]))
@@ -131,23 +133,25 @@ fn environment<'a>(
     value_from: &'a str,
 ) -> impl Iterator<Item = &'a Value> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
-    lists.into_iter().flat_map(move |list| items(&pod["spec"][list])).flat_map(move |container| {
-        let sources = items(&container["envFrom"]).map(move |source| &source[env_from]);
-        sources
-            .chain(items(&container["env"]).map(move |variable| &variable["valueFrom"][value_from]))
-    })
+    lists.into_iter().flat_map(move |list| elements(&pod["spec"][list])).flat_map(
+        move |container| {
+            let sources =
+                elements(&container["envFrom"]).iter().map(move |source| &source[env_from]);
+            sources.chain(
+                elements(&container["env"])
+                    .iter()
+                    .map(move |variable| &variable["valueFrom"][value_from]),
+            )
+        },
+    )
 }
 
 fn volumes(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(&pod["spec"]["volumes"])
+    elements(&pod["spec"]["volumes"]).iter()
 }
 
 fn projected_sources(pod: &Value) -> impl Iterator<Item = &Value> {
-    volumes(pod).flat_map(|volume| items(&volume["projected"]["sources"]))
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+    volumes(pod).flat_map(|volume| elements(&volume["projected"]["sources"]))
 }
 
 fn name(reference: &Value) -> Option<&str> {

@@ -1,7 +1,8 @@
 //! Validates security contexts and sysctls. Pod security admission decides whether they are
 //! permitted.
 use crate::kinds::core::pod::volumes;
-use crate::validation::checks::{child_path, items, optional_one_of, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, optional_one_of};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,5 +1,6 @@
 //! Validation of a pod's status.
-use crate::validation::checks::{child_path, immutable, invalid_each, items, number, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, immutable, invalid_each, number};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names};
 use serde_json::Value;

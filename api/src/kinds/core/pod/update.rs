@@ -1,8 +1,7 @@
 //! Validates pod updates. Most of the spec is immutable, because the node has already acted on it.
 use crate::kinds::core::pod::qos;
 use crate::kinds::core::pod::references::is_mirror;
-use crate::unstructured::unset;
-use crate::validation::checks::{items, text};
+use crate::unstructured::{items, text, unset};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;

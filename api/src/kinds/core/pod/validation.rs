@@ -1,8 +1,8 @@
 //! Validates pod specs and pod templates.
 use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, one_of, optional_name, optional_one_of, require_text, text,
-    texts,
+    child_path, invalid_each, one_of, optional_name, optional_one_of, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names, resources};

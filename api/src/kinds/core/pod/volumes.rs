@@ -2,9 +2,9 @@
 use crate::kinds::core::persistent_volume_claim::validate_template;
 use crate::kinds::core::pod::environment;
 use crate::quantity::Quantity;
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, items, number, optional_one_of, require_text, text,
-    validate_driver_name,
+    child_path, invalid_each, number, optional_one_of, require_text, validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;

@@ -3,7 +3,8 @@
 use crate::kind::Kind;
 use crate::kinds;
 use crate::quantity::thousandths;
-use crate::validation::checks::{child_path, items, number, text};
+use crate::unstructured::{items, text};
+use crate::validation::checks::{child_path, number};
 use model::limits::STRICT_ERRORS_MAX;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

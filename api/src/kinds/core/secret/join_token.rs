@@ -1,7 +1,7 @@
 //! Only the cluster writes the Secrets of join tokens: a client that could write them could make a
 //! used token valid again. Clients may set their labels and annotations, and delete them, which
 //! revokes the token.
-use crate::validation::checks::text;
+use crate::unstructured::text;
 use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
 use serde_json::Value;
 

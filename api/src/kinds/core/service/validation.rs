@@ -1,7 +1,7 @@
 //! Validates Services. Allocation checks whether their addresses and ports are free.
+use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    duplicate_formatted, invalid_each, items, number, one_of, optional_name, optional_one_of, text,
-    texts,
+    duplicate_formatted, invalid_each, number, one_of, optional_name, optional_one_of, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};

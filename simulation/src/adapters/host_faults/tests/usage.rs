@@ -7,7 +7,7 @@ use crate::faults::FaultTarget as _;
 use crate::workloads::metrics::{AUTOSCALERS, DEPLOYMENTS, autoscaler, deployment};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::quantity::thousandths;
-use api::unstructured::{list, text};
+use api::unstructured::{items, text};
 use node::runtime::{ContainerSpec, Runtime as _, SandboxSpec};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -78,16 +78,16 @@ fn every_member_serves_usage_soon_after_a_start_and_only_while_it_is_recent() {
         sleep(6).await;
         for _ in 0..3 {
             cluster.client.turn();
-            assert_eq!(list(&cluster.metrics(200, "nodes").await, "/items").len(), 2);
+            assert_eq!(items(&cluster.metrics(200, "nodes").await, "/items").len(), 2);
             let selected = cluster.metrics(200, "pods?labelSelector=app%3Dbusy").await;
-            let [busy] = list(&selected, "/items") else { panic!("{selected}") };
+            let [busy] = items(&selected, "/items") else { panic!("{selected}") };
             assert!(
                 (30..=31).contains(&thousandths(text(busy, "/containers/0/usage/cpu"))),
                 "{busy}"
             );
             assert_eq!(busy["containers"][0]["usage"]["memory"], "16384Ki");
             assert_eq!(
-                list(&cluster.metrics(200, "namespaces/default/pods/idle").await, "/containers")
+                items(&cluster.metrics(200, "namespaces/default/pods/idle").await, "/containers")
                     .len(),
                 2
             );
