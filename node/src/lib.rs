@@ -2,7 +2,6 @@
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
 pub mod dns;
-pub mod grpc;
 pub mod hollow;
 pub mod image;
 pub mod kubelet_port;

@@ -2,14 +2,13 @@
 //! Its capacity is recorded, but not enforced. The driver is its own registrar.
 use super::messages as csi;
 use bytes::Bytes;
+use grpc::{Message, Status};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount, umount};
-use prost::Message;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use tonic::Status;
 
 pub const NAME: &str = "csi.example.com";
 pub const VOLUMES_MAX: u32 = 100;
@@ -35,8 +34,9 @@ impl Driver {
         [SOCKET, "plugins_registry/example.sock"].map(|socket| self.kubelet_dir.join(socket))
     }
 
-    /// Decodes the request of `method`, and encodes its response.
-    pub fn answer(&self, method: &str, request: Bytes) -> Answer<Vec<u8>> {
+    /// Decodes the request of the method at `path`, and encodes its response.
+    pub fn answer(&self, path: &str, request: Bytes) -> Answer<Vec<u8>> {
+        let method = path.rsplit('/').next().unwrap_or_default();
         match method {
             "GetInfo" => Ok(registration().encode_to_vec()),
             "NotifyRegistrationStatus" | "Probe" => Ok(Vec::new()),
@@ -73,9 +73,7 @@ impl Driver {
         request: Bytes,
         method: fn(&Self, M) -> Answer<R>,
     ) -> Answer<Vec<u8>> {
-        let request = M::decode(request);
-        let request = request.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        Ok(method(self, request)?.encode_to_vec())
+        Ok(method(self, grpc::decode(request)?)?.encode_to_vec())
     }
 
     fn create(&self, request: csi::CreateVolumeRequest) -> Answer<csi::CreateVolumeResponse> {

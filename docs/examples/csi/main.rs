@@ -1,9 +1,9 @@
 //! An example CSI driver, whose volumes are directories. docs/guides/parts/volume-plugins.md shows
 //! how to run it.
 mod driver;
-mod grpc;
 mod messages;
 
+use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,7 +21,11 @@ async fn main() -> std::io::Result<()> {
     };
 
     let sockets = driver.sockets();
-    grpc::start(&sockets, Arc::new(move |method, request| driver.answer(method, request)))?;
+    let handler: grpc::Handler =
+        Arc::new(move |path, request| Box::pin(ready(driver.answer(path, request))));
+    for socket in &sockets {
+        rt::spawn("gRPC server", grpc::serve(handler.clone(), grpc::socket::listen(socket)?));
+    }
     tokio::signal::ctrl_c().await?;
     // The node unregisters a driver whose socket is removed.
     sockets.iter().try_for_each(std::fs::remove_file)

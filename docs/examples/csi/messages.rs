@@ -9,7 +9,7 @@ pub const CREATE_DELETE_VOLUME: i32 = 1;
 /// The lists of capabilities of all three services have the same encoding.
 pub type Capabilities = NodeGetCapabilitiesResponse;
 
-node_linux::protobuf_messages! {
+grpc::protobuf_messages! {
     struct GetPluginInfoResponse {
         #[1, string] name: String,
         #[2, string] vendor_version: String,

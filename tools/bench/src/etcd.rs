@@ -2,17 +2,10 @@
 //! and a minimal gRPC client for puts.
 use super::measure::Measurement;
 use super::process;
-use bytes::{BufMut, Bytes, BytesMut};
 use cli::failure::Failure;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper::client::conn::http2::SendRequest;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// Three etcd processes, killed on drop.
 pub(crate) struct Etcd {
@@ -65,7 +58,7 @@ impl Etcd {
         }
         let started = rt::now();
         loop {
-            if let Ok(mut client) = EtcdClient::connect(etcd.ports[0]).await
+            if let Ok(client) = EtcdClient::connect(etcd.ports[0]).await
                 && client.put(b"ready", b"").await.is_ok()
             {
                 return Ok(etcd);
@@ -85,14 +78,13 @@ impl Etcd {
     }
 
     /// The leader's client port and the term.
-    pub(crate) async fn leader(&self) -> Result<Option<(u16, String)>, Failure> {
+    pub(crate) async fn leader(&self) -> Result<Option<(u16, u64)>, Failure> {
         for port in &self.ports {
-            let status = EtcdClient::status(*port).await?;
-            let text = |path: &str| {
-                status.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned()
-            };
-            if !text("/leader").is_empty() && text("/leader") == text("/header/member_id") {
-                return Ok(Some((*port, text("/raftTerm"))));
+            let client = EtcdClient::connect(*port).await?;
+            let status: StatusResponse =
+                client.call("/etcdserverpb.Maintenance/Status", &()).await?;
+            if status.header.is_some_and(|header| header.member_id == status.leader) {
+                return Ok(Some((*port, status.raft_term)));
             }
         }
         Ok(None)
@@ -113,7 +105,7 @@ impl Etcd {
         let (start, meter, salt) =
             (rt::now(), process::CpuMeter::start(&self.pids()), rt::random());
         let end = start.after(Duration::from_secs(seconds));
-        let loops = connections.into_iter().enumerate().map(|(number, mut client)| {
+        let loops = connections.into_iter().enumerate().map(|(number, client)| {
             rt::spawn("etcd client", async move {
                 client.puts(&format!("{salt:x}-{number}"), size, end).await
             })
@@ -138,74 +130,47 @@ impl Drop for Etcd {
     }
 }
 
-/// One gRPC connection.
-struct EtcdClient {
-    send: SendRequest<Full<Bytes>>,
-    authority: String,
+grpc::protobuf_messages! {
+    struct PutRequest {
+        #[1, bytes = "vec"] key: Vec<u8>,
+        #[2, bytes = "vec"] value: Vec<u8>,
+    }
+
+    struct StatusResponse {
+        #[1, message, optional] header: Option<ResponseHeader>,
+        #[4, uint64] leader: u64,
+        #[6, uint64] raft_term: u64,
+    }
+
+    struct ResponseHeader {
+        #[2, uint64] member_id: u64,
+    }
 }
+
+/// One gRPC connection.
+struct EtcdClient(grpc::Client);
 
 impl EtcdClient {
     async fn connect(port: u16) -> Result<Self, Failure> {
-        let authority = format!("127.0.0.1:{port}");
-        let bad = |error: &dyn std::fmt::Display| {
-            Failure::new(format!("etcd at {authority}: {error}"), NEXT)
-        };
-        let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| bad(&error))?;
-        tcp.set_nodelay(true).map_err(|error| bad(&error))?;
-        let handshake =
-            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(tcp)).await;
-        let (send, connection) = handshake.map_err(|error| bad(&error))?;
-        rt::spawn("etcd connection", async move {
-            // The pending request reports any connection error.
-            let _ = connection.await;
-        });
-        Ok(Self { send, authority })
+        let client = grpc::Client::dial("127.0.0.1", port).await.map(Self);
+        client.map_err(|error| Failure::new(format!("etcd at 127.0.0.1:{port}: {error}"), NEXT))
     }
 
-    /// The member's status, from its JSON gateway.
-    async fn status(port: u16) -> Result<Value, Failure> {
-        let bad = |error: &dyn std::fmt::Display| {
-            Failure::new(format!("etcd at 127.0.0.1:{port}: {error}"), NEXT)
-        };
-        let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| bad(&error))?;
-        let (mut send, connection) = hyper::client::conn::http1::handshake(TokioIo::new(tcp))
-            .await
-            .map_err(|error| bad(&error))?;
-        rt::spawn("etcd connection", async move {
-            // The pending request reports any connection error.
-            let _ = connection.await;
-        });
-        let request = Request::post("/v3/maintenance/status")
-            .header("host", format!("127.0.0.1:{port}"))
-            .body(Full::new(Bytes::from_static(b"{}")))
-            .map_err(|error| bad(&error))?;
-        let response = send.send_request(request).await.map_err(|error| bad(&error))?;
-        let body = response.into_body().collect().await.map_err(|error| bad(&error))?;
-        serde_json::from_slice(&body.to_bytes()).map_err(|error| bad(&error))
+    async fn call<R: grpc::Message + Default>(
+        &self,
+        path: &str,
+        request: &impl grpc::Message,
+    ) -> Result<R, Failure> {
+        let answer = self.0.call(path, request).await;
+        answer.map_err(|status| Failure::new(format!("etcd {path}: {}", status.message()), NEXT))
     }
 
-    async fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
-        let bad = |error: &dyn std::fmt::Display| Failure::new(format!("etcd put: {error}"), NEXT);
-        let request = Request::post(format!("http://{}/etcdserverpb.KV/Put", self.authority))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(Full::new(put_request(key, value)))
-            .map_err(|error| bad(&error))?;
-        self.send.ready().await.map_err(|error| bad(&error))?;
-        let response = self.send.send_request(request).await.map_err(|error| bad(&error))?;
-        let headers = response.headers().clone();
-        let body = response.into_body().collect().await.map_err(|error| bad(&error))?;
-        let status = body
-            .trailers()
-            .and_then(|trailers| trailers.get("grpc-status"))
-            .or_else(|| headers.get("grpc-status"));
-        match status {
-            Some(status) if status == "0" => Ok(()),
-            status => Err(bad(&format!("grpc-status {status:?}"))),
-        }
+    async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
+        let request = PutRequest { key: key.into(), value: value.into() };
+        self.call("/etcdserverpb.KV/Put", &request).await
     }
 
-    async fn puts(&mut self, salt: &str, size: usize, end: rt::Instant) -> Measurement {
+    async fn puts(&self, salt: &str, size: usize, end: rt::Instant) -> Measurement {
         let value = vec![b'x'; size];
         let mut measured = Measurement::default();
         let mut iteration = 0_u64;
@@ -222,24 +187,4 @@ impl EtcdClient {
         }
         measured
     }
-}
-
-/// `etcdserverpb.PutRequest {1: key, 2: value}` in a gRPC frame (uncompressed flag, length).
-fn put_request(key: &[u8], value: &[u8]) -> Bytes {
-    let mut message = BytesMut::new();
-    for (tag, field) in [(0x0a, key), (0x12, value)] {
-        message.put_u8(tag);
-        let mut length = field.len();
-        while length >= 0x80 {
-            message.put_u8((length & 0x7f) as u8 | 0x80);
-            length >>= 7;
-        }
-        message.put_u8(length as u8);
-        message.put_slice(field);
-    }
-    let mut frame = BytesMut::with_capacity(message.len() + 5);
-    frame.put_u8(0);
-    frame.put_u32(message.len() as u32);
-    frame.put(message);
-    frame.freeze()
 }

@@ -14,6 +14,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/messages", "model"),
     ("lib/link", "model rt pki messages"),
     ("lib/https", "rt"),
+    ("lib/grpc", "rt https"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),
@@ -25,9 +26,9 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/feed", "model api store controllers messages"),
     ("cloud", "model api rt https store scheduler controllers"),
     ("debugger", "model api store scheduler controllers reconciler"),
-    ("node", "model api rt https link pki messages"),
+    ("node", "model api rt https grpc link pki messages"),
     ("node/ingress", "model api rt https"),
-    ("node/linux", "model api rt https link pki messages node"),
+    ("node/linux", "model api rt https grpc link pki messages node"),
     ("apiserver", "model cel api rt https store consensus debugger"),
     (
         "control",
@@ -44,7 +45,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
         "model api rt https store link debugger console control node node-ingress node-linux \
          simulation pki cloud",
     ),
-    ("tools/bench", "model api rt store link pki messages debugger control node node-linux cli"),
+    ("tools/bench", "model api rt grpc store link pki messages debugger control node node-linux cli"),
     ("tools/contracts", "api rt node node-ingress"),
     ("tools/testing", "rt"),
 ];
@@ -103,7 +104,7 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 7] = [
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
     ("rtnetlink", &["node/linux"]),
-    ("tonic", &["node", "node/linux"]),
+    ("tonic", &["lib/grpc"]),
     ("dashmap", &["apiserver"]),
     ("loom", &["store"]),
 ];
@@ -183,9 +184,13 @@ fn every_dependency_has_a_reason_and_is_used() {
         let home = root().join(name);
         let code: String = crate_sources(name).iter().map(|path| read(path)).collect();
         for (dependency, _) in dependency_lines(&home.join("Cargo.toml"), true) {
+            unused.remove(&dependency);
+            // The code that this macro generates names prost.
+            if dependency == "prost" && names(&code, "protobuf_messages") {
+                continue;
+            }
             let word = dependency.replace('-', "_");
             assert!(names(&code, &word), "{name} depends on {dependency} and never names it");
-            unused.remove(&dependency);
         }
     }
     assert!(unused.is_empty(), "no crate depends on {unused:?}");

@@ -57,7 +57,7 @@ impl Cri {
     /// # Errors
     /// If no CRI v1 runtime responds there.
     pub async fn open(socket: &Path) -> Result<Self, RuntimeError> {
-        let client = Arc::new(CriClient::open(socket)?);
+        let client = Arc::new(CriClient::open(socket));
         let version = cri::VersionRequest { version: "v1".into() };
         let version: cri::VersionResponse = client.call(method!("Version"), version).await?;
         let status: cri::StatusResponse =

@@ -12,6 +12,7 @@ use crate::limits::VOLUME_PLUGIN_WAIT;
 use crate::tree::ignore_missing;
 use ::messages::CsiNodeDriver;
 use api::kinds::storage::volume_attachment::sha256_hex;
+use grpc::{Code, Status};
 use messages as csi;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
@@ -21,7 +22,6 @@ use rt::durable::{self, Readers};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
-use tonic::{Code, Status};
 
 /// Lies beside a staging or target directory. Some drivers read it.
 const VOLUME_DATA: &str = "vol_data.json";
@@ -101,8 +101,8 @@ impl CsiPlugin {
 
 async fn call<M, R>(driver: &Driver, method: &'static str, message: M) -> Result<R, DriverError>
 where
-    M: prost::Message + Default + 'static,
-    R: prost::Message + Default + 'static,
+    M: grpc::Message + Default + 'static,
+    R: grpc::Message + Default + 'static,
 {
     client::call(&driver.socket, (NODE_SERVICE, method), message, VOLUME_PLUGIN_WAIT)
         .await

@@ -1,19 +1,16 @@
 //! Runs the example CSI driver in the test's process, records its requests, and loses its replies.
 #[path = "../../../../docs/examples/csi/driver.rs"]
 mod driver;
-#[path = "../../../../docs/examples/csi/grpc.rs"]
-mod grpc;
 #[path = "../../../../docs/examples/csi/messages.rs"]
 mod messages;
 
 use bytes::Bytes;
 use driver::Driver;
 pub(super) use driver::{NAME, VOLUMES_MAX};
-use prost::Message;
+use grpc::{Message, Status};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use tonic::Status;
 
 pub(super) struct CsiDriver {
     driver: Driver,
@@ -33,8 +30,14 @@ impl CsiDriver {
         let (sockets, lose) = (driver.sockets(), agent_dir.join("lose"));
         let started = Arc::new(Self { driver, lose, requests: Mutex::default() });
         let server = started.clone();
-        grpc::start(&sockets, Arc::new(move |method, request| server.answer(method, request)))
-            .expect("it listens");
+        let handler: grpc::Handler = Arc::new(move |path, request| {
+            let method = path.rsplit('/').next().unwrap_or_default();
+            Box::pin(std::future::ready(server.answer(method, request)))
+        });
+        for socket in &sockets {
+            let listener = grpc::socket::listen(socket).expect("it listens");
+            rt::spawn("gRPC server", grpc::serve(handler.clone(), listener));
+        }
         started
     }
 

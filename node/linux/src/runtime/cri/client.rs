@@ -1,29 +1,21 @@
 //! The gRPC client for a CRI socket: unary calls, timeouts and error conversion.
 use super::messages as cri;
 use crate::limits::{CRI_MESSAGE_MAX, CRI_WAIT};
+use grpc::{Client, Code, Status};
 use node::runtime::RuntimeError;
 use std::path::Path;
 use std::time::Duration;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
 
 pub(super) struct CriClient {
-    channel: Channel,
+    client: Client,
 }
 
 impl CriClient {
     /// Creates a channel that connects and reconnects lazily.
-    pub(super) fn open(socket: &Path) -> Result<Self, RuntimeError> {
-        let endpoint =
-            Endpoint::from_shared(format!("unix://{}", socket.display())).map_err(|error| {
-                RuntimeError::Failed(format!(
-                    "invalid CRI socket path {}: {error}",
-                    socket.display()
-                ))
-            })?;
-        Ok(Self { channel: endpoint.connect_lazy() })
+    pub(super) fn open(socket: &Path) -> Self {
+        let mut client = Client::unix(socket);
+        client.answer_bytes_max = CRI_MESSAGE_MAX;
+        Self { client }
     }
 
     pub(super) async fn container_status(
@@ -43,8 +35,8 @@ impl CriClient {
         message: M,
     ) -> Result<R, RuntimeError>
     where
-        M: prost::Message + Default + 'static,
-        R: prost::Message + Default + 'static,
+        M: grpc::Message + Default + 'static,
+        R: grpc::Message + Default + 'static,
     {
         self.call_within(CRI_WAIT, method, message).await
     }
@@ -56,22 +48,11 @@ impl CriClient {
         message: M,
     ) -> Result<R, RuntimeError>
     where
-        M: prost::Message + Default + 'static,
-        R: prost::Message + Default + 'static,
+        M: grpc::Message + Default + 'static,
+        R: grpc::Message + Default + 'static,
     {
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(CRI_MESSAGE_MAX);
-        let call = async {
-            grpc.ready().await.map_err(|error| {
-                Status::unavailable(format!(
-                    "cannot connect to the container runtime: {}",
-                    error_chain(&error)
-                ))
-            })?;
-            node::grpc::unary(&mut grpc, Request::new(message), PathAndQuery::from_static(method))
-                .await
-        };
         let name = method.rsplit('/').next().unwrap_or(method);
-        match rt::timeout(wait, call).await {
+        match rt::timeout(wait, self.client.call(method, &message)).await {
             None => Err(RuntimeError::Failed(format!(
                 "{name}: timed out after {} ms",
                 wait.as_millis()
@@ -90,15 +71,4 @@ fn to_runtime_error(name: &str, status: &Status) -> RuntimeError {
         Code::FailedPrecondition => RuntimeError::State(text),
         _ => RuntimeError::Failed(text),
     }
-}
-
-/// The error with its causes.
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text = format!("{text}: {inner}");
-        cause = inner.source();
-    }
-    text
 }

@@ -20,22 +20,7 @@ pub const MULTI_NODE_MULTI_WRITER: i32 = 5;
 pub const SINGLE_NODE_SINGLE_WRITER: i32 = 6;
 pub const SINGLE_NODE_MULTI_WRITER: i32 = 7;
 
-/// Defines protobuf messages. Each field has its tag, and then its encoding in prost's terms.
-#[macro_export]
-macro_rules! protobuf_messages {
-    ($(
-        $(#[$doc:meta])*
-        struct $name:ident { $(#[$tag:tt, $($encoding:tt)*] $field:ident: $type:ty,)* }
-    )*) => {$(
-        $(#[$doc])*
-        #[derive(Clone, PartialEq, prost::Message)]
-        pub struct $name {
-            $(#[prost($($encoding)*, tag = $tag)] pub $field: $type,)*
-        }
-    )*};
-}
-
-protobuf_messages! {
+grpc::protobuf_messages! {
     /// Any message without fields, or whose fields are not read.
     struct NoFields {}
 

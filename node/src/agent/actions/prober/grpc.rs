@@ -1,21 +1,16 @@
 //! The gRPC probe: one `grpc.health.v1.Health/Check` without TLS (KEP-2727).
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::Endpoint;
-use tonic::{Code, Request};
+use grpc::{Client, Code};
 
-/// `HealthCheckRequest` of the gRPC health checking protocol.
-#[derive(Clone, PartialEq, prost::Message)]
-struct HealthCheckRequest {
-    #[prost(string, tag = "1")]
-    service: String,
-}
+grpc::protobuf_messages! {
+    /// `HealthCheckRequest` of the gRPC health checking protocol.
+    struct HealthCheckRequest {
+        #[1, string] service: String,
+    }
 
-/// `HealthCheckResponse` of the gRPC health checking protocol.
-#[derive(Clone, PartialEq, prost::Message)]
-struct HealthCheckResponse {
-    #[prost(int32, tag = "1")]
-    status: i32,
+    /// `HealthCheckResponse` of the gRPC health checking protocol.
+    struct HealthCheckResponse {
+        #[1, int32] status: i32,
+    }
 }
 
 /// `ServingStatus.SERVING`.
@@ -27,15 +22,9 @@ const METHOD: &str = "/grpc.health.v1.Health/Check";
 /// # Errors
 /// The reason for the failure, as shown in the `Unhealthy` Event.
 pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result<(), String> {
-    let failed = |error: &dyn std::fmt::Display| format!("gRPC probe of {host}:{port}: {error}");
-    let endpoint =
-        Endpoint::from_shared(format!("http://{host}:{port}")).map_err(|error| failed(&error))?;
-    let channel =
-        endpoint.connect().await.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
-    let mut grpc = Grpc::new(channel);
-    grpc.ready().await.map_err(|error| failed(&error))?;
-    let check = Request::new(HealthCheckRequest { service: service.to_owned() });
-    let answer = crate::grpc::unary(&mut grpc, check, PathAndQuery::from_static(METHOD)).await;
+    let client = Client::dial(host, port).await;
+    let client = client.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
+    let answer = client.call(METHOD, &HealthCheckRequest { service: service.to_owned() }).await;
     match answer.map(|answer: HealthCheckResponse| answer.status) {
         Ok(SERVING) => Ok(()),
         Ok(status) => Err(format!("service unhealthy (responded with status {status})")),
@@ -43,7 +32,7 @@ pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result
             Err("this server does not implement the grpc health protocol (grpc.health.v1.Health)"
                 .into())
         }
-        Err(error) => Err(failed(&error.message())),
+        Err(error) => Err(format!("gRPC probe of {host}:{port}: {}", error.message())),
     }
 }
 
@@ -51,46 +40,19 @@ pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use http_body_util::{BodyExt, Full, StreamBody};
-    use hyper::body::{Frame, Incoming};
-    use hyper::service::service_fn;
-    use hyper_util::rt::{TokioExecutor, TokioIo};
-    use prost::Message as _;
+    use grpc::{Handler, Message as _, Status};
+    use std::sync::Arc;
 
     /// A gRPC health server: `ships` is serving, `unknown` is not found, other services are not
     /// serving.
-    async fn answer(
-        request: hyper::Request<Incoming>,
-    ) -> Result<
-        hyper::Response<impl hyper::body::Body<Data = Bytes, Error = std::convert::Infallible>>,
-        hyper::Error,
-    > {
-        let right = request.uri().path() == METHOD;
-        let body = request.into_body().collect().await?.to_bytes();
-        let check = HealthCheckRequest::decode(&body[5..]).unwrap_or_default();
-        let code = match (right, check.service.as_str()) {
-            (false, _) => "12",
-            (true, "unknown") => "5",
-            (true, _) => "0",
+    async fn answer(path: String, request: Bytes) -> Result<Vec<u8>, Status> {
+        assert_eq!(path, METHOD);
+        let status = match &*grpc::decode::<HealthCheckRequest>(request)?.service {
+            "unknown" => return Err(Status::not_found("")),
+            "ships" => SERVING,
+            _ => 2,
         };
-        let health =
-            HealthCheckResponse { status: if check.service == "ships" { SERVING } else { 2 } }
-                .encode_to_vec();
-        let mut message = vec![0, 0, 0, 0, u8::try_from(health.len()).expect("short")];
-        message.extend_from_slice(&health);
-        let trailers = [("grpc-status".parse().expect("a name"), code.parse().expect("a value"))]
-            .into_iter()
-            .collect();
-        let data = Full::new(Bytes::from(message)).into_data_stream();
-        let frames = futures::StreamExt::map(data, |data| data.map(Frame::data));
-        let frames = futures::StreamExt::chain(
-            frames,
-            futures::stream::iter([Ok(Frame::trailers(trailers))]),
-        );
-        Ok(hyper::Response::builder()
-            .header("content-type", "application/grpc")
-            .body(StreamBody::new(frames))
-            .expect("a response"))
+        Ok(HealthCheckResponse { status }.encode_to_vec())
     }
 
     #[tokio::test]
@@ -99,9 +61,8 @@ mod tests {
         let port = listener.local_addr().expect("an address").port();
         drop(rt::spawn("server", async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
-                    .serve_connection(TokioIo::new(stream), service_fn(answer));
-                drop(rt::spawn("connection", serving));
+                let handler: Handler = Arc::new(|path, body| Box::pin(answer(path.into(), body)));
+                rt::spawn("connection", grpc::serve_connection(handler, Box::new(stream)));
             }
         }));
         assert_eq!(check_health("127.0.0.1", port, "ships").await, Ok(()));

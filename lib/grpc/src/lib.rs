@@ -1,0 +1,29 @@
+//! Unary gRPC through tonic, without generated code: for CRI, CSI, probes and cloud providers.
+mod client;
+mod codec;
+mod server;
+pub mod socket;
+
+pub use client::Client;
+pub use prost::Message;
+pub use server::{Handler, decode, serve, serve_connection};
+pub use tonic::{Code, Status};
+
+/// Defines protobuf messages. Each field has its tag, and then its encoding in prost's terms.
+/// The calling crate must depend on prost.
+#[macro_export]
+macro_rules! protobuf_messages {
+    ($(
+        $(#[$attribute:meta])*
+        struct $name:ident {$(
+            $(#[doc = $doc:literal])*
+            #[$tag:literal, $($encoding:tt)*] $field:ident: $type:ty,
+        )*}
+    )*) => {$(
+        #[derive(Clone, PartialEq, $crate::Message)]
+        $(#[$attribute])*
+        pub struct $name {
+            $($(#[doc = $doc])* #[prost($($encoding)*, tag = $tag)] pub $field: $type,)*
+        }
+    )*};
+}
