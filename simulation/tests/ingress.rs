@@ -1,8 +1,9 @@
 //! The simulated ingress proxy passes the contract test of the real ones.
+use client::ApiError;
+use client::reflector::{ApiReply, ClusterApi};
 use contracts::ingress::IngressFixture;
 use futures::future::BoxFuture;
 use node_ingress::IngressProxy;
-use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
 use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ProxyConfig, RouteRequest};
 use node_ingress::store::ConfigStore as _;

@@ -8,6 +8,7 @@ use crate::flags::scope::refusal;
 use crate::flags::when::When;
 use crate::kubeconfig;
 use crate::stopped::TemporaryKubeconfig;
+use client::KubeconfigFiles;
 use debugger::moment::is_mark_name;
 use futures::future::{Either, select};
 use hyper::Method;
@@ -16,7 +17,6 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::Path;
 use std::pin::pin;
 use std::process::ExitStatus;
 use tokio::process::{Child, Command};
@@ -43,9 +43,12 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 /// Runs the command and ends this process with its exit code.
 pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
     let stopped = flags.cluster.serve_if_stopped().await?;
-    let path = stopped.as_ref().map_or_else(|| flags.cluster.path(), |file| Ok(file.0.clone()))?;
-    let revision = resolve(&path, &flags.when).await?;
-    let config = kubeconfig::as_of(&path, &revision.to_string())?;
+    let files = match &stopped {
+        Some(file) => KubeconfigFiles::named(&file.0),
+        None => flags.cluster.files()?,
+    };
+    let revision = resolve(&files, &flags.when).await?;
+    let config = kubeconfig::as_of(&files, &revision.to_string())?;
     drop(stopped);
     // Catch signals first, so that the temporary kubeconfig is always removed.
     let mut signals = Signals::new().map_err(|error| {
@@ -91,10 +94,10 @@ pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
     })
 }
 
-/// The revision of WHEN, from the cluster of the kubeconfig at `path`.
-pub(crate) async fn resolve(path: &Path, when: &str) -> Result<Revision, Failure> {
+/// The revision of WHEN, from the cluster of the current context.
+pub(crate) async fn resolve(files: &KubeconfigFiles, when: &str) -> Result<Revision, Failure> {
     let moment = normalize_moment(when)?;
-    let mut config = kubeconfig::log_in(path)?;
+    let mut config = kubeconfig::log_in(files)?;
     config.server = kubeconfig::without_as_of(&config.server).to_owned();
     let url =
         format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);

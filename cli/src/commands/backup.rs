@@ -8,6 +8,7 @@ use crate::flags::cluster::ClusterFlags;
 use crate::flags::passphrase::PassphraseFlag;
 use crate::{kubeconfig, output};
 use bytes::Bytes;
+use client::KubeconfigFiles;
 use completion::Reporter;
 use control::backup::{Backup, BackupError, Header, Progress};
 use control::operator::request::OperatorRequest;
@@ -79,7 +80,7 @@ fn failure(error: &BackupError) -> Failure {
 
 pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failure> {
     let passphrase = (!flags.no_keys).then(|| flags.passphrase.read()).transpose()?;
-    let kubeconfig = flags.cluster.path()?;
+    let kubeconfig = flags.cluster.files()?;
     ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
     let backup = Backup::open(&flags.to, passphrase.as_deref()).map_err(|error| failure(&error))?;
 
@@ -110,7 +111,7 @@ struct Client {
     backup: Backup,
     /// `None` for a copy without keys, which cannot be recovered.
     reporter: Option<Reporter>,
-    kubeconfig: PathBuf,
+    kubeconfig: KubeconfigFiles,
     connection: Option<Connection>,
     /// Whether the cluster has ever been reached. Until then, the kubeconfig may be wrong.
     has_connected: bool,
@@ -194,7 +195,7 @@ impl Client {
 
         self.timeouts = 0;
         if let (Some(reporter), Some(connection)) = (&mut self.reporter, &self.connection)
-            && reporter.report(connection.target(), &self.kubeconfig, &header).await
+            && reporter.report(connection.target(), self.kubeconfig.first(), &header).await
         {
             // The report is an entry too, and the kubeconfig may have a new certificate.
             self.connection = None;

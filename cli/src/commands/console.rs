@@ -62,14 +62,14 @@ pub(crate) async fn run(flags: &ConsoleFlags, output: Output) -> Result<(), Fail
 
 /// Returns the cluster, and the content of `session.json`.
 async fn open_live(scope: &ScopeFlags) -> Result<(Arc<Upstream>, Value), Failure> {
-    let path = scope.kubeconfig()?;
-    let context = scope.context.clone().or_else(|| kubeconfig::current_context_name(&path));
-    let config = kubeconfig::log_in_to(&path, scope.context.as_deref())?;
+    let files = scope.kubeconfig()?;
+    let context = scope.context.clone().or_else(|| Some(files.select(None).ok()?.name));
+    let config = client::Kubeconfig::log_in(&files, scope.context.as_deref())?;
     let session = json!({
         "mode": "lent", "context": context, "dir": null, "marks": [],
         "namespace": scope.namespace.as_ref().unwrap_or(&config.namespace),
     });
-    Ok((Upstream::open(config, Some(Login { path, context })).await?, session))
+    Ok((Upstream::open(config, Some(Login { files, context })).await?, session))
 }
 
 /// As `open_live`, for a directory in which no cluster runs.

@@ -6,6 +6,7 @@ use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::passphrase::PassphraseFlag;
 use crate::{output, stopped};
+use client::KubeconfigFiles;
 use control::offline::SecretKeys;
 use control::recovery::directory::RecoverError;
 use control::recovery::fork::{ForkReport, MEMBER};
@@ -44,7 +45,8 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
     let mut extent = Extent { all_history: flags.all_history, ..Extent::default() };
     if let Some(when) = &flags.at {
         let kubeconfig = stopped::serve(&source).await?;
-        extent.until = Some(Moment::Revision(asof::resolve(&kubeconfig.0, when).await?));
+        let files = KubeconfigFiles::named(&kubeconfig.0);
+        extent.until = Some(Moment::Revision(asof::resolve(&files, when).await?));
     }
 
     let member_dir = flags.to.join("members").join(MEMBER);

@@ -2,6 +2,7 @@
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::{self, ClusterFlags};
 use crate::{kubeconfig, output};
+use client::KubeconfigFiles;
 use rt::durable::{self, Readers};
 use serde_json::{Value, json};
 use std::io::{self};
@@ -21,7 +22,7 @@ pub(crate) struct Export {
 
 pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
     let source = flags.cluster.named()?.map_or_else(cluster::local_kubeconfig, Ok)?;
-    let config = kubeconfig::extract(&source)?;
+    let config = KubeconfigFiles::named(source).select(None)?.extract();
     if !flags.merge {
         output::print(output, &config, yaml);
         return Ok(());

@@ -116,7 +116,8 @@ async fn replace(
             .await?;
     // The kubeconfig of `up` is in its data directory.
     let dir = cluster
-        .path()?
+        .files()?
+        .first()
         .parent()
         .map(Path::to_owned)
         .filter(|dir| up::replace::is_supervised(dir, name));

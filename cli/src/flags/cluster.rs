@@ -4,7 +4,7 @@ use crate::client::ApiClient;
 use crate::commands::replay;
 use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
-use crate::kubeconfig;
+use crate::kubeconfig::{self, KubeconfigFiles};
 use crate::stopped::{self, TemporaryKubeconfig};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -36,20 +36,23 @@ impl ClusterFlags {
         Ok(self.dir.as_deref().map(kubeconfig_in).transpose()?.or_else(|| self.kubeconfig.clone()))
     }
 
-    /// The kubeconfig of the cluster. The file may not exist.
-    pub fn path(&self) -> Result<PathBuf, Failure> {
-        if let Some(path) = self.named()?.or_else(kubeconfig::path_from_environment) {
-            return Ok(path);
+    /// The kubeconfigs of the cluster. They may not exist.
+    pub fn files(&self) -> Result<KubeconfigFiles, Failure> {
+        let named = self.named()?.map(KubeconfigFiles::named);
+        if let Some(files) = named.or_else(kubeconfig::from_environment) {
+            return Ok(files);
         }
-        if let Some(own) = kubeconfig::path_in_home().filter(|_| is_kubectl_plugin()) {
-            return Ok(own);
+        if is_kubectl_plugin()
+            && let Some(own) = kubeconfig::path_in_home()
+        {
+            return Ok(KubeconfigFiles::optional(own));
         }
         let local = local_kubeconfig()?;
         // A user who may not read the service's kubeconfig may have merged it into their own.
         let merged = |own: &PathBuf| {
             std::fs::File::open(&local).is_err() && kubeconfig::is_rutter_context(own)
         };
-        Ok(kubeconfig::path_in_home().filter(merged).unwrap_or(local))
+        Ok(KubeconfigFiles::optional(kubeconfig::path_in_home().filter(merged).unwrap_or(local)))
     }
 
     /// The directory of `--dir`, if no cluster runs in it.
@@ -66,7 +69,7 @@ impl ClusterFlags {
     }
 
     pub fn target(&self) -> Result<ApiClient, Failure> {
-        ApiClient::of_cluster(&kubeconfig::log_in(&self.path()?)?)
+        ApiClient::of_cluster(&kubeconfig::log_in(&self.files()?)?)
     }
 }
 
@@ -119,7 +122,7 @@ fn kubeconfig_in(dir: &Path) -> Result<PathBuf, Failure> {
     let path = Some(dir.join("admin.kubeconfig"))
         .filter(|path| path.exists())
         .unwrap_or_else(|| dir.join("kubeconfig"));
-    match kubeconfig::external_credential(&path) {
+    match KubeconfigFiles::named(&path).external_credential() {
         None => Ok(path),
         Some(field) => Err(Failure::new(
             format!("{} has the field {field}, which Rutter did not write", path.display()),
@@ -221,7 +224,7 @@ mod tests {
         {
             let text = format!("users: [{{name: u, user: {user}}}]");
             std::fs::write(dir.path().join("kubeconfig"), text).expect("writes");
-            assert_eq!(flags.path().is_ok(), trusted, "{user}");
+            assert_eq!(flags.files().is_ok(), trusted, "{user}");
         }
     }
 }

@@ -5,10 +5,10 @@ use crate::flags::cluster::ClusterFlags;
 use crate::{kubeconfig, local_time};
 use api::history::API_VERSION;
 use api::validation::names;
+use client::{Kubeconfig, KubeconfigFiles};
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScopeFlags {
@@ -43,7 +43,7 @@ impl ScopeFlags {
     pub(crate) async fn connect(&self) -> Result<ScopedConnection, Failure> {
         let config = match self.cluster.serve_if_stopped().await? {
             Some(file) => kubeconfig::read(&file.0)?,
-            None => kubeconfig::log_in_to(&self.kubeconfig()?, self.context.as_deref())?,
+            None => Kubeconfig::log_in(&self.kubeconfig()?, self.context.as_deref())?,
         };
         let connection = ApiClient::of_cluster(&config)?.connect().await?;
         let namespace = self.namespace.clone().unwrap_or(config.namespace);
@@ -51,15 +51,15 @@ impl ScopeFlags {
     }
 
     /// A context is one of kubectl's, unless a flag names another file.
-    pub(crate) fn kubeconfig(&self) -> Result<PathBuf, Failure> {
+    pub(crate) fn kubeconfig(&self) -> Result<KubeconfigFiles, Failure> {
         if self.context.is_some()
             && self.cluster.kubeconfig.is_none()
-            && let Some(path) =
-                kubeconfig::path_from_environment().or_else(kubeconfig::path_in_home)
+            && let Some(files) = kubeconfig::from_environment()
+                .or_else(|| kubeconfig::path_in_home().map(KubeconfigFiles::named))
         {
-            return Ok(path);
+            return Ok(files);
         }
-        self.cluster.path()
+        self.cluster.files()
     }
 }
 

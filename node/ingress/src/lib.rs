@@ -1,7 +1,7 @@
 //! The ingress proxy interface, and the program `rutter ingress` that feeds it from the API. The
 //! program runs in an ordinary pod, not in the agent: a process that the internet can reach must
 //! not be root on the node.
-pub mod api_client;
+mod api_client;
 pub mod certificate;
 pub mod config;
 pub mod embedded;
@@ -12,7 +12,6 @@ mod limits;
 pub mod program;
 pub mod store;
 pub mod sync;
-mod watch;
 
 pub use error::ProxyError;
 

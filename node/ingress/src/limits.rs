@@ -19,8 +19,6 @@ pub(super) const NGINX_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the old processes of HAProxy and NGINX may serve their connections after a reload.
 pub(super) const OLD_PROCESS_TIMEOUT: Duration = Duration::from_secs(600);
-/// The wait for a response of the API server.
-pub(super) const API_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest pause after a failure. Each further failure doubles the pause.
 pub(super) const RETRY_FIRST: Duration = Duration::from_millis(100);
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);

@@ -49,7 +49,7 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
         let api = InClusterApi {
             servers,
             next: 0.into(),
-            credentials: mounted("/var/run/secrets/kubernetes.io/serviceaccount"),
+            credentials: mounted(client::SERVICE_ACCOUNT_DIR),
         };
         let dir = mounted(STATE_DIR);
         let listen = ListenAddresses {
@@ -82,13 +82,8 @@ fn mounted(target: &str) -> PathBuf {
 }
 
 fn api_servers() -> Option<Vec<String>> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    Some(match variable(API_SERVERS_VARIABLE) {
-        Some(servers) => servers.split(',').map(str::to_owned).collect(),
-        None => vec![format!(
-            "{}:{}",
-            variable("KUBERNETES_SERVICE_HOST")?,
-            variable("KUBERNETES_SERVICE_PORT")?
-        )],
+    Some(match std::env::var(API_SERVERS_VARIABLE) {
+        Ok(servers) if !servers.is_empty() => servers.split(',').map(str::to_owned).collect(),
+        _ => vec![client::service_address()?],
     })
 }

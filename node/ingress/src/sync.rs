@@ -5,16 +5,15 @@ mod error;
 mod secrets;
 
 use super::IngressProxy;
-use super::api_client::ClusterApi;
 use super::config::{BackendEndpoints, ProxyConfig};
 use super::limits::{REPORT_INTERVAL, RETRY_FIRST, RETRY_MAX};
 use super::store::ConfigStore;
-use super::watch::{CollectionChange, follow};
 use api::kinds::networking::ingress::route_table::{
     PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
 };
 use api::typed::core_v1::ConfigMap;
 use api::typed::discovery_v1::EndpointSlice;
+use client::reflector::{ClusterApi, CollectionChange, follow};
 use endpoints::EndpointIndex;
 use error::SyncError;
 use model::backoff::doubling;

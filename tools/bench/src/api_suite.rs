@@ -61,7 +61,7 @@ const ACCOUNT_POLL: Duration = Duration::from_millis(50);
 
 /// Returns `{OPERATION: results}`. Deletes its namespaces, also after a failure.
 pub(crate) async fn run(flags: &ApiBench) -> Result<Value, Failure> {
-    let server = find_server(&flags.cluster.path()?, &flags.pids).await?;
+    let server = find_server(&flags.cluster.files()?, &flags.pids).await?;
     let operations =
         if flags.operation.is_empty() { &Operation::ALL[..] } else { &flags.operation };
     let mut all = Value::Object(serde_json::Map::new());

@@ -2,9 +2,8 @@
 //! bypassing any load balancer.
 use cli::client::ApiClient;
 use cli::failure::Failure;
-use cli::kubeconfig::{self, Kubeconfig};
+use cli::kubeconfig::{self, Kubeconfig, KubeconfigFiles};
 use cli::operator;
-use std::path::Path;
 
 pub(crate) struct BenchServer {
     /// A client for the kubeconfig's user.
@@ -14,8 +13,11 @@ pub(crate) struct BenchServer {
     pub(crate) pids: Vec<u32>,
 }
 
-pub(crate) async fn find_server(path: &Path, pids: &[u32]) -> Result<BenchServer, Failure> {
-    let mut config = kubeconfig::log_in(path)?;
+pub(crate) async fn find_server(
+    files: &KubeconfigFiles,
+    pids: &[u32],
+) -> Result<BenchServer, Failure> {
+    let mut config = kubeconfig::log_in(files)?;
     let target = ApiClient::new(&config)?;
     let known = BenchServer { target: target.clone(), config: config.clone(), pids: pids.to_vec() };
     // Other servers do not have this path. If the server is unreachable, the benchmark reports that
@@ -40,11 +42,6 @@ pub(crate) async fn find_server(path: &Path, pids: &[u32]) -> Result<BenchServer
 impl BenchServer {
     /// A client for the same server that authenticates with `token`.
     pub(crate) fn with_token(&self, token: String) -> Result<ApiClient, Failure> {
-        ApiClient::new(&Kubeconfig {
-            certificate: None,
-            key: None,
-            token: Some(token),
-            ..self.config.clone()
-        })
+        ApiClient::new(&self.config.clone().with_token(token))
     }
 }

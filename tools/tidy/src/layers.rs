@@ -15,6 +15,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/link", "model rt pki messages"),
     ("lib/https", "rt"),
     ("lib/grpc", "rt https"),
+    ("lib/client", "model rt https"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),
@@ -27,7 +28,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("cloud", "model api rt https store scheduler controllers"),
     ("debugger", "model api store scheduler controllers reconciler"),
     ("node", "model api rt https grpc link pki messages"),
-    ("node/ingress", "model api rt https"),
+    ("node/ingress", "model api rt https client"),
     ("node/linux", "model api rt https grpc link pki messages node"),
     ("apiserver", "model cel api rt https store consensus debugger"),
     (
@@ -38,14 +39,17 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers debugger pki reconciler cloud",
+         controllers debugger pki reconciler cloud client",
     ),
     (
         "cli",
-        "model api rt https store link debugger console control node node-ingress node-linux \
+        "model api rt client store link debugger console control node node-ingress node-linux \
          simulation pki cloud",
     ),
-    ("tools/bench", "model api rt grpc store link pki messages debugger control node node-linux cli"),
+    (
+        "tools/bench",
+        "model api rt grpc client store link pki messages debugger control node node-linux cli",
+    ),
     ("tools/contracts", "api rt node node-ingress"),
     ("tools/testing", "rt"),
 ];

@@ -1,11 +1,10 @@
 //! The cluster behind `rutter console`: finds a member that answers, and renews the credentials.
 use crate::client::{ApiClient, Connection};
 use crate::failure::Failure;
-use crate::kubeconfig::{self, Kubeconfig};
+use crate::kubeconfig::{Kubeconfig, KubeconfigFiles};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ const NEXT: &str = "see `rutter status`";
 /// The source of new credentials.
 #[derive(Clone)]
 pub(super) struct Login {
-    pub(super) path: PathBuf,
+    pub(super) files: KubeconfigFiles,
     pub(super) context: Option<String>,
 }
 
@@ -51,6 +50,7 @@ impl Upstream {
         // path in the URL would be lost.
         let has_members = login.is_some()
             && !config.insecure
+            && config.authority.is_some()
             && config.server.strip_prefix("https://").is_some_and(|rest| !rest.contains('/'));
         let preferred = config.server.clone();
         let state = UpstreamState { config, logged_in: rt::now(), preferred, members: Vec::new() };
@@ -150,11 +150,11 @@ impl Upstream {
 
     /// Reads the kubeconfig again, because tokens expire and certificates are renewed.
     async fn log_in_again(&self) {
-        let Some(Login { path, context }) = self.login.clone() else { return };
+        let Some(Login { files, context }) = self.login.clone() else { return };
         if !self.begin_login() {
             return;
         }
-        let reading = move || kubeconfig::log_in_to(&path, context.as_deref());
+        let reading = move || Kubeconfig::log_in(&files, context.as_deref());
         match rt::blocking("console login", reading).await {
             Ok(Ok(config)) => {
                 let mut state = self.lock();

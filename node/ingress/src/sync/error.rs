@@ -1,7 +1,7 @@
 //! The error of one attempt to configure the proxy.
 use crate::ProxyError;
-use crate::api_client::ApiError;
 use crate::store::SaveError;
+use client::ApiError;
 
 /// Why the proxy does not have the desired configuration yet.
 #[derive(Debug, thiserror::Error)]

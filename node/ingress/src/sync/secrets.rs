@@ -1,13 +1,13 @@
 //! Reads the Secrets that the routing table names, and keeps the last valid certificate of each.
 use super::error::SyncError;
 use crate::IngressProxy;
-use crate::api_client::{ClusterApi, fetch};
 use crate::certificate::TlsCertificate;
 use crate::config::ProxyConfig;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, RouteTable, TlsSecret};
 use api::typed::core_v1::Secret;
 use api::typed::networking_v1::Ingress;
+use client::reflector::{ClusterApi, fetch};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,12 @@
 //! Watches Nodes and Deployments, and keeps the few fields that tell how far a phase is.
-use super::caller::Caller;
 use cli::client::ApiClient;
+use client::ApiError;
+use client::reflector::{self, ApiReply, ClusterApi, CollectionChange};
+use futures::future::BoxFuture;
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Default)]
@@ -45,12 +49,11 @@ impl Observed {
 pub(super) struct Observer(Arc<Mutex<Observed>>);
 
 impl Observer {
-    /// The watches use the last member, which is usually a follower.
     pub(super) fn start(members: &Arc<[ApiClient]>) -> Self {
         let observer = Self::default();
-        let watch = |path, note| observer.clone().watch(Caller::new(members, 2), path, note);
-        rt::spawn("watch of nodes", watch("/api/v1/nodes", Observed::note_node as Note));
-        let deployments = watch("/apis/apps/v1/deployments", Observed::note_deployment);
+        let watch = |path, note| observer.clone().watch(LastMember(members.clone()), path, note);
+        rt::spawn("watch of nodes", watch("/api/v1/nodes?", Observed::note_node as Note));
+        let deployments = watch("/apis/apps/v1/deployments?", Observed::note_deployment);
         rt::spawn("watch of deployments", deployments);
         observer
     }
@@ -59,39 +62,44 @@ impl Observer {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn watch(self, mut caller: Caller, path: &'static str, note: Note) {
-        // Without a version, the watch begins with all objects.
-        let mut version = String::new();
-        loop {
-            let path = format!("{path}?watch=true&resourceVersion={version}");
-            let mut line = Vec::new();
-            let on_data = |data: &[u8]| {
-                for piece in data.split_inclusive(|byte| *byte == b'\n') {
-                    line.extend_from_slice(piece);
-                    if !line.ends_with(b"\n") {
-                        continue;
-                    }
-                    match serde_json::from_slice::<WatchLine>(&line) {
-                        Ok(WatchLine { object }) => {
-                            version.clone_from(&object.metadata.resource_version);
-                            note(&mut self.lock(), object);
-                        }
-                        // The `Status` of an error has other fields.
-                        Err(_) => version.clear(),
-                    }
-                    line.clear();
+    async fn watch(self, api: LastMember, path: &'static str, note: Note) {
+        let note = |object: &Value| {
+            let summary = ObjectSummary::deserialize(object).expect("the server has validated it");
+            note(&mut self.lock(), summary);
+        };
+        let handle = |change: CollectionChange<'_>| match change {
+            CollectionChange::Listed(all) => {
+                for object in all {
+                    note(&object);
                 }
-            };
-            caller.stream(&path, on_data).await;
-        }
+            }
+            CollectionChange::Written(object) | CollectionChange::Deleted(object) => note(object),
+        };
+        reflector::follow(&api, path, &handle).await;
     }
 }
 
 type Note = fn(&mut Observed, ObjectSummary);
 
-#[derive(Deserialize)]
-struct WatchLine {
-    object: ObjectSummary,
+/// Reads from the last member that answers, which is usually a follower.
+struct LastMember(Arc<[ApiClient]>);
+
+impl ClusterApi for LastMember {
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        _body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
+        Box::pin(async move {
+            for member in self.0.iter().rev() {
+                if let Ok(mut connection) = member.connect().await {
+                    let response = connection.open(hyper::Method::GET, path, None).await;
+                    return Ok(reflector::reply(response.map_err(io::Error::other)?));
+                }
+            }
+            Err(io::Error::other("no member answers").into())
+        })
+    }
 }
 
 /// Fields of a Node or a Deployment.
@@ -108,7 +116,6 @@ struct ObjectSummary {
 struct MetadataSummary {
     name: String,
     generation: u64,
-    resource_version: String,
 }
 
 #[derive(Default, Deserialize)]

@@ -1,0 +1,17 @@
+//! The client of the Kubernetes API for the command line, the ingress proxy and the benchmarks
+//! (client-go: `clientcmd`, `rest` and `Reflector`). kube-rs would add 46 CPU seconds to a build.
+mod connection;
+mod credentials;
+mod error;
+mod exec;
+mod files;
+mod kubeconfig;
+mod limits;
+pub mod reflector;
+#[cfg(test)]
+mod tests;
+
+pub use connection::{ApiServer, Connection};
+pub use error::{ApiError, ConfigError, PluginError};
+pub use files::{KubeconfigFiles, SelectedContext};
+pub use kubeconfig::{Kubeconfig, ProxyChoice, SERVICE_ACCOUNT_DIR, service_address};

@@ -1,0 +1,14 @@
+//! The client's limits and timeouts.
+use std::time::Duration;
+
+/// The wait for a page, for the start of a watch, and for the answer to a ping.
+pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(10);
+/// The objects of one page, as in client-go.
+pub(crate) const PAGE_ITEMS_MAX: usize = 500;
+/// The first and the longest pause after a watch has ended.
+pub(crate) const RETRY_FIRST: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_MAX: Duration = Duration::from_secs(5);
+/// How often a token file is read, as in client-go.
+pub(crate) const TOKEN_FILE_INTERVAL: Duration = Duration::from_secs(60);
+/// Refused credentials do not make a plug-in run more often.
+pub(crate) const LOGIN_INTERVAL_MIN: Duration = Duration::from_secs(10);

@@ -1,0 +1,178 @@
+//! Lists and watches one collection of the API (client-go: `Reflector`).
+use crate::error::ApiError;
+use crate::limits::{API_TIMEOUT, PAGE_ITEMS_MAX, RETRY_FIRST, RETRY_MAX};
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use http_body_util::BodyExt as _;
+use model::backoff::doubling;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// The status code and the body of a response.
+pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, ApiError>>);
+
+/// Sends requests to any API server of a cluster.
+pub trait ClusterApi: Send + Sync {
+    /// Sends a GET, or a POST if there is a body. The body of the response ends with an error if
+    /// the server dies.
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>>;
+}
+
+/// Returns the status code and the whole body of a response.
+///
+/// # Errors
+/// If the response is late or incomplete.
+pub async fn fetch(
+    api: &dyn ClusterApi,
+    path: &str,
+    body: Option<Value>,
+) -> Result<(u16, Vec<u8>), ApiError> {
+    let exchange = async {
+        let (code, chunks) = api.request(path, body).await?;
+        Ok((code, chunks.try_collect::<Vec<_>>().await?.concat()))
+    };
+    rt::timeout(API_TIMEOUT, exchange)
+        .await
+        .ok_or_else(|| ApiError::Timeout { path: path.to_owned() })?
+}
+
+/// Converts the response of a real connection.
+pub fn reply(response: hyper::Response<hyper::body::Incoming>) -> ApiReply {
+    let (head, body) = response.into_parts();
+    let chunks = body.into_data_stream().map_err(|error| std::io::Error::other(error).into());
+    (head.status.as_u16(), Box::pin(chunks))
+}
+
+pub enum CollectionChange<'a> {
+    /// All objects. They are parsed one at a time, so that a long list needs little memory.
+    Listed(&'a mut dyn Iterator<Item = Value>),
+    Written(&'a Value),
+    Deleted(&'a Value),
+}
+
+#[derive(Deserialize)]
+struct Page {
+    metadata: Metadata,
+    items: Vec<Box<RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    resource_version: String,
+    r#continue: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WatchEvent {
+    r#type: String,
+    object: Value,
+}
+
+/// The object of an event of the type `ERROR`.
+#[derive(Default, Deserialize)]
+struct Status {
+    message: String,
+}
+
+type ChangeHandler<'a> = &'a (dyn Fn(CollectionChange<'_>) + Sync);
+
+/// Reports the objects at `path` and their changes, and never returns. `path` ends with `?` or `&`.
+pub async fn follow(api: &dyn ClusterApi, path: &str, handle: ChangeHandler<'_>) {
+    let mut revision = None;
+    let mut pause = RETRY_FIRST;
+    loop {
+        let began = rt::now();
+        let result = resume(api, path, &mut revision, handle).await;
+        if let Err(error) = result {
+            tracing::warn!(path, %error, "watch failed, will retry: the last objects stay in use");
+        }
+        pause = if rt::now().since(began) > RETRY_MAX {
+            RETRY_FIRST
+        } else {
+            doubling(pause, 1, RETRY_MAX)
+        };
+        rt::sleep(pause).await;
+    }
+}
+
+/// Lists if there is no `revision`, and then watches until the connection ends.
+async fn resume(
+    api: &dyn ClusterApi,
+    path: &str,
+    revision: &mut Option<String>,
+    handle: ChangeHandler<'_>,
+) -> Result<(), ApiError> {
+    let from = match revision {
+        Some(revision) => revision,
+        None => revision.insert(list(api, path, handle).await?),
+    };
+    let path = format!("{path}watch=1&allowWatchBookmarks=true&resourceVersion={from}");
+    let (code, mut chunks) = rt::timeout(API_TIMEOUT, api.request(&path, None))
+        .await
+        .ok_or_else(|| ApiError::Timeout { path: path.clone() })??;
+    if code != 200 {
+        *revision = None;
+        return Err(ApiError::WatchRefused { code });
+    }
+    let mut line = Vec::new();
+    while let Some(chunk) = chunks.try_next().await? {
+        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+            line.extend_from_slice(piece);
+            if !piece.ends_with(b"\n") {
+                continue;
+            }
+            let event: WatchEvent =
+                serde_json::from_slice(&std::mem::take(&mut line)).unwrap_or_default();
+            match event.r#type.as_str() {
+                "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event.object)),
+                "DELETED" => handle(CollectionChange::Deleted(&event.object)),
+                "BOOKMARK" => {}
+                _ => {
+                    *revision = None;
+                    let status: Status = serde_json::from_value(event.object).unwrap_or_default();
+                    return Err(ApiError::WatchEnded { message: status.message });
+                }
+            }
+            *revision = Some(Metadata::deserialize(&event.object["metadata"])?.resource_version);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the revision of the list. Only a complete list is reported: a part would look as if the
+/// other objects were deleted.
+async fn list(
+    api: &dyn ClusterApi,
+    path: &str,
+    handle: ChangeHandler<'_>,
+) -> Result<String, ApiError> {
+    let mut items = Vec::new();
+    let mut from = String::new();
+    let revision = loop {
+        let (code, body) = fetch(api, &format!("{path}limit={PAGE_ITEMS_MAX}{from}"), None).await?;
+        if code != 200 {
+            let body = String::from_utf8_lossy(&body).into();
+            return Err(ApiError::ListRefused { code, body });
+        }
+        let page: Page = serde_json::from_slice(&body)?;
+        items.extend(page.items);
+        match page.metadata.r#continue.as_str() {
+            "" => break page.metadata.resource_version,
+            token => from = format!("&continue={}", utf8_percent_encode(token, NON_ALPHANUMERIC)),
+        }
+    };
+
+    let mut objects = items.into_iter().filter_map(|item| serde_json::from_str(item.get()).ok());
+    handle(CollectionChange::Listed(&mut objects));
+    Ok(revision)
+}
