@@ -7,6 +7,7 @@ mod claim_expressions;
 pub mod claims;
 pub mod cluster_keys;
 pub mod config;
+mod config_error;
 pub(crate) mod issuer_discovery;
 pub mod jwt;
 pub mod keys;
@@ -65,7 +66,7 @@ pub(crate) async fn authenticate_token(
         Ok(None) => Err(unauthorized()),
         Err(error) => {
             // The reason could leak information, so the client does not get it.
-            tracing::debug!(error, "rejected a bearer token");
+            tracing::debug!(%error, "rejected a bearer token");
             Err(unauthorized())
         }
     }

@@ -61,8 +61,8 @@ pub enum HttpError {
     #[error("cannot listen on {0}: {1}; is another server running there?")]
     Listen(SocketAddr, std::io::Error),
     /// A certificate or key is invalid.
-    #[error("the API server's certificates are not usable: {0}")]
-    Certificate(String),
+    #[error("the API server's certificates are not usable: {part}: {source}")]
+    Certificate { part: &'static str, source: Box<dyn std::error::Error + Send + Sync> },
 }
 
 /// A listening server.
@@ -148,30 +148,29 @@ impl HttpServer {
 }
 
 fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
-    let bad = |what: &str, error: &dyn std::fmt::Display| {
-        HttpError::Certificate(format!("{what}: {error}"))
-    };
-    let certificates = |pem: &[u8], what: &str| {
+    let bad = |part, source| HttpError::Certificate { part, source };
+    let certificates = |pem: &[u8], what| {
         let list: Result<Vec<CertificateDer<'static>>, _> =
             CertificateDer::pem_slice_iter(pem).collect();
-        list.map_err(|error| bad(what, &error))
+        list.map_err(|error| bad(what, error.into()))
     };
     let provider = Arc::new(crypto_provider());
     let mut roots = RootCertStore::empty();
     for certificate in certificates(&identity.client_authority, "client authority")? {
-        roots.add(certificate).map_err(|error| bad("client authority", &error))?;
+        roots.add(certificate).map_err(|error| bad("client authority", error.into()))?;
     }
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
         .allow_unauthenticated()
         .build()
-        .map_err(|error| bad("client authority", &error))?;
-    let key = PrivateKeyDer::from_pem_slice(&identity.key).map_err(|error| bad("key", &error))?;
+        .map_err(|error| bad("client authority", error.into()))?;
+    let key =
+        PrivateKeyDer::from_pem_slice(&identity.key).map_err(|error| bad("key", error.into()))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| bad("TLS versions", &error))?
+        .map_err(|error| bad("TLS versions", error.into()))?
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates(&identity.chain, "chain")?, key)
-        .map_err(|error| bad("chain and key", &error))?;
+        .map_err(|error| bad("chain and key", error.into()))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -231,8 +231,7 @@ async fn serve(
     body: PendingBody<'_>,
 ) -> Result<Response, Status> {
     let full_path = http.uri.path().to_owned();
-    let (as_of, path) =
-        info::split_as_of(&full_path).map_err(|text| info::invalid_moment(&text))?;
+    let (as_of, path) = info::split_as_of(&full_path)?;
 
     let authenticated = context
         .user

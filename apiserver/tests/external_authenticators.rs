@@ -303,7 +303,7 @@ fn invalid_configuration_is_reported() {
     ];
     for (text, message) in table {
         let why = config::issuers(&text, b"").err().unwrap_or_else(|| panic!("{text} was taken"));
-        assert!(why.contains(message), "{why}");
+        assert!(why.to_string().contains(message), "{why}");
     }
     assert!(
         config::webhook(

@@ -12,21 +12,35 @@ use serde_json::Value;
 /// Metadata that keeps its value, whatever a patch says.
 const KEPT: [&str; 4] = ["namespace", "uid", "resourceVersion", "managedFields"];
 
-/// Returns the patched object of `attributes`. The error continues "the webhook ...".
+/// Each text continues "the webhook ...".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PatchError {
+    #[error("attempted to modify the object, which is not supported for this operation")]
+    Unsupported,
+    #[error(
+        "returned a patch that cannot be applied: {}",
+        operation.as_ref().unwrap_or(&source.message)
+    )]
+    Inapplicable { operation: Option<String>, source: api::status::Status },
+    #[error("changed the {0} of the object, which is not allowed")]
+    Changed(&'static str),
+    /// With the message of the schema.
+    #[error("returned a patch whose result cannot be decoded: {0}")]
+    Undecodable(String),
+}
+
+/// Returns the patched object of `attributes`.
 pub(super) fn apply(
     request: &ResourceRequest,
     attributes: &Attributes,
     patch: &Value,
-) -> Result<Value, String> {
+) -> Result<Value, PatchError> {
     let is_exec = matches!(attributes.subresource.as_str(), "exec" | "attach");
     if attributes.object.is_null() || (attributes.operation == Operation::Connect && !is_exec) {
-        return Err(
-            "attempted to modify the object, which is not supported for this operation".into()
-        );
+        return Err(PatchError::Unsupported);
     }
-    let patched = api::patch::json::apply(&attributes.object, patch).map_err(|status| {
-        let reason = failed_operation(&attributes.object, patch).unwrap_or(status.to_string());
-        format!("returned a patch that cannot be applied: {reason}")
+    let patched = api::patch::json::apply(&attributes.object, patch).map_err(|source| {
+        PatchError::Inapplicable { operation: failed_operation(&attributes.object, patch), source }
     })?;
     accept(request, attributes, patched)
 }
@@ -42,37 +56,35 @@ fn failed_operation(object: &Value, patch: &Value) -> Option<String> {
 }
 
 /// Prunes and defaults `patched`, which is to replace the object of `attributes`, and checks that
-/// it is still the same object. The error is as that of `apply`.
+/// it is still the same object.
 pub(super) fn accept(
     request: &ResourceRequest,
     attributes: &Attributes,
     mut patched: Value,
-) -> Result<Value, String> {
+) -> Result<Value, PatchError> {
     let before = &attributes.object;
-    let changed = |field: &str| format!("changed the {field} of the object, which is not allowed");
     for field in ["apiVersion", "kind"] {
         if patched.get(field) != before.get(field) {
-            return Err(changed(field));
+            return Err(PatchError::Changed(field));
         }
     }
-    prune(attributes, &mut patched)
-        .map_err(|reason| format!("returned a patch whose result cannot be decoded: {reason}"))?;
+    prune(attributes, &mut patched)?;
     if attributes.operation == Operation::Connect {
         return Ok(patched);
     }
 
     let differs = |field: &str| metadata::text(&patched, field) != metadata::text(before, field);
     if differs("name") && !request.target.name.is_empty() {
-        return Err(changed("name"));
+        return Err(PatchError::Changed("name"));
     }
     for field in ["namespace", "uid"] {
         let are_set = [before, &patched].iter().all(|one| !metadata::text(one, field).is_empty());
         if are_set && differs(field) {
-            return Err(changed(field));
+            return Err(PatchError::Changed(field));
         }
     }
-    let kept =
-        metadata::fields_mut(&attributes.kind, &mut patched).map_err(|_| changed("metadata"))?;
+    let kept = metadata::fields_mut(&attributes.kind, &mut patched)
+        .map_err(|_| PatchError::Changed("metadata"))?;
     for field in KEPT {
         match before["metadata"].get(field) {
             Some(value) => kept.insert(field.into(), value.clone()),
@@ -86,10 +98,12 @@ pub(super) fn accept(
     Ok(patched)
 }
 
-fn prune(attributes: &Attributes, object: &mut Value) -> Result<(), String> {
+fn prune(attributes: &Attributes, object: &mut Value) -> Result<(), PatchError> {
     let body = match attributes.subresource.as_str() {
         _ if attributes.has_parent_kind() => {
-            return schema::read_fields(&attributes.kind, object).map(drop);
+            return schema::read_fields(&attributes.kind, object)
+                .map(drop)
+                .map_err(PatchError::Undecodable);
         }
         "binding" => "api.core.v1.Binding",
         "eviction" => "api.policy.v1.Eviction",
@@ -97,5 +111,7 @@ fn prune(attributes: &Attributes, object: &mut Value) -> Result<(), String> {
         "token" => "api.authentication.v1.TokenRequest",
         _ => return Ok(()),
     };
-    structure::message(body).map_or(Ok(()), |message| fields::check(message, object).map(drop))
+    structure::message(body).map_or(Ok(()), |message| {
+        fields::check(message, object).map(drop).map_err(PatchError::Undecodable)
+    })
 }

@@ -1,5 +1,7 @@
 //! Encodes an AdmissionReview and checks the webhook's answer, in the versions v1 and v1beta1
 //! (Kubernetes' `webhook/request/admissionreview.go`).
+use crate::extension::client::CallError;
+use crate::extension::webhook_client::PostError;
 use crate::limits::{ADMISSION_REMARKS_MAX, WEBHOOK_MESSAGE_BYTES_MAX};
 use api::admission::attributes::Attributes;
 use api::format::base64;
@@ -9,6 +11,7 @@ use model::object::Uid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const V1: &str = "admission.k8s.io/v1";
 const V1BETA1: &str = "admission.k8s.io/v1beta1";
@@ -91,16 +94,35 @@ enum GoBytes {
     Numbers(Vec<u8>),
 }
 
+/// Why a webhook has given no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReviewError {
+    #[error("could not get REST client: {0}")]
+    Client(#[source] Arc<CallError>),
+    #[error("webhook does not accept known AdmissionReview versions (v1, v1beta1)")]
+    Versions,
+    #[error("{}", PostError::Overloaded)]
+    Overloaded,
+    #[error("failed to call webhook: {0}")]
+    Post(#[from] PostError),
+    #[error("received invalid webhook response: {0}")]
+    Json(#[source] serde_json::Error),
+    /// The response breaks a rule, which the text names.
+    #[error("received invalid webhook response: {0}")]
+    Invalid(String),
+    #[error("received undecodable patch in webhook response: {0}")]
+    Patch(#[source] serde_json::Error),
+}
+
 impl Review {
     /// Uses the first of the webhook's `versions` that is known.
-    pub(super) fn new(versions: &[String]) -> Result<Self, String> {
+    pub(super) fn new(versions: &[String]) -> Result<Self, ReviewError> {
         let known = versions.iter().find_map(|version| match version.as_str() {
             "v1" => Some(V1),
             "v1beta1" => Some(V1BETA1),
             _ => None,
         });
-        let api_version =
-            known.ok_or("webhook does not accept known AdmissionReview versions (v1, v1beta1)")?;
+        let api_version = known.ok_or(ReviewError::Versions)?;
         Ok(Self { api_version, uid: Uid(rt::unique()).to_string() })
     }
 
@@ -116,10 +138,14 @@ impl Review {
     }
 
     /// Decodes the answer of the webhook `name`. The error says why it is not valid.
-    pub(super) fn decode(&self, body: &[u8], name: &str, phase: Phase) -> Result<Answer, String> {
-        let invalid = |reason: &str| format!("received invalid webhook response: {reason}");
-        let received: Received =
-            serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
+    pub(super) fn decode(
+        &self,
+        body: &[u8],
+        name: &str,
+        phase: Phase,
+    ) -> Result<Answer, ReviewError> {
+        let invalid = |reason: &str| ReviewError::Invalid(reason.into());
+        let received: Received = serde_json::from_slice(body).map_err(ReviewError::Json)?;
         let mut response =
             received.response.ok_or_else(|| invalid("webhook response was absent"))?;
         let patch = match response.patch.take() {
@@ -131,10 +157,9 @@ impl Review {
         };
         // Kubernetes checks nothing of this in v1beta1.
         if self.api_version == V1 {
-            self.check_uid(&response).map_err(|reason| invalid(&reason))?;
-            check_type(received.api_version, received.kind).map_err(|reason| invalid(&reason))?;
-            check_patch_type(&patch, response.patch_type.as_deref(), phase)
-                .map_err(|reason| invalid(&reason))?;
+            self.check_uid(&response)?;
+            check_type(received.api_version, received.kind)?;
+            check_patch_type(&patch, response.patch_type.as_deref(), phase)?;
         }
 
         let allowed = response.allowed == Some(true);
@@ -147,10 +172,13 @@ impl Review {
         })
     }
 
-    fn check_uid(&self, response: &ReceivedResponse) -> Result<(), String> {
+    fn check_uid(&self, response: &ReceivedResponse) -> Result<(), ReviewError> {
         match response.uid.as_deref().unwrap_or_default() {
             uid if uid == self.uid => Ok(()),
-            uid => Err(format!("expected response.uid={:?}, got {uid:?}", self.uid)),
+            uid => Err(ReviewError::Invalid(format!(
+                "expected response.uid={:?}, got {uid:?}",
+                self.uid
+            ))),
         }
     }
 }
@@ -160,31 +188,35 @@ pub(super) fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(WEBHOOK_MESSAGE_BYTES_MAX)]
 }
 
-fn check_type(api_version: Option<String>, kind: Option<String>) -> Result<(), String> {
+fn check_type(api_version: Option<String>, kind: Option<String>) -> Result<(), ReviewError> {
     let (api_version, kind) = (api_version.unwrap_or_default(), kind.unwrap_or_default());
     if api_version == V1 && kind == KIND {
         return Ok(());
     }
     let slash = if api_version.contains('/') { "" } else { "/" };
-    Err(format!(
+    Err(ReviewError::Invalid(format!(
         "expected webhook response of {V1}, Kind={KIND}, got {slash}{api_version}, Kind={kind}"
-    ))
+    )))
 }
 
-fn check_patch_type(patch: &[u8], patch_type: Option<&str>, phase: Phase) -> Result<(), String> {
-    Err(match (phase, patch.is_empty(), patch_type) {
+fn check_patch_type(
+    patch: &[u8],
+    patch_type: Option<&str>,
+    phase: Phase,
+) -> Result<(), ReviewError> {
+    Err(ReviewError::Invalid(match (phase, patch.is_empty(), patch_type) {
         (_, true, None) | (Phase::Mutating, false, Some(JSON_PATCH)) => return Ok(()),
         (Phase::Validating, false, _) => "validating webhook may not return response.patch".into(),
         (Phase::Validating, ..) => "validating webhook may not return response.patchType".into(),
         (_, false, None) => "webhook returned response.patch but not response.patchType".into(),
         (_, true, Some(_)) => "webhook returned response.patchType but not response.patch".into(),
         (_, _, Some(other)) => format!("webhook returned invalid response.patchType of {other:?}"),
-    })
+    }))
 }
 
-fn decode_patch(patch: &[u8]) -> Result<Option<Value>, String> {
-    let operations: Option<Vec<serde_json::Map<String, Value>>> = serde_json::from_slice(patch)
-        .map_err(|error| format!("received undecodable patch in webhook response: {error}"))?;
+fn decode_patch(patch: &[u8]) -> Result<Option<Value>, ReviewError> {
+    let operations: Option<Vec<serde_json::Map<String, Value>>> =
+        serde_json::from_slice(patch).map_err(ReviewError::Patch)?;
     Ok(operations.filter(|list| !list.is_empty()).map(Value::from))
 }
 

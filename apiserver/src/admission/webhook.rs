@@ -1,6 +1,6 @@
 //! Calls one admission webhook, within its timeout and the limits of concurrent calls, and applies
 //! its failure policy.
-use super::review::{Answer, Phase, Review, shortened};
+use super::review::{Answer, Phase, Review, ReviewError, shortened};
 use crate::extension::client::{CallError, ExtensionClient};
 use crate::extension::webhook_client::WebhookClient;
 use crate::filters::holder::Holder;
@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 pub(super) struct WebhookCaller {
     pub webhook: Arc<Webhook>,
     phase: Phase,
-    client: Result<WebhookClient, CallError>,
+    client: Result<WebhookClient, Arc<CallError>>,
     /// The requests that call the webhook or wait for that.
     requests: Slots<Holder>,
     calls: Semaphore,
@@ -55,7 +55,7 @@ pub(super) enum Verdict {
 impl WebhookCaller {
     pub(super) fn new(webhook: Arc<Webhook>, phase: Phase) -> Self {
         Self {
-            client: WebhookClient::of(&webhook.client),
+            client: WebhookClient::of(&webhook.client).map_err(Arc::new),
             webhook,
             phase,
             requests: Slots::new(WEBHOOK_REQUESTS_MAX),
@@ -87,7 +87,7 @@ impl WebhookCaller {
         self.count(context.monitor, answer.as_ref().ok(), rt::now().since(began));
         let answer = match answer {
             Ok(answer) => answer,
-            Err(reason) => return self.fail(shortened(&reason)),
+            Err(error) => return self.fail(shortened(&error.to_string())),
         };
         for warning in &answer.warnings {
             context.record.warn(warning);
@@ -132,13 +132,12 @@ impl WebhookCaller {
         &self,
         context: &CallContext<'_>,
         attributes: &Attributes,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, ReviewError> {
         let Webhook { name, timeout, review_versions, .. } = &*self.webhook;
-        let client =
-            self.client.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
+        let client = self.client.as_ref().map_err(|error| ReviewError::Client(error.clone()))?;
         let review = Review::new(review_versions)?;
-        let overloaded = || "too many requests are waiting for this webhook".to_owned();
-        let slot = self.requests.acquire_busy(context.holder.clone()).ok_or_else(overloaded)?;
+        let slot =
+            self.requests.acquire_busy(context.holder.clone()).ok_or(ReviewError::Overloaded)?;
 
         let deadline = rt::now().after(*timeout);
         let waiting = async {
@@ -146,13 +145,14 @@ impl WebhookCaller {
             // Webhooks that hang must not keep the others from being called.
             (own, rt::race(self.reserved.acquire(), context.all_calls.acquire()).await)
         };
-        let _permits =
-            rt::timeout(*timeout, slot.run(waiting)).await.flatten().ok_or_else(overloaded)?;
+        let _permits = rt::timeout(*timeout, slot.run(waiting))
+            .await
+            .flatten()
+            .ok_or(ReviewError::Overloaded)?;
 
         let (question, remaining) = (review.encode(attributes), deadline.since(rt::now()));
         let body = client.post(context.client, question, remaining, WEBHOOK_RESPONSE_BYTES_MAX);
-        let body = body.await.map_err(|error| format!("failed to call webhook: {error}"))?;
-        review.decode(&body, name, self.phase)
+        review.decode(&body.await?, name, self.phase)
     }
 }
 

@@ -42,13 +42,8 @@ impl Authenticator for BootstrapTokens {
             let mut user = check_secret(&self.member.view(), &self.keys, id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
                 // This follower may lag behind the member that created the token.
-                user = check_secret(
-                    &*self.member.linearizable().await.map_err(|error| error.0)?,
-                    &self.keys,
-                    id,
-                    secret,
-                    now,
-                );
+                user =
+                    check_secret(&*self.member.linearizable().await?, &self.keys, id, secret, now);
             }
             Ok(user.map(|user| TokenInfo { user, audiences: Vec::new() }))
         };

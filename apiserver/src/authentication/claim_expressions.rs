@@ -1,5 +1,6 @@
 //! The CEL expressions of an OIDC issuer in an AuthenticationConfiguration (KEP-3331): claim
 //! mappings, and the validation rules for claims and for the user.
+use super::config_error::AuthenticatorError::{self, Invalid};
 use api::unstructured::{items, text};
 use api::validation::names;
 use cel::limits::OBJECT_COST_MAX;
@@ -26,6 +27,19 @@ pub struct ClaimExpression {
     program: Program,
 }
 
+/// Why an expression has no usable result for a token.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ExpressionError {
+    #[error("expression '{expression}' resulted in error: {source}")]
+    Failed { expression: String, source: cel::Error },
+    #[error("expression must return a string")]
+    NotString,
+    #[error("expression must return a string or a list of strings")]
+    NotStrings,
+    #[error("validation expression '{expression}' failed: {message}")]
+    NotTrue { expression: String, message: String },
+}
+
 /// The domains of the keys in `extra` that authenticators set, and that authorizers trust.
 const RESERVED_DOMAINS: [&str; 3] = ["k8s.io", "kubernetes.io", "rutter.dev"];
 
@@ -34,7 +48,7 @@ impl ClaimExpressions {
     ///
     /// # Errors
     /// A description of the invalid field.
-    pub fn parse(jwt: &Value) -> Result<Self, String> {
+    pub fn parse(jwt: &Value) -> Result<Self, AuthenticatorError> {
         let mut all = Self {
             username: mapping(jwt, "username")?,
             groups: mapping(jwt, "groups")?,
@@ -45,9 +59,11 @@ impl ClaimExpressions {
         };
         for (index, extra) in items(jwt, "/claimMappings/extra").iter().enumerate() {
             let (path, key) = (format!("claimMappings.extra[{index}]"), text(extra, "/key"));
-            check_extra_key(key).map_err(|error| format!("{path}.key: {key:?} {error}"))?;
+            if let Some(defect) = defect_of_extra_key(key) {
+                return Err(Invalid(format!("{path}.key: {key:?} {defect}")));
+            }
             if all.extra.iter().any(|(known, _)| known == key) {
-                return Err(format!("{path}.key: duplicate value {key:?}"));
+                return Err(Invalid(format!("{path}.key: duplicate value {key:?}")));
             }
             let source = text(extra, "/valueExpression");
             let path = format!("{path}.valueExpression");
@@ -59,19 +75,22 @@ impl ClaimExpressions {
         if all.username.as_ref().is_some_and(|username| username.reads("email"))
             && !checks.any(|expression| expression.reads("email_verified"))
         {
-            return Err("claims.email_verified must be used in claimMappings.username.expression \
+            return Err(Invalid(
+                "claims.email_verified must be used in claimMappings.username.expression \
                 or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression \
                 when claims.email is used in claimMappings.username.expression"
-                .into());
+                    .into(),
+            ));
         }
         Ok(all)
     }
 }
 
 impl ClaimExpression {
-    fn new(variable: &'static str, source: &str, path: &str) -> Result<Self, String> {
+    fn new(variable: &'static str, source: &str, path: &str) -> Result<Self, AuthenticatorError> {
         let program = api::expressions::environment(&[variable]).compile(source);
-        let program = program.map_err(|error| format!("{path}: compilation failed: {error}"))?;
+        let program = program
+            .map_err(|source| AuthenticatorError::Expression { path: path.into(), source })?;
         Ok(Self { variable, source: source.to_owned(), program })
     }
 
@@ -79,10 +98,10 @@ impl ClaimExpression {
     ///
     /// # Errors
     /// If the expression fails, or its result is not a string.
-    pub fn string(&self, claims: &Value, effort: &Effort) -> Result<String, String> {
+    pub fn string(&self, claims: &Value, effort: &Effort) -> Result<String, ExpressionError> {
         match self.evaluate(claims, effort)? {
             Value::String(text) => Ok(text),
-            _ => Err("expression must return a string".into()),
+            _ => Err(ExpressionError::NotString),
         }
     }
 
@@ -90,7 +109,7 @@ impl ClaimExpression {
     ///
     /// # Errors
     /// If the expression fails, or its result is not null, a string or a list of strings.
-    pub fn strings(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, String> {
+    pub fn strings(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, ExpressionError> {
         let items = match self.evaluate(claims, effort)? {
             Value::Null => Vec::new(),
             Value::Array(items) => items,
@@ -98,7 +117,7 @@ impl ClaimExpression {
         };
         let string = |item: Value| match item {
             Value::String(text) => Ok(text),
-            _ => Err("expression must return a string or a list of strings".to_owned()),
+            _ => Err(ExpressionError::NotStrings),
         };
         items.into_iter().filter(|item| item != "").map(string).collect()
     }
@@ -122,11 +141,11 @@ impl ClaimExpression {
             .any(|rest| rest.trim_start_matches('?').split(is_separator).next() == Some(name))
     }
 
-    fn evaluate(&self, value: &Value, effort: &Effort) -> Result<Value, String> {
+    fn evaluate(&self, value: &Value, effort: &Effort) -> Result<Value, ExpressionError> {
         let bindings = Bindings::default().with(self.variable, cel::Value::from_json(value));
         let result =
             self.program.evaluate_json(&bindings, &mut Budget::new(OBJECT_COST_MAX, effort));
-        result.map_err(|error| format!("expression '{}' resulted in error: {error}", self.source))
+        result.map_err(|source| ExpressionError::Failed { expression: self.source.clone(), source })
     }
 }
 
@@ -138,24 +157,25 @@ pub fn check_rules(
     rules: &[(ClaimExpression, String)],
     value: &Value,
     effort: &Effort,
-) -> Result<(), String> {
+) -> Result<(), ExpressionError> {
     for (rule, message) in rules {
         if rule.evaluate(value, effort)? != true {
-            return Err(format!("validation expression '{}' failed: {message}", rule.source));
+            let expression = rule.source.clone();
+            return Err(ExpressionError::NotTrue { expression, message: message.clone() });
         }
     }
     Ok(())
 }
 
-fn mapping(jwt: &Value, field: &str) -> Result<Option<ClaimExpression>, String> {
+fn mapping(jwt: &Value, field: &str) -> Result<Option<ClaimExpression>, AuthenticatorError> {
     let (mapping, path) = (&jwt["claimMappings"][field], format!("claimMappings.{field}"));
     match text(mapping, "/expression") {
         "" => Ok(None),
         _ if !text(mapping, "/claim").is_empty() => {
-            Err(format!("{path}: claim and expression can't both be set"))
+            Err(Invalid(format!("{path}: claim and expression can't both be set")))
         }
         _ if mapping["prefix"].is_string() => {
-            Err(format!("{path}.prefix: may not be specified when expression is set"))
+            Err(Invalid(format!("{path}.prefix: may not be specified when expression is set")))
         }
         source => ClaimExpression::new("claims", source, &format!("{path}.expression")).map(Some),
     }
@@ -166,7 +186,7 @@ fn rules(
     jwt: &Value,
     field: &str,
     variable: &'static str,
-) -> Result<Vec<(ClaimExpression, String)>, String> {
+) -> Result<Vec<(ClaimExpression, String)>, AuthenticatorError> {
     let mut all = Vec::new();
     for (index, rule) in items(jwt, &format!("/{field}")).iter().enumerate() {
         let (path, source) = (format!("{field}[{index}]"), text(rule, "/expression"));
@@ -177,21 +197,21 @@ fn rules(
                 all.push((expression, text(rule, "/message").to_owned()));
             }
             (_, "") if variable == "claims" => {}
-            _ => return Err(format!("{path}: claim and expression can't both be set")),
+            _ => return Err(Invalid(format!("{path}: claim and expression can't both be set"))),
         }
     }
     Ok(all)
 }
 
-fn check_extra_key(key: &str) -> Result<(), &'static str> {
+fn defect_of_extra_key(key: &str) -> Option<&'static str> {
     let (domain, path) = key.split_once('/').unwrap_or_default();
     if !names::subdomain(domain).is_empty() || path.is_empty() || key != key.to_lowercase() {
-        return Err("must be a lowercase domain-prefixed path, such as example.com/team");
+        return Some("must be a lowercase domain-prefixed path, such as example.com/team");
     }
     let is_below =
         |reserved: &&str| domain == *reserved || domain.ends_with(&format!(".{reserved}"));
     if RESERVED_DOMAINS.iter().any(is_below) {
-        return Err("is reserved, as are all keys below k8s.io, kubernetes.io and rutter.dev");
+        return Some("is reserved, as are all keys below k8s.io, kubernetes.io and rutter.dev");
     }
-    Ok(())
+    None
 }

@@ -1,4 +1,5 @@
 //! The claims of bound service account tokens (KEP-1205, KEP-4193) and of legacy tokens in Secrets.
+use super::authenticator::TokenError::{self, Invalid};
 use super::jwt::audiences;
 use model::revision::Millis;
 use serde_json::{Map, Value, json};
@@ -114,13 +115,13 @@ impl Claims {
     ///
     /// # Errors
     /// Kubernetes' message.
-    pub(crate) fn check_validity_period(&self, now: Millis) -> Result<(), String> {
+    pub(crate) fn check_validity_period(&self, now: Millis) -> Result<(), TokenError> {
         let (now, leeway) = (now.0 / 1_000, crate::limits::TOKEN_LEEWAY.as_secs());
         if self.expires.is_some_and(|expires| now > expires.saturating_add(leeway)) {
-            return Err("service account token has expired".into());
+            return Err(Invalid("service account token has expired".into()));
         }
         if self.not_before > now.saturating_add(leeway) {
-            return Err("service account token is not valid yet".into());
+            return Err(Invalid("service account token is not valid yet".into()));
         }
         Ok(())
     }
@@ -176,6 +177,9 @@ mod tests {
         }
         let at = |seconds: u64| bound.check_validity_period(Millis(seconds * 1_000));
         assert!(at(5).is_ok() && at(69).is_ok());
-        assert_eq!(at(70), Err("service account token has expired".into()));
+        assert_eq!(
+            at(70).expect_err("it is late").to_string(),
+            "service account token has expired"
+        );
     }
 }

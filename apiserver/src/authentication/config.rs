@@ -3,6 +3,7 @@
 //! reads the files.
 use super::authenticator::Authenticator;
 use super::claim_expressions::ClaimExpressions;
+use super::config_error::AuthenticatorError::{self, Invalid};
 use super::oidc::{ClaimMapping, IssuerConfig, Oidc};
 use super::webhook::Webhook;
 use crate::extension::outbound_https::HttpsClient;
@@ -20,24 +21,31 @@ const ISSUERS_MAX: usize = 64;
 ///
 /// # Errors
 /// A one-line description of the invalid field.
-pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, String> {
+pub fn issuers(
+    text: &str,
+    roots: &[u8],
+) -> Result<Vec<Arc<dyn Authenticator>>, AuthenticatorError> {
     let config = yaml(text)?;
     if config["kind"] != "AuthenticationConfiguration" {
-        return Err("kind must be AuthenticationConfiguration".into());
+        return Err(Invalid("kind must be AuthenticationConfiguration".into()));
     }
     let list = config["jwt"].as_array().map(Vec::as_slice).unwrap_or_default();
     if list.len() > ISSUERS_MAX {
-        return Err(format!("jwt has {} issuers; at most {ISSUERS_MAX} are allowed", list.len()));
+        return Err(Invalid(format!(
+            "jwt has {} issuers; at most {ISSUERS_MAX} are allowed",
+            list.len()
+        )));
     }
     let mut all: Vec<Arc<dyn Authenticator>> = Vec::with_capacity(list.len());
     for (number, jwt) in list.iter().enumerate() {
-        let wrong = |error: String| format!("jwt[{number}]: {error}");
+        let wrong = |error| AuthenticatorError::Issuer { number, source: Box::new(error) };
         let issuer = issuer(jwt).map_err(wrong)?;
         let own = jwt["issuer"]["certificateAuthority"]
             .as_str()
             .filter(|pem| !pem.is_empty())
             .map(str::as_bytes);
-        let client = HttpsClient::new(own.unwrap_or(roots), None).map_err(wrong)?;
+        let client =
+            HttpsClient::new(own.unwrap_or(roots), None).map_err(|error| wrong(error.into()))?;
         all.push(Arc::new(Oidc::new(issuer, client)));
     }
     Ok(all)
@@ -47,34 +55,34 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
 ///
 /// # Errors
 /// A description of the invalid field.
-pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
+pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, AuthenticatorError> {
     let text =
         |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
     let url = text("/issuer/url");
     if !url.starts_with("https://") {
-        return Err("issuer.url must begin with https://".into());
+        return Err(Invalid("issuer.url must begin with https://".into()));
     }
     let audiences = jwt["issuer"]["audiences"].as_array().into_iter().flatten();
     let audiences: Vec<String> = audiences.filter_map(Value::as_str).map(str::to_owned).collect();
     if audiences.is_empty() {
-        return Err("issuer.audiences: at least one is required".into());
+        return Err(Invalid("issuer.audiences: at least one is required".into()));
     }
-    let claim = |field: &str| -> Result<ClaimMapping, String> {
+    let claim = |field: &str| -> Result<ClaimMapping, AuthenticatorError> {
         let name = text(&format!("/claimMappings/{field}/claim"));
         let prefix = jwt["claimMappings"][field]["prefix"].as_str();
         // Unprefixed names can collide with the cluster's own users, so an empty prefix must be
         // explicit.
         if !name.is_empty() && prefix.is_none() {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "claimMappings.{field}.prefix is required when claim is set; it may be empty"
-            ));
+            )));
         }
         Ok(ClaimMapping { name, prefix: prefix.unwrap_or_default().to_owned() })
     };
     let username = claim("username")?;
     let expressions = ClaimExpressions::parse(jwt)?;
     if username.name.is_empty() && expressions.username.is_none() {
-        return Err("claimMappings.username: claim or expression is required".into());
+        return Err(Invalid("claimMappings.username: claim or expression is required".into()));
     }
     let rules = jwt["claimValidationRules"].as_array().into_iter().flatten();
     let mut required = Vec::new();
@@ -82,7 +90,11 @@ pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
         match (rule["claim"].as_str(), rule["requiredValue"].as_str()) {
             (Some(claim), Some(value)) => required.push((claim.to_owned(), value.to_owned())),
             (None, None) => {}
-            _ => return Err("claimValidationRules: claim and requiredValue need each other".into()),
+            _ => {
+                return Err(Invalid(
+                    "claimValidationRules: claim and requiredValue need each other".into(),
+                ));
+            }
         }
     }
     Ok(IssuerConfig {
@@ -102,11 +114,11 @@ pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
 ///
 /// # Errors
 /// A one-line description of the invalid field.
-pub fn webhook(
+pub fn webhook<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
     text: &str,
     roots: &[u8],
-    read: &dyn Fn(&str) -> Result<String, String>,
-) -> Result<Arc<dyn Authenticator>, String> {
+    read: &dyn Fn(&str) -> Result<String, E>,
+) -> Result<Arc<dyn Authenticator>, AuthenticatorError> {
     let config = yaml(text)?;
     let named = |list: &str, name: &Value| -> Value {
         let items = config[list].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -117,12 +129,13 @@ pub fn webhook(
     let cluster = named("clusters", &context["cluster"])["cluster"].clone();
     let user = named("users", &context["user"])["user"].clone();
     let server = cluster["server"].as_str().filter(|server| server.starts_with("https://"));
-    let server = server.ok_or("cluster.server must begin with https://")?;
-    let pem = |of: &Value, field: &str| -> Result<Option<Vec<u8>>, String> {
+    let server = server.ok_or_else(|| Invalid("cluster.server must begin with https://".into()))?;
+    let read = |path: &str| read(path).map_err(|error| AuthenticatorError::File(error.into()));
+    let pem = |of: &Value, field| -> Result<Option<Vec<u8>>, AuthenticatorError> {
         if let Some(data) = of[format!("{field}-data")].as_str() {
             let decoded = STANDARD
                 .decode(data)
-                .map_err(|error| format!("{field}-data is not valid base64: {error}"))?;
+                .map_err(|source| AuthenticatorError::Base64 { field, source })?;
             return Ok(Some(decoded));
         }
         of[field].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
@@ -136,8 +149,7 @@ pub fn webhook(
     Ok(Arc::new(Webhook::new(server.to_owned(), client, bearer)))
 }
 
-fn yaml(text: &str) -> Result<Value, String> {
-    let parsed = api::codec::yaml::parse(text.as_bytes())
-        .map_err(|error| format!("invalid YAML: {}", error.message))?;
+fn yaml(text: &str) -> Result<Value, AuthenticatorError> {
+    let parsed = api::codec::yaml::parse(text.as_bytes()).map_err(AuthenticatorError::Yaml)?;
     Ok(parsed.value)
 }

@@ -1,10 +1,11 @@
 //! The OpenID Connect authenticator (Core 1.0, Discovery 1.0). It fetches the issuer's keys on
 //! first use, and again when no known key verifies a token.
+use super::authenticator::TokenError::{self, Invalid};
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
-use super::claim_expressions::{ClaimExpression, ClaimExpressions, check_rules};
+use super::claim_expressions::{ClaimExpression, ClaimExpressions, ExpressionError, check_rules};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
-use crate::extension::outbound_https::HttpsClient;
+use crate::extension::outbound_https::{FetchError, HttpsClient};
 use crate::limits::{ISSUER_KEYS_TTL, ISSUER_REFRESH_MIN};
 use api::user::{CREDENTIAL, UserInfo};
 use cel::Effort;
@@ -45,14 +46,14 @@ pub struct ClaimMapping {
 impl ClaimMapping {
     /// Adds the prefix to a value of the claim. The issuer may not name Kubernetes' own users and
     /// groups, such as `system:masters`, unless the prefix itself begins with `system:`.
-    fn apply(&self, value: &str) -> Result<String, String> {
+    fn apply(&self, value: &str) -> Result<String, TokenError> {
         let name = format!("{}{value}", self.prefix);
         if name.starts_with(RESERVED) && !self.prefix.starts_with(RESERVED) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "oidc: claim {:?} gives the reserved name {name:?}; to allow such names, let the \
                  prefix in claimMappings begin with {RESERVED}",
                 self.name
-            ));
+            )));
         }
         Ok(name)
     }
@@ -78,7 +79,7 @@ impl Oidc {
     }
 
     /// Returns keys that are at most `age` old. Concurrent callers share one fetch.
-    async fn keys(&self, age: std::time::Duration) -> Result<Arc<Vec<PublicKey>>, String> {
+    async fn keys(&self, age: std::time::Duration) -> Result<Arc<Vec<PublicKey>>, TokenError> {
         let mut fetched = self.keys.lock().await;
         let fresh = fetched.at.is_some_and(|at| rt::now().since(at) < age);
         if !fresh {
@@ -90,14 +91,14 @@ impl Oidc {
                     fetched.at = None;
                     tracing::warn!(
                         issuer = self.issuer.url,
-                        error,
+                        %error,
                         "cannot fetch the OIDC issuer's keys; rejecting its tokens"
                     );
-                    return Err(format!("oidc: fetching keys {error}"));
+                    return Err(TokenError::IssuerKeys(error.into()));
                 }
                 Err(error) => tracing::warn!(
                     issuer = self.issuer.url,
-                    error,
+                    %error,
                     "cannot refresh the OIDC issuer's keys; using the cached keys"
                 ),
             }
@@ -105,7 +106,7 @@ impl Oidc {
         Ok(fetched.keys.clone())
     }
 
-    async fn fetch(&self) -> Result<Vec<PublicKey>, String> {
+    async fn fetch(&self) -> Result<Vec<PublicKey>, FetchError> {
         let IssuerConfig { url, discovery, .. } = &*self.issuer;
         let at = if discovery.is_empty() {
             format!("{}/.well-known/openid-configuration", url.trim_end_matches('/'))
@@ -114,14 +115,9 @@ impl Oidc {
         };
         let document = self.client.request_json(&at, None, None).await?;
         if document["issuer"] != url.as_str() {
-            return Err(format!(
-                "{at}: the discovery document belongs to another issuer: {}",
-                document["issuer"]
-            ));
+            return Err(FetchError::OtherIssuer { url: at, issuer: document["issuer"].clone() });
         }
-        let keys = document["jwks_uri"]
-            .as_str()
-            .ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
+        let keys = document["jwks_uri"].as_str().ok_or(FetchError::NoKeys { url: at })?;
         Ok(PublicKey::from_jwks(&self.client.request_json(keys, None, None).await?))
     }
 
@@ -136,10 +132,9 @@ impl Oidc {
                 // The issuer may have rotated its keys.
                 let keys = self.keys(ISSUER_REFRESH_MIN).await?;
                 let proved = read.verify(&*keys).cloned();
-                proved.ok_or(
-                    "oidc: verify token: failed to verify signature: failed to verify id \
-                    token signature",
-                )?
+                let reason = "oidc: verify token: failed to verify signature: failed to verify id \
+                    token signature";
+                proved.ok_or_else(|| Invalid(reason.into()))?
             }
         };
 
@@ -149,7 +144,7 @@ impl Oidc {
             (user, false) => user?,
             (_, true) => {
                 let done = rt::blocking("claims", move || map(Effort::unlimited())).await;
-                done.map_err(|_| "oidc: evaluating expressions was interrupted")?.0?
+                done.map_err(|_| TokenError::Interrupted)?.0?
             }
         };
         Ok(Some(TokenInfo { user, audiences: Vec::new() }))
@@ -172,17 +167,16 @@ impl IssuerConfig {
     /// # Errors
     /// If the audience is wrong, the token is expired or not yet valid, a required claim is
     /// missing, a rule does not hold, or a name is reserved.
-    pub fn user(&self, claims: &Value, now: u64, effort: &Effort) -> Result<UserInfo, String> {
+    pub fn user(&self, claims: &Value, now: u64, effort: &Effort) -> Result<UserInfo, TokenError> {
         self.check_claims(claims, now)?;
         let expressions = &self.expressions;
-        check_rules(&expressions.claim_rules, claims, effort).map_err(|error| {
-            format!("oidc: error evaluating claim validation expression: {error}")
-        })?;
+        check_rules(&expressions.claim_rules, claims, effort)
+            .map_err(failed("claim validation expression"))?;
 
         let name = self.name(claims, effort)?;
         let groups = self.mapped_groups(claims, effort)?;
         let uid = match &expressions.uid {
-            Some(uid) => uid.string(claims, effort).map_err(failed("uid"))?,
+            Some(uid) => uid.string(claims, effort).map_err(failed("uid claim expression"))?,
             None if self.uid.is_empty() => String::new(),
             None => claims[&self.uid].as_str().unwrap_or_default().to_owned(),
         };
@@ -190,64 +184,70 @@ impl IssuerConfig {
 
         // The rules see the groups without `system:authenticated`.
         let user = json!({"username": name, "uid": uid, "groups": groups, "extra": extra});
-        check_rules(&expressions.user_rules, &user, effort).map_err(|error| {
-            format!("oidc: error evaluating user info validation rule: {error}")
-        })?;
+        check_rules(&expressions.user_rules, &user, effort)
+            .map_err(failed("user info validation rule"))?;
 
         let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
         Ok(UserInfo { uid: uid.into(), extra, ..UserInfo::new(&name, &groups) })
     }
 
-    fn check_claims(&self, claims: &Value, now: u64) -> Result<(), String> {
+    fn check_claims(&self, claims: &Value, now: u64) -> Result<(), TokenError> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
             Some(expires) if expires > now => {}
-            _ => return Err("oidc: verify token: oidc: token is expired".into()),
+            _ => return Err(Invalid("oidc: verify token: oidc: token is expired".into())),
         }
         let leeway = crate::limits::TOKEN_LEEWAY.as_secs();
         if seconds("nbf").is_some_and(|begins| begins > now + leeway) {
-            return Err("oidc: verify token: oidc: token is not valid yet".into());
+            return Err(Invalid("oidc: verify token: oidc: token is not valid yet".into()));
         }
         let has = audiences(claims);
         if !self.audiences.iter().any(|one| has.contains(one)) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "oidc: verify token: oidc: expected audience in {:?} got {has:?}",
                 self.audiences
-            ));
+            )));
         }
         for (name, value) in &self.required {
             if claims[name] != value.as_str() {
-                return Err(format!("oidc: required claim {name} value does not match"));
+                return Err(Invalid(format!("oidc: required claim {name} value does not match")));
             }
         }
         Ok(())
     }
 
-    fn name(&self, claims: &Value, effort: &Effort) -> Result<String, String> {
+    fn name(&self, claims: &Value, effort: &Effort) -> Result<String, TokenError> {
         if let Some(expression) = &self.expressions.username {
-            let name = expression.string(claims, effort).map_err(failed("username"))?;
+            let name =
+                expression.string(claims, effort).map_err(failed("username claim expression"))?;
             if name.is_empty() {
-                return Err("oidc: empty username via CEL expression is not allowed".into());
+                return Err(Invalid(
+                    "oidc: empty username via CEL expression is not allowed".into(),
+                ));
             }
             return unreserved(expression, name);
         }
 
         let name = claims[&self.username.name].as_str().filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| {
-            format!("oidc: parse username claims {:?}: claim not present", self.username.name)
+            Invalid(format!(
+                "oidc: parse username claims {:?}: claim not present",
+                self.username.name
+            ))
         })?;
         if self.username.name == "email"
             && claims.get("email_verified").is_some_and(|verified| *verified != true)
         {
-            return Err("oidc: email not verified".into());
+            return Err(Invalid("oidc: email not verified".into()));
         }
         self.username.apply(name)
     }
 
-    fn mapped_groups(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, String> {
+    fn mapped_groups(&self, claims: &Value, effort: &Effort) -> Result<Vec<String>, TokenError> {
         match &self.expressions.groups {
             Some(expression) => {
-                let groups = expression.strings(claims, effort).map_err(failed("group"))?;
+                let groups =
+                    expression.strings(claims, effort).map_err(failed("group claim expression"))?;
                 groups.into_iter().map(|group| unreserved(expression, group)).collect()
             }
             None => {
@@ -261,13 +261,14 @@ impl IssuerConfig {
         &self,
         claims: &Value,
         effort: &Effort,
-    ) -> Result<BTreeMap<Box<str>, Vec<Box<str>>>, String> {
+    ) -> Result<BTreeMap<Box<str>, Vec<Box<str>>>, TokenError> {
         let mut extra = BTreeMap::new();
         if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
             extra.insert(CREDENTIAL.into(), vec![format!("JTI={id}").into()]);
         }
         for (key, expression) in &self.expressions.extra {
-            let values = expression.strings(claims, effort).map_err(failed("extra"))?;
+            let values =
+                expression.strings(claims, effort).map_err(failed("extra claim expression"))?;
             if !values.is_empty() {
                 extra.insert(key.as_str().into(), values.into_iter().map(Box::from).collect());
             }
@@ -276,12 +277,12 @@ impl IssuerConfig {
     }
 
     /// One group or a list of them.
-    fn groups(&self, claim: &Value) -> Result<Vec<String>, String> {
+    fn groups(&self, claim: &Value) -> Result<Vec<String>, TokenError> {
         let wrong = || {
-            format!(
+            Invalid(format!(
                 "oidc: parse groups claim {:?}: must be a string or a list of strings",
                 self.groups.name
-            )
+            ))
         };
         match claim {
             Value::Null => Ok(Vec::new()),
@@ -295,17 +296,17 @@ impl IssuerConfig {
     }
 }
 
-fn failed(mapping: &str) -> impl Fn(String) -> String {
-    move |error| format!("oidc: error evaluating {mapping} claim expression: {error}")
+fn failed(what: &'static str) -> impl Fn(ExpressionError) -> TokenError {
+    move |source| TokenError::Expression { what, source }
 }
 
 /// The counterpart of `ClaimMapping::apply` for an expression.
-fn unreserved(expression: &ClaimExpression, name: String) -> Result<String, String> {
+fn unreserved(expression: &ClaimExpression, name: String) -> Result<String, TokenError> {
     if name.starts_with(RESERVED) && !expression.allows_reserved(&name) {
-        return Err(format!(
+        return Err(Invalid(format!(
             "oidc: an expression gives the reserved name {name:?}; to allow it, write it out in \
              the expression, or let the expression begin with '{RESERVED}"
-        ));
+        )));
     }
     Ok(name)
 }

@@ -1,5 +1,6 @@
 //! The service account token authenticator. Signature checks are cached. The account and the bound
 //! object are looked up on every request, so a token becomes invalid as soon as its pod is deleted.
+use super::authenticator::TokenError::{self, Invalid};
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, NameAndUid};
 use super::cluster_keys::{ClusterKeys, SharedKeys};
@@ -36,7 +37,7 @@ impl ServiceAccounts {
     }
 
     /// Returns `Ok(None)` for a token of another issuer.
-    fn verify_signature(&self, token: &str) -> Result<Option<Arc<Claims>>, String> {
+    fn verify_signature(&self, token: &str) -> Result<Option<Arc<Claims>>, TokenError> {
         if let Some((known, keys)) = self.verified.get(token)
             && self.keys.is(&keys)
         {
@@ -50,7 +51,7 @@ impl ServiceAccounts {
         };
         let keys = self.keys.get();
         let claims = read.verify(keys.public()).and_then(Claims::read).map(Arc::new);
-        let claims = claims.ok_or("invalid bearer token")?;
+        let claims = claims.ok_or_else(|| Invalid("invalid bearer token".into()))?;
         self.verified.insert(token, (claims.clone(), keys), SIGNATURE_CACHE_TTL);
         Ok(Some(claims))
     }
@@ -64,7 +65,7 @@ impl ServiceAccounts {
             match check_objects_exist(&self.member.view(), &self.secrets, &claims, token, now) {
                 // This follower may lag behind the member that created the object.
                 Err(_) if self.member.leading().is_none() => {
-                    let newest = self.member.linearizable().await.map_err(|error| error.0)?;
+                    let newest = self.member.linearizable().await?;
                     check_objects_exist(&newest, &self.secrets, &claims, token, now)
                 }
                 seen => seen,
@@ -85,7 +86,7 @@ impl Authenticator for ServiceAccounts {
 
 /// The requested audiences for which the token is valid. Empty for a legacy token, which has no
 /// audience.
-fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>, String> {
+fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>, TokenError> {
     if claims.expires.is_none() {
         return Ok(Vec::new());
     }
@@ -93,9 +94,9 @@ fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>,
         requested.iter().filter(|one| claims.audiences.contains(one)).cloned().collect();
     if both.is_empty() {
         let has = &claims.audiences;
-        return Err(format!(
+        return Err(Invalid(format!(
             "token audiences {has:?} is invalid for the target audiences {requested:?}"
-        ));
+        )));
     }
     Ok(both)
 }
@@ -108,40 +109,50 @@ fn check_objects_exist(
     claims: &Claims,
     token: &str,
     now: Millis,
-) -> Result<(), String> {
+) -> Result<(), TokenError> {
     let Claims { namespace, account, .. } = claims;
     let live = |object: &&Arc<Object>| {
         let leeway = u64::try_from(TOKEN_LEEWAY.as_millis()).unwrap_or_default();
         object.facet.deleting().is_none_or(|at| at.0.saturating_add(leeway) >= now.0)
     };
     let found = view.get("serviceaccounts", namespace, &account.name);
-    let found = found.ok_or_else(|| format!("serviceaccounts {:?} not found", account.name))?;
+    let found =
+        found.ok_or_else(|| Invalid(format!("serviceaccounts {:?} not found", account.name)))?;
     if !live(&found) {
-        return Err(format!("service account {namespace}/{} has been deleted", account.name));
+        return Err(Invalid(format!(
+            "service account {namespace}/{} has been deleted",
+            account.name
+        )));
     }
     let uid = found.uid.to_string();
     if uid != account.uid {
-        return Err(format!("service account UID ({uid}) does not match claim ({})", account.uid));
+        return Err(Invalid(format!(
+            "service account UID ({uid}) does not match claim ({})",
+            account.uid
+        )));
     }
     let bound = |resource: &str, what: &str, namespace: &str, named: &NameAndUid| {
-        let invalidated = || "service account token has been invalidated".to_owned();
+        let invalidated = || Invalid("service account token has been invalidated".into());
         let found =
             view.get(resource, namespace, &named.name).filter(live).ok_or_else(invalidated)?;
         let uid = found.uid.to_string();
         if named.uid.is_empty() || uid == named.uid {
             return Ok(found);
         }
-        Err(format!(
+        Err(Invalid(format!(
             "{what} UID ({uid}) does not match service account {what} ref claim ({})",
             named.uid
-        ))
+        )))
     };
     if let Some(secret) = &claims.secret {
         let found = bound("secrets", "secret", namespace, secret)?;
-        let stored =
-            || keys.open(found).map(|open| open.value()).map_err(|error| error.to_string());
+        let stored = || {
+            keys.open(found)
+                .map(|open| open.value())
+                .map_err(|error| TokenError::Secret(error.into()))
+        };
         if claims.expires.is_none() && stored_token(&stored()?).as_deref() != Some(token) {
-            return Err("token does not match server's copy".into());
+            return Err(Invalid("token does not match server's copy".into()));
         }
     }
     match (&claims.pod, &claims.node) {

@@ -1,5 +1,5 @@
 //! Tries all token authenticators in order (Kubernetes' `authentication/token/union`).
-use super::authenticator::{Authenticator, TokenInfo, TokenResult};
+use super::authenticator::{Authenticator, TokenError, TokenInfo, TokenResult};
 use super::bootstrap::BootstrapTokens;
 use super::cluster_keys::SharedKeys;
 use super::service_accounts::ServiceAccounts;
@@ -93,7 +93,7 @@ impl TokenAuthenticators {
         match errors.len() {
             0 => Ok(None),
             1 => Err(errors.swap_remove(0)),
-            _ => Err(format!("[{}]", errors.join(", "))),
+            _ => Err(TokenError::Several(errors)),
         }
     }
 }

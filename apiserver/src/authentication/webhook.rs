@@ -1,8 +1,9 @@
 //! The token webhook authenticator: sends a TokenReview (authentication.k8s.io/v1) to an external
 //! server.
+use super::authenticator::TokenError::{self, Invalid};
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::token_cache::TokenCache;
-use crate::extension::outbound_https::HttpsClient;
+use crate::extension::outbound_https::{FetchError, HttpsClient};
 use crate::limits::{
     WEBHOOK_ACCEPTED_TTL, WEBHOOK_ATTEMPTS, WEBHOOK_REJECTED_TTL, WEBHOOK_RETRY_DELAY,
 };
@@ -32,8 +33,9 @@ impl Webhook {
             return result;
         }
         let review = self.review(token, audiences).await;
-        let review = review.inspect_err(|error| {
-            tracing::warn!(url = self.url, error, "token webhook failed; rejecting the token")
+        let review = review.map_err(|error| {
+            tracing::warn!(url = self.url, %error, "token webhook failed; rejecting the token");
+            TokenError::Webhook(error.into())
         });
         let result = parse_status(&review?["status"], audiences);
         let lifetime =
@@ -43,7 +45,7 @@ impl Webhook {
     }
 
     /// Sends the TokenReview, with retries. Failures are not cached.
-    async fn review(&self, token: &str, audiences: &[String]) -> Result<Value, String> {
+    async fn review(&self, token: &str, audiences: &[String]) -> Result<Value, FetchError> {
         let review = json!({
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
             "metadata": {"creationTimestamp": null},
@@ -54,7 +56,7 @@ impl Webhook {
         loop {
             match self.client.request_json(&self.url, Some(&review), bearer).await {
                 Err(error) if attempt < WEBHOOK_ATTEMPTS => {
-                    tracing::debug!(url = self.url, error, "token webhook failed; retrying");
+                    tracing::debug!(url = self.url, %error, "token webhook failed; retrying");
                     attempt += 1;
                     rt::sleep(WEBHOOK_RETRY_DELAY).await;
                 }
@@ -79,7 +81,7 @@ fn parse_status(status: &Value, requested: &[String]) -> TokenResult {
     if status["authenticated"] != true {
         return match status["error"].as_str().unwrap_or_default() {
             "" => Ok(None),
-            error => Err(error.to_owned()),
+            error => Err(Invalid(error.to_owned())),
         };
     }
     let texts = |list: &Value| -> Vec<String> {
@@ -89,7 +91,7 @@ fn parse_status(status: &Value, requested: &[String]) -> TokenResult {
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let mut user = UserInfo::new(returned["username"].as_str().unwrap_or_default(), &groups);
     if user.name.is_empty() {
-        return Err("the token webhook returned no username".into());
+        return Err(Invalid("the token webhook returned no username".into()));
     }
     user.uid = returned["uid"].as_str().unwrap_or_default().into();
     let extra = returned["extra"].as_object().into_iter().flatten();

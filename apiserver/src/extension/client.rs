@@ -6,7 +6,9 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use hyper::{HeaderMap, Method, StatusCode};
+use std::error::Error;
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 
 pub trait ExtensionClient: Send + Sync {
@@ -84,23 +86,36 @@ pub enum ResponseBody {
 }
 
 /// Why a call has no usable response. The texts do not name the server.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The URL, the `caBundle` or the client certificate is invalid.
-    #[error("{0}")]
-    Configuration(String),
+    #[error("a fork or a stopped directory calls no other server")]
+    Copy,
+    #[error("{0:?} is not a valid https URL")]
+    Url(String),
+    #[error("{0:?} is not valid in a URL")]
+    UrlPart(String),
+    #[error("invalid caBundle: {0}")]
+    Bundle(#[source] base64::DecodeError),
+    #[error("unable to load root certificates: {0}")]
+    Certificates(#[from] https::TlsError),
     #[error("service {0:?} not found")]
     NoService(String),
     #[error("no service port {port} found for service {name:?}")]
     NoPort { name: String, port: u16 },
     #[error("no endpoints available for service {0:?}")]
     NoEndpoints(String),
-    /// No connection was made, or it broke.
-    #[error("{0}")]
-    Connection(String),
+    #[error("lookup {host}: {source}")]
+    Lookup { host: String, source: io::Error },
+    #[error("dial tcp {address}: {source}")]
+    Dial { address: std::net::SocketAddr, source: io::Error },
+    #[error("pod {name}: {source}")]
+    Pod { name: String, source: Box<dyn Error + Send + Sync> },
+    /// The connection broke, or carried no usable response.
+    #[error("{}", https::root_cause(&**.0))]
+    Connection(#[source] Box<dyn Error + Send + Sync>),
     /// The handshake failed, such as for a certificate that is not trusted.
     #[error("tls: {0}")]
-    Tls(String),
+    Tls(#[source] io::Error),
     #[error("context deadline exceeded")]
     Timeout,
     #[error("the response is larger than {0} bytes")]
@@ -137,7 +152,7 @@ impl Trust {
         match base64::Engine::decode(&base64::engine::general_purpose::STANDARD, base64) {
             Ok(pem) if pem.is_empty() => Ok(Self::Machine),
             Ok(pem) => Ok(Self::Bundle(pem.into())),
-            Err(error) => Err(CallError::Configuration(format!("invalid caBundle: {error}"))),
+            Err(error) => Err(CallError::Bundle(error)),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! before they encode, and writes before they commit, so encoders and the log never call a webhook.
 pub(crate) mod cache;
 
-use super::webhook_client::WebhookClient;
+use super::webhook_client::{PostError, WebhookClient};
 use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
@@ -22,8 +22,6 @@ use model::object::{Body, BodyError, Object, Uid};
 use rt::turns::Pace;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-const OVERLOADED: &str = "too many requests are waiting for this webhook";
 
 /// A stored object in the version of the request.
 ///
@@ -189,7 +187,8 @@ impl Converter {
             return Ok(call.clone());
         }
         if open.len() >= CONVERSION_CALLS_MAX {
-            return Err(self.error(&self.version_of(&objects[0]), &format!("failed: {OVERLOADED}")));
+            let reason = format!("failed: {}", PostError::Overloaded);
+            return Err(self.error(&self.version_of(&objects[0]), &reason));
         }
 
         let (converter, own_keys) = (self.clone(), keys.clone());
@@ -243,8 +242,10 @@ impl Converter {
     ) -> Result<Vec<Value>, Status> {
         let from = objects.first().and_then(|object| object["apiVersion"].as_str());
         let from = from.unwrap_or_default().to_owned();
-        let failed = |reason: String| self.error(&from, &format!("failed: {reason}"));
-        let webhook = self.current_webhook().map_err(failed)?;
+        let failed =
+            |reason: &dyn std::fmt::Display| self.error(&from, &format!("failed: {reason}"));
+        let gone = "the kind has no conversion webhook now: read it in the version that was stored";
+        let webhook = self.current_webhook().ok_or_else(|| failed(&gone))?;
         let uid = Uid(rt::unique()).to_string();
         let api_version = webhook.review_version;
         let review = ConversionReview {
@@ -262,8 +263,8 @@ impl Converter {
 
         let question = review.encode(&texts);
         drop(texts);
-        let answer = self.post(&webhook, question).await.map_err(failed)?;
-        let returned = review.decode(&answer).map_err(failed)?;
+        let answer = self.post(&webhook, question).await.map_err(|error| failed(&error))?;
+        let returned = review.decode(&answer).map_err(|error| failed(&error))?;
         if returned.len() != metadata.len() {
             let reason =
                 format!("returned {} objects, expected {}", returned.len(), metadata.len());
@@ -288,30 +289,25 @@ impl Converter {
         &self,
         webhook: &ConversionWebhook,
         question: String,
-    ) -> Result<bytes::Bytes, String> {
-        let client =
-            WebhookClient::new(&webhook.client_config).map_err(|error| error.to_string())?;
+    ) -> Result<bytes::Bytes, PostError> {
+        let client = WebhookClient::new(&webhook.client_config)?;
         let deadline = rt::now().after(CONVERSION_TIMEOUT);
         let limit = self.state.conversions.lock().call_limit(&self.kind.resource);
         let permit = rt::timeout(CONVERSION_TIMEOUT, limit.acquire()).await;
-        let _permit = permit.ok_or(OVERLOADED)?;
+        let _permit = permit.ok_or(PostError::Overloaded)?;
 
         let bytes_max = question.len() + WEBHOOK_RESPONSE_BYTES_MAX;
         let (extensions, remaining) = (&*self.state.config.extensions, deadline.since(rt::now()));
-        let answer = client.post(extensions, question.into(), remaining, bytes_max).await;
-        answer.map_err(|error| error.to_string())
+        client.post(extensions, question.into(), remaining, bytes_max).await
     }
 
     /// The address in a past definition may belong to somebody else now, so it is never called.
-    fn current_webhook(&self) -> Result<Arc<ConversionWebhook>, String> {
+    fn current_webhook(&self) -> Option<Arc<ConversionWebhook>> {
         if !self.is_past {
-            return Ok(self.webhook.clone());
+            return Some(self.webhook.clone());
         }
         let kinds = self.state.kinds(&self.state.member().view());
-        let webhook =
-            kinds.by_resource(&self.kind.resource).and_then(|kind| kind.conversion.clone());
-        let gone = "the kind has no conversion webhook now: read it in the version that was stored";
-        webhook.ok_or_else(|| gone.to_owned())
+        kinds.by_resource(&self.kind.resource)?.conversion.clone()
     }
 
     /// Without a webhook, objects are stored in the version of their request. If that version no

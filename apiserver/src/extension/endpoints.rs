@@ -7,6 +7,7 @@ use api::typed::ServiceType;
 use api::typed::core_v1::{Pod, Service};
 use api::typed::discovery_v1::{self, EndpointSlice};
 use consensus::Member;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use store::view::View;
@@ -79,12 +80,13 @@ impl Endpoint {
             Self::Pod { namespace, name, port } => (namespace, name, *port),
             Self::Host { host, port } => return connect_to_host(member, host, *port).await,
         };
-        let failed = |reason: &str| CallError::Connection(format!("pod {name}: {reason}"));
-        let nodes = nodes.ok_or_else(|| failed("this API server is not connected to nodes"))?;
+        let failed = |source| CallError::Pod { name: name.to_string(), source };
+        let nodes =
+            nodes.ok_or_else(|| failed("this API server is not connected to nodes".into()))?;
         let pod = member.view().get(Pod::RESOURCE, namespace, name).cloned();
-        let pod = pod.ok_or_else(|| failed("not found"))?;
+        let pod = pod.ok_or_else(|| failed("not found".into()))?;
         let node = pod.facet.field("spec.nodeName").filter(|node| !node.is_empty());
-        let node = node.ok_or_else(|| failed("no node is assigned"))?;
+        let node = node.ok_or_else(|| failed("no node is assigned".into()))?;
 
         let stream = PodStream {
             namespace: namespace.to_string(),
@@ -92,7 +94,7 @@ impl Endpoint {
             uid: pod.uid.to_string(),
             what: StreamKind::Proxy { port },
         };
-        nodes.open(node, stream).await.map_err(|status| failed(&status.message))
+        nodes.open(node, stream).await.map_err(|status| failed(Box::new(status)))
     }
 }
 
@@ -103,12 +105,11 @@ async fn connect_to_host(
     port: u16,
 ) -> Result<Box<dyn Duplex>, CallError> {
     let addresses = tokio::net::lookup_host((host, port)).await;
-    let addresses =
-        addresses.map_err(|error| CallError::Connection(format!("lookup {host}: {error}")))?;
-    let mut failure = format!("lookup {host}: no such host");
-    for address in addresses {
+    let unresolved = |source| CallError::Lookup { host: host.into(), source };
+    let mut failure = unresolved(io::Error::other("no such host"));
+    for address in addresses.map_err(unresolved)? {
         if let Some(reason) = refusal(address.ip(), || serves_on_loopback(member)) {
-            failure = format!("dial tcp {address}: {reason}");
+            failure = CallError::Dial { address, source: io::Error::other(reason) };
             continue;
         }
         match TcpStream::connect(address).await {
@@ -117,10 +118,10 @@ async fn connect_to_host(
                 let _ = stream.set_nodelay(true);
                 return Ok(Box::new(stream));
             }
-            Err(error) => failure = format!("dial tcp {address}: {error}"),
+            Err(source) => failure = CallError::Dial { address, source },
         }
     }
-    Err(CallError::Connection(failure))
+    Err(failure)
 }
 
 /// Why a member does not connect to `address`. Services of the machine and of its cloud trust

@@ -3,7 +3,6 @@ use super::client::{
     CallError, ExtensionClient, ExtensionRequest, ExtensionResponse, ResponseBody, Server,
 };
 use super::endpoints::Endpoint;
-use super::outbound_https::root_cause;
 use super::pool::{KnownServer, ServerConnection, ServerPool};
 use crate::limits::{EXTENSION_ENDPOINTS_TRIED_MAX, HEADER_BYTES_MAX};
 use crate::state::nodes::Nodes;
@@ -33,8 +32,7 @@ impl ExtensionClient for HttpsExtensionClient {
     ) -> BoxFuture<'a, Result<ExtensionResponse, CallError>> {
         Box::pin(async move {
             if self.member.is_copy() {
-                let error = "a fork or a stopped directory calls no other server";
-                return Err(CallError::Configuration(error.into()));
+                return Err(CallError::Copy);
             }
             let known = self.pool.server(server)?;
             let endpoints = known.endpoints(&self.member.view(), server)?;
@@ -45,7 +43,7 @@ impl ExtensionClient for HttpsExtensionClient {
                     Ok(response) => return decode(response, connection, known).await,
                     // The server may have closed the connection at the same moment.
                     Err(error) if request.repeatable || error.message().is_some() => {}
-                    Err(error) => return Err(broken(&error.into_error())),
+                    Err(error) => return Err(broken(error.into_error())),
                 }
             }
 
@@ -53,7 +51,7 @@ impl ExtensionClient for HttpsExtensionClient {
             let mut connection =
                 Box::pin(self.connect_to_any(server, &known, &endpoints, first)).await?;
             let response = connection.sender.send(encode(server, &request)?).await;
-            decode(response.map_err(|error| broken(&error))?, connection, known).await
+            decode(response.map_err(broken)?, connection, known).await
         })
     }
 }
@@ -92,16 +90,15 @@ impl HttpsExtensionClient {
     ) -> Result<ServerConnection, CallError> {
         let stream = endpoint.connect(&self.member, self.nodes.as_deref()).await?;
         let stream = known.tls.connect(&server.address.server_name(), stream).await;
-        let stream = stream.map_err(|error| CallError::Tls(error.to_string()))?;
+        let stream = stream.map_err(CallError::Tls)?;
         let protocol = Protocol::Http1Limited { head_bytes_max: HEADER_BYTES_MAX };
-        let sender =
-            https::connect(Box::new(stream), protocol).await.map_err(|error| broken(&error))?;
+        let sender = https::connect(Box::new(stream), protocol).await.map_err(broken)?;
         Ok(ServerConnection { endpoint: endpoint.clone(), sender })
     }
 }
 
 fn encode(server: &Server, request: &ExtensionRequest) -> Result<Request<Full<Bytes>>, CallError> {
-    let invalid = |what: &str| CallError::Configuration(format!("{what:?} is not valid in a URL"));
+    let invalid = |what: &str| CallError::UrlPart(what.into());
     let host = server.address.to_string();
     let mut encoded = Request::new(Full::new(request.body.clone()));
     *encoded.method_mut() = request.method.clone();
@@ -119,7 +116,7 @@ async fn decode(
 ) -> Result<ExtensionResponse, CallError> {
     let (code, headers) = (response.status(), std::mem::take(response.headers_mut()));
     if code == StatusCode::SWITCHING_PROTOCOLS {
-        let upgraded = hyper::upgrade::on(response).await.map_err(|error| broken(&error))?;
+        let upgraded = hyper::upgrade::on(response).await.map_err(broken)?;
         let body = ResponseBody::Upgraded(Box::new(TokioIo::new(upgraded)));
         return Ok(ExtensionResponse { code, headers, body });
     }
@@ -132,7 +129,7 @@ async fn decode(
                 let chunk = frame.into_data().unwrap_or_default();
                 Some((Ok(chunk), Some((body, connection, known))))
             }
-            Some(Err(error)) => Some((Err(broken(&error)), None)),
+            Some(Err(error)) => Some((Err(broken(error)), None)),
             None => {
                 known.keep(connection);
                 None
@@ -142,6 +139,6 @@ async fn decode(
     Ok(ExtensionResponse { code, headers, body: ResponseBody::Chunks(chunks.boxed()) })
 }
 
-fn broken(error: &hyper::Error) -> CallError {
-    CallError::Connection(root_cause(error).to_string())
+fn broken(error: hyper::Error) -> CallError {
+    CallError::Connection(error.into())
 }

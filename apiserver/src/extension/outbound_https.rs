@@ -2,7 +2,7 @@
 //! connections, follows no redirects and trusts only the given CAs.
 use crate::limits::{OUTBOUND_RESPONSE_BYTES_MAX, OUTBOUND_TIMEOUT};
 use http_body_util::{BodyExt, Limited};
-use https::{Identity, Tls, Trust};
+use https::{Identity, Tls, TlsError, Trust, root_cause};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, Uri};
 use serde_json::Value;
@@ -10,14 +10,26 @@ use std::error::Error;
 
 pub struct HttpsClient(https::Client);
 
+/// Why an issuer or a token webhook has given no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("{url}: {}", root_cause(&**source))]
+    Request { url: String, source: Box<dyn Error + Send + Sync> },
+    #[error("{url}: the response is not valid JSON: {source}")]
+    Json { url: String, source: serde_json::Error },
+    #[error("{url}: the discovery document belongs to another issuer: {issuer}")]
+    OtherIssuer { url: String, issuer: Value },
+    #[error("{url}: the discovery document has no jwks_uri")]
+    NoKeys { url: String },
+}
+
 impl HttpsClient {
     /// Creates a client that trusts the CA certificates in `authorities` (PEM).
     ///
     /// # Errors
     /// If a certificate or the key is invalid.
-    pub fn new(authorities: &[u8], identity: Option<Identity<'_>>) -> Result<Self, String> {
-        let tls = Tls::new(Trust::Authorities(authorities), identity)
-            .map_err(|error| error.to_string())?;
+    pub fn new(authorities: &[u8], identity: Option<Identity<'_>>) -> Result<Self, TlsError> {
+        let tls = Tls::new(Trust::Authorities(authorities), identity)?;
         Ok(Self(https::Client::new(tls.with_protocol("http/1.1"))))
     }
 
@@ -30,11 +42,13 @@ impl HttpsClient {
         url: &str,
         body: Option<&Value>,
         bearer: Option<&str>,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, FetchError> {
         let response = rt::timeout(OUTBOUND_TIMEOUT, self.exchange(url, body, bearer)).await;
-        response
+        let bytes = response
             .unwrap_or_else(|| Err("request timed out".into()))
-            .map_err(|error| format!("{url}: {}", root_cause(&*error)))
+            .map_err(|error| FetchError::Request { url: url.into(), source: error })?;
+        serde_json::from_slice(&bytes)
+            .map_err(|source| FetchError::Json { url: url.into(), source })
     }
 
     async fn exchange(
@@ -42,7 +56,7 @@ impl HttpsClient {
         url: &str,
         body: Option<&Value>,
         bearer: Option<&str>,
-    ) -> Result<Value, Box<dyn Error + Send + Sync>> {
+    ) -> Result<bytes::Bytes, Box<dyn Error + Send + Sync>> {
         let uri: Uri = url.parse()?;
         if uri.scheme_str() != Some("https") {
             return Err("the URL must begin with https://".into());
@@ -64,12 +78,6 @@ impl HttpsClient {
         if !code.is_success() {
             return Err(format!("the server returned {code}").into());
         }
-        serde_json::from_slice(&body.to_bytes())
-            .map_err(|error| format!("the response is not valid JSON: {error}").into())
+        Ok(body.to_bytes())
     }
-}
-
-/// hyper's errors name only the step that failed, such as "client error (Connect)".
-pub(super) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
-    error.source().map_or(error, root_cause)
 }

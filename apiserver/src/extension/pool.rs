@@ -111,12 +111,7 @@ fn tls(server: &Server) -> Result<Tls, CallError> {
     };
     let identity = server.identity.as_ref();
     let identity = identity.map(|own| Identity { certificate: &own.certificate, key: &own.key });
-    match Tls::new(trust, identity) {
-        Ok(tls) => Ok(tls.with_protocol("http/1.1")),
-        Err(error) => {
-            Err(CallError::Configuration(format!("unable to load root certificates: {error}")))
-        }
-    }
+    Ok(Tls::new(trust, identity)?.with_protocol("http/1.1"))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

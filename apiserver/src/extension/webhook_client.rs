@@ -21,8 +21,12 @@ pub struct WebhookClient {
 }
 
 /// Why a webhook did not answer with success.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum PostError {
+    #[error(transparent)]
+    Client(#[from] CallError),
+    #[error("too many requests are waiting for this webhook")]
+    Overloaded,
     #[error("Post {url:?}: {source}")]
     Call { url: String, source: CallError },
     /// `body` is cut to `WEBHOOK_ERROR_BYTES_MAX`.
@@ -49,9 +53,9 @@ impl WebhookClient {
             pem => Trust::Bundle(pem.into()),
         };
         let (address, path) = match &config.address {
-            webhook::Address::Url(url) => parse_url(url).ok_or_else(|| {
-                CallError::Configuration(format!("{url:?} is not a valid https URL"))
-            })?,
+            webhook::Address::Url(url) => {
+                parse_url(url).ok_or_else(|| CallError::Url(url.to_string()))?
+            }
             webhook::Address::Service { namespace, name, port, path } => {
                 let (namespace, name) = (namespace.as_str().into(), name.as_str().into());
                 let path = format!("/{}", path.trim_start_matches('/'));

@@ -52,6 +52,6 @@ async fn review_token(request: &ResourceRequest, spec: &Value) -> Result<Value, 
             })
         }
         Ok(None) => json!({"user": {}, "error": "invalid bearer token"}),
-        Err(reason) => json!({"user": {}, "error": reason}),
+        Err(reason) => json!({"user": {}, "error": reason.to_string()}),
     })
 }

@@ -138,19 +138,18 @@ pub(crate) fn split_after_subresource<'a>(
 /// Splits `/asof/<moment>` off a path.
 ///
 /// # Errors
-/// The text of the moment, if it is invalid.
-pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), String> {
+/// 400 if the moment is invalid.
+pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), Status> {
     let Some(rest) = path.strip_prefix("/asof/") else { return Ok((None, path)) };
     let (first, path) = match rest.split_once('/') {
         Some((first, tail)) => (first, &rest[rest.len() - tail.len() - 1..]),
         None => (rest, "/"),
     };
     let text = unescape(first, false).unwrap_or_default();
-    Ok((Some(AsOf::parse(&text).ok_or_else(|| text.clone())?), path))
+    Ok((Some(AsOf::parse(&text).ok_or_else(|| invalid_moment(&text))?), path))
 }
 
-#[must_use]
-pub(crate) fn invalid_moment(text: &str) -> Status {
+fn invalid_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
     Status::bad_request(format!(
         "invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"

@@ -1,4 +1,4 @@
-//! The interfaces of the node return error enums, so that a caller can tell the causes apart.
+//! The API server and the node return error enums, so that a caller can tell the causes apart.
 use crate::read;
 use crate::repository::{assert_none, production_sources, relative};
 use crate::tokens::{Token, tokens};
@@ -18,6 +18,16 @@ fn no_trait_of_the_node_returns_a_string_error() {
         found.extend(traits.iter().map(|name| format!("{}: {name}", relative(path))));
     }
     assert_none(&found, "return an error enum");
+}
+
+#[test]
+fn the_api_server_returns_no_string_errors() {
+    let mut paths = production_sources("apiserver");
+    paths.retain(|path| has_string_error(&tokens(&read(path)), &BTreeSet::new()));
+    let mut found: Vec<_> = paths.iter().map(|path| relative(path)).collect();
+    // The reason of a denial has no cause: it is a field of a SubjectAccessReview.
+    found.retain(|path| !path.starts_with("apiserver/src/authorization"));
+    assert_none(&found, "return a Status or an error enum");
 }
 
 #[test]

@@ -104,9 +104,10 @@ async fn check(state: &ServerState, api: &RemoteApi, inputs: &Inputs) -> bool {
     }
 
     let discovery = match &inputs.endpoints {
-        Ok(_) => discover(state, api)
-            .await
-            .map_err(|message| Unavailable { reason: "FailedDiscoveryCheck", message }),
+        Ok(_) => discover(state, api).await.map_err(|error| Unavailable {
+            reason: "FailedDiscoveryCheck",
+            message: error.to_string(),
+        }),
         Err(unavailable) => Err(unavailable.clone()),
     };
     let mut documents = Documents::clone(&api.shared.documents());
@@ -147,26 +148,40 @@ async fn report(state: &ServerState, api: &RemoteApi, condition: StatusCondition
     }
 }
 
+/// Why the resources of an aggregated API server are unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DiscoveryError {
+    #[error(transparent)]
+    Unavailable(api::status::Status),
+    #[error("failing or missing response from {url}: {source}")]
+    Call { url: String, source: CallError },
+    #[error("failing or missing response from {url}: bad status from {url}: {code}")]
+    Status { url: String, code: u16 },
+    #[error("APIService {0}: its discovery document is malformed")]
+    Malformed(String),
+}
+
 /// Returns the server's resources, or `None` if it answers with a malformed document. Several
 /// requests overlap, because each may reach another endpoint.
 pub(super) async fn discover(
     state: &ServerState,
     api: &RemoteApi,
-) -> Result<Option<Vec<Resource>>, String> {
+) -> Result<Option<Vec<Resource>>, DiscoveryError> {
     let url = &format!("https://{}{}", api.server.address, api.root());
     let attempt = |number: u32| {
         Box::pin(async move {
             rt::sleep(AGGREGATED_CHECK_STAGGER * number).await;
             match calls::document(state, api, api.root(), None).await {
                 Ok(reply) if reply.code.is_success() => Ok(reply.body),
-                Ok(reply) => Err(format!("bad status from {url}: {}", reply.code.as_u16())),
-                Err(error) => Err(error.to_string()),
+                Ok(reply) => {
+                    Err(DiscoveryError::Status { url: url.clone(), code: reply.code.as_u16() })
+                }
+                Err(source) => Err(DiscoveryError::Call { url: url.clone(), source }),
             }
         })
     };
     let first = futures::future::select_ok((0..AGGREGATED_CHECK_ATTEMPTS).map(attempt)).await;
-    let (body, _) =
-        first.map_err(|error| format!("failing or missing response from {url}: {error}"))?;
+    let (body, _) = first?;
     Ok(rt::blocking("decode discovery", move || Resource::list(&body)).await.unwrap_or_default())
 }
 

@@ -44,7 +44,9 @@ pub(super) async fn document(
     let is_separator = |byte: &&u8| matches!(byte, b',' | b'{' | b'[');
     if reply.body.iter().filter(is_separator).count() > AGGREGATED_DOCUMENT_VALUES_MAX {
         let limit = AGGREGATED_DOCUMENT_VALUES_MAX;
-        return Err(CallError::Connection(format!("the document has more than {limit} values")));
+        return Err(CallError::Connection(
+            format!("the document has more than {limit} values").into(),
+        ));
     }
     Ok(reply)
 }

@@ -1,6 +1,7 @@
 //! Deletes the objects that aggregated API servers have in a terminating namespace (Kubernetes'
 //! `namespaced_resources_deleter.go`). The namespace controller waits for the condition
 //! `AGGREGATED_CONTENT`, so that a new namespace of the same name inherits nothing.
+use super::availability::DiscoveryError;
 use super::documents::Resource;
 use super::routes::RemoteApi;
 use super::{availability, calls};
@@ -165,8 +166,8 @@ async fn delete_content(state: &ServerState, namespace: &str) -> Progress {
     for api in routes.with_content() {
         let resources = match resources(state, api).await {
             Ok(resources) => resources,
-            Err(message) => {
-                progress.undiscovered.push(message);
+            Err(error) => {
+                progress.undiscovered.push(error.to_string());
                 continue;
             }
         };
@@ -193,16 +194,16 @@ async fn delete_content(state: &ServerState, namespace: &str) -> Progress {
 
 /// Asks the server for its resources. One that is down, and had no content when it was last asked,
 /// delays no namespace.
-async fn resources(state: &ServerState, api: &RemoteApi) -> Result<Vec<Resource>, String> {
+async fn resources(state: &ServerState, api: &RemoteApi) -> Result<Vec<Resource>, DiscoveryError> {
     let discovery = match api.check_available() {
         Ok(()) => availability::discover(state, api).await,
-        Err(status) => Err(status.message.clone()),
+        Err(status) => Err(DiscoveryError::Unavailable(status)),
     };
-    let malformed = || format!("APIService {}: its discovery document is malformed", api.name);
-    discovery.and_then(|resources| resources.ok_or_else(malformed)).or_else(|message| {
+    let malformed = || DiscoveryError::Malformed(api.name.to_string());
+    discovery.and_then(|resources| resources.ok_or_else(malformed)).or_else(|error| {
         match &api.shared.documents().resources {
             Some(known) if !known.iter().any(is_content) => Ok(Vec::new()),
-            _ => Err(message),
+            _ => Err(error),
         }
     })
 }

@@ -1,0 +1,20 @@
+//! Why the configuration of an external authenticator is unusable.
+
+#[derive(Debug, thiserror::Error)]
+pub enum AuthenticatorError {
+    /// A field breaks a rule. The text names both.
+    #[error("{0}")]
+    Invalid(String),
+    #[error("invalid YAML: {0}")]
+    Yaml(#[source] api::status::Status),
+    #[error("jwt[{number}]: {source}")]
+    Issuer { number: usize, source: Box<Self> },
+    #[error("{path}: compilation failed: {source}")]
+    Expression { path: String, source: cel::CompileError },
+    #[error("{field}-data is not valid base64: {source}")]
+    Base64 { field: &'static str, source: base64::DecodeError },
+    #[error(transparent)]
+    File(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Tls(#[from] https::TlsError),
+}
