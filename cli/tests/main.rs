@@ -18,6 +18,7 @@ mod fork;
 mod helm;
 mod ingress;
 mod invalid_input;
+mod kubeconfigs;
 mod kubectl;
 mod kubelet_port;
 mod locate;
