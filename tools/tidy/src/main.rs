@@ -11,6 +11,8 @@ mod kind_names;
 #[cfg(test)]
 mod layers;
 #[cfg(test)]
+mod mechanisms;
+#[cfg(test)]
 mod recursion;
 #[cfg(test)]
 mod repository;
