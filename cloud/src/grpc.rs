@@ -3,9 +3,8 @@
 mod calls;
 mod client;
 mod server;
-mod socket;
-mod wire;
+mod status;
 
 pub use client::{CloudEndpoint, GrpcCloud, TlsFiles};
+pub use grpc::socket::listen;
 pub use server::{serve, serve_connection};
-pub use socket::listen;

@@ -1,9 +1,7 @@
 //! Limits and intervals of the calls to a provider, and of scaling.
 use std::time::Duration;
 
-/// The pause after `accept` has failed.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The size of a message to or from a cloud provider. 5,000 instances may have 800 bytes each.
+/// The size of an answer of a cloud provider. 5,000 instances may have 800 bytes each.
 pub const CLOUD_GRPC_BYTES_MAX: usize = 4 << 20;
 /// The length of the text of a cloud provider's error.
 pub const CLOUD_STATUS_CHARS_MAX: usize = 500;

@@ -25,11 +25,13 @@ fn between<'a>(line: &'a str, before: &str, after: char) -> Option<&'a str> {
 
 /// Each field of the Rust messages in the syntax of protobuf, after the name of its message.
 fn rust_fields() -> BTreeSet<String> {
-    let (mut fields, mut message, mut attribute) = (BTreeSet::new(), "", "");
+    let mut fields = BTreeSet::new();
+    let mut message = "";
     for line in MESSAGES.lines().chain(CALLS.lines()) {
         message = between(line, " struct ", ' ').unwrap_or(message);
-        attribute = between(line, "#[prost(", ')').unwrap_or(attribute);
-        let Some(name) = between(line, "    pub ", ':') else { continue };
+        let Some(name) = between(line, "] ", ':') else { continue };
+        let attribute = between(line, "#[", ']').and_then(|text| text.split_once(", "));
+        let (tag, attribute) = attribute.expect("a tag and an encoding");
         let kind = match attribute.split(", ").next() {
             Some("message") => between(line, "<", '>'),
             _ if attribute.starts_with("btree_map = \"string, string\"") => {
@@ -38,7 +40,6 @@ fn rust_fields() -> BTreeSet<String> {
             scalar => scalar,
         };
         let repeated = if attribute.contains("repeated") { "repeated " } else { "" };
-        let tag = between(attribute, "tag = \"", '"').expect("a tag");
         fields.insert(format!("{message}: {repeated}{} {name} = {tag};", kind.expect("a type")));
     }
     fields
@@ -118,22 +119,23 @@ async fn only_a_grpc_status_throttles_or_refuses_and_a_malformed_reply_is_no_lis
     assert!(matches!(&down, Err(CloudError::Failed(text)) if text.contains("connect")), "{down:?}");
 
     let (one, ok) = (instance_list(1), "grpc-status=0");
-    let cases: [(u16, &[u8], &str, &str); 15] = [
+    let cases: [(u16, &[u8], &str, &str); 16] = [
         (200, &instance_list(5_000), ok, "Ok(5000)"),
         (200, &instance_list(0), ok, "Ok(0)"),
         (200, &[], "grpc-status=8,grpc-message=slow%20down", "Throttled(\"slow down\")"),
         (200, &[], "grpc-status=12", "Refused(\"gRPC status 12\")"),
         (200, &[], "grpc-status=3,grpc-status-details-bin=!", "Refused"),
         (200, &one, "grpc-status=14,grpc-message=%ff", "Failed"),
-        (200, &one, "other=0", "Failed(\"the reply has no gRPC status"),
-        (200, &one, "grpc-status=ok", "Failed(\"the reply has no gRPC status"),
+        (200, &one, "other=0", "Failed(\"protocol error: missing grpc-status"),
+        (200, &one, "grpc-status=ok", "Failed(\"gRPC status 2"),
+        (403, &[], "other=0", "Failed(\"HTTP status 403"),
         (404, &one, ok, "Failed(\"HTTP status 404"),
         (200, &[], ok, "Failed(\"the body is not one"),
         (200, &one[..one.len() - 1], ok, "Failed(\"the body is not one"),
         (200, &one.repeat(2), ok, "Failed(\"the body is not one"),
-        (200, &[1, 0, 0, 0, 0], ok, "Failed(\"the body is not one"),
+        (200, &[1, 0, 0, 0, 0], ok, "Failed(\"protocol error: received message with"),
         (200, &[0, 0, 0, 0, 1, 0xff], ok, "Failed(\"malformed message"),
-        (200, &instance_list(10_000), ok, "Failed(\"cannot read the message: length limit"),
+        (200, &instance_list(10_000), ok, "Failed(\"Error, decoded message length too large"),
     ];
     for (status, body, trailers, expected) in cases {
         answer(&socket, status, body, trailers);

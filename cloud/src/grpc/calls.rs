@@ -12,55 +12,38 @@ pub(super) const LIST_LOAD_BALANCERS: &str = "ListLoadBalancers";
 pub(super) const ENSURE_LOAD_BALANCER: &str = "EnsureLoadBalancer";
 pub(super) const DELETE_LOAD_BALANCER: &str = "DeleteLoadBalancer";
 
-#[derive(prost::Message)]
-pub(super) struct ClusterRequest {
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-}
+grpc::protobuf_messages! {
+    struct ClusterRequest {
+        #[1, string] cluster: String,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct CreateInstanceRequest {
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-    #[prost(message, optional, tag = "2")]
-    pub instance: Option<NewInstance>,
-}
+    struct CreateInstanceRequest {
+        #[1, string] cluster: String,
+        #[2, message, optional] instance: Option<NewInstance>,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct DeleteInstanceRequest {
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-    #[prost(string, tag = "2")]
-    pub id: String,
-}
+    struct DeleteInstanceRequest {
+        #[1, string] cluster: String,
+        #[2, string] id: String,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct EnsureLoadBalancerRequest {
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-    #[prost(message, optional, tag = "2")]
-    pub spec: Option<LoadBalancerSpec>,
-}
+    struct EnsureLoadBalancerRequest {
+        #[1, string] cluster: String,
+        #[2, message, optional] spec: Option<LoadBalancerSpec>,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct DeleteLoadBalancerRequest {
-    #[prost(string, tag = "1")]
-    pub cluster: String,
-    #[prost(string, tag = "2")]
-    pub service_uid: String,
-}
+    struct DeleteLoadBalancerRequest {
+        #[1, string] cluster: String,
+        #[2, string] service_uid: String,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct InstanceList {
-    #[prost(message, repeated, tag = "1")]
-    pub instances: Vec<Instance>,
-}
+    struct InstanceList {
+        #[1, message, repeated] instances: Vec<Instance>,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct LoadBalancerList {
-    #[prost(message, repeated, tag = "1")]
-    pub load_balancers: Vec<LoadBalancer>,
-}
+    struct LoadBalancerList {
+        #[1, message, repeated] load_balancers: Vec<LoadBalancer>,
+    }
 
-#[derive(prost::Message)]
-pub(super) struct Deleted {}
+    struct Deleted {}
+}

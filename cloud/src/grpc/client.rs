@@ -1,21 +1,14 @@
 //! The client of a provider. It connects for each call, so a provider may start late, restart or
 //! move, and renewed certificates are used at once. The caller limits the time.
 use super::calls::{self, ClusterRequest, Deleted, InstanceList, LoadBalancerList};
-use super::socket;
-use super::wire::{self, failed};
+use super::status::{error_of, failed};
+use crate::limits::CLOUD_GRPC_BYTES_MAX;
 use crate::messages::{Cloud, Instance, LoadBalancer, LoadBalancerSpec, NewInstance};
 use crate::provider::{CloudError, CloudProvider, Reply};
-use bytes::Bytes;
-use http_body_util::Full;
+use grpc::{Client, Message};
 use https::{Identity, Tls, Trust};
-use hyper::header::{CONTENT_TYPE, TE};
 use hyper::http::uri::Authority;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use prost::Message;
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 const HTTPS_PORT: u16 = 443;
 
@@ -80,40 +73,22 @@ impl GrpcCloud {
     where
         R: Message + Default,
     {
-        wire::decode(&self.send(method, wire::encode(&request)).await?)
+        let mut client = self.connect().await?;
+        client.answer_bytes_max = CLOUD_GRPC_BYTES_MAX;
+        client.call(&format!("{}{method}", calls::SERVICE), &request).await.map_err(error_of)
     }
 
-    /// Returns the body of a successful reply.
-    async fn send(&self, method: &str, body: Bytes) -> Result<Bytes, CloudError> {
-        let request = |origin: &str| {
-            Request::post(format!("{origin}{}{method}", calls::SERVICE))
-                .header(CONTENT_TYPE, wire::MEDIA_TYPE)
-                .header(TE, "trailers")
-                .body(Full::new(body))
-                .expect("the origin and the method form a URI")
+    async fn connect(&self) -> Result<Client, CloudError> {
+        let (server, tls) = match &self.0 {
+            CloudEndpoint::Unix(path) => return Ok(Client::unix(path)),
+            CloudEndpoint::Tls(server, files) => (server, files.read()?),
         };
-        match &self.0 {
-            CloudEndpoint::Unix(path) => {
-                let stream = socket::connect(path).await.map_err(|error| {
-                    failed(&format!("cannot connect to {}", path.display()), &error)
-                })?;
-                exchange(stream, request("http://localhost")).await
-            }
-            CloudEndpoint::Tls(server, files) => {
-                let tls = files.read()?;
-                let host = server.host().trim_matches(['[', ']']);
-                let port = server.port_u16().unwrap_or(HTTPS_PORT);
-                let connecting = async {
-                    let stream = TcpStream::connect((host, port)).await?;
-                    stream.set_nodelay(true)?;
-                    tls.connect(host, stream).await
-                };
-                let stream = connecting
-                    .await
-                    .map_err(|error| failed(&format!("cannot connect to {server}"), &error))?;
-                exchange(stream, request(&format!("https://{server}"))).await
-            }
-        }
+        let host = server.host().trim_matches(['[', ']']);
+        let stream = https::dial(host, server.port_u16().unwrap_or(HTTPS_PORT), Some(&tls)).await;
+        let stream =
+            stream.map_err(|error| failed(&format!("cannot connect to {server}"), &error))?;
+        let origin = format!("https://{server}").parse().expect("the server is an authority");
+        Ok(Client::over(stream, origin))
     }
 }
 
@@ -161,32 +136,4 @@ impl CloudProvider for GrpcCloud {
         let call = self.call(calls::DELETE_LOAD_BALANCER, request);
         Box::pin(async { call.await.map(|Deleted {}| ()) })
     }
-}
-
-/// Makes one call on a new connection, which closes when the future is dropped.
-async fn exchange<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Bytes, CloudError>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let broken = |error: hyper::Error| failed("the connection broke", &error);
-    let handshake =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(broken)?;
-    let connection = async {
-        // The request fails with the connection, and reports the error.
-        let _ = connection.await;
-        std::future::pending().await
-    };
-
-    let call = async {
-        let (head, body) = sender.send_request(request).await.map_err(broken)?.into_parts();
-        if head.status != StatusCode::OK {
-            return Err(CloudError::Failed(format!("HTTP status {}", head.status)));
-        }
-        let body = wire::read(body).await?;
-        // A reply without a message may have its status in the head.
-        wire::status(body.trailers().unwrap_or(&head.headers))?;
-        Ok(body.to_bytes())
-    };
-    rt::race(call, connection).await
 }

@@ -25,7 +25,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("controllers", "model api store"),
     ("lib/reconciler", "model api store scheduler controllers"),
     ("lib/feed", "model api store controllers messages"),
-    ("cloud", "model api rt https store scheduler controllers"),
+    ("cloud", "model api rt https grpc store scheduler controllers"),
     ("debugger", "model api store scheduler controllers reconciler"),
     ("node", "model api rt https grpc link pki messages"),
     ("node/ingress", "model api rt https client"),
