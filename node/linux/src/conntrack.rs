@@ -2,6 +2,8 @@
 //! a flow decides its address translation, and each further packet keeps the entry alive. So after
 //! a rule has changed, a client that keeps its socket would never reach the new target. TCP and
 //! SCTP connections end by themselves, and must be allowed to finish.
+//!
+//! The crate netlink-packet-netfilter has no types for filters, ids and zones.
 use crate::context::Context as _;
 use nix::libc;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};

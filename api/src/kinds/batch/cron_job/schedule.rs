@@ -1,5 +1,7 @@
 //! Parses a CronJob's schedule (five cron fields or an interval) and finds its previous and next
 //! run in a time zone. It uses a bundled zone database, not the machine's.
+//!
+//! The crate croner differs from Kubernetes in the hours that daylight saving skips or repeats.
 use crate::format::duration;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
