@@ -3,10 +3,7 @@
 use super::client::{CallError, Server, Trust};
 use super::endpoints::{self, Endpoint};
 use crate::limits::{EXTENSION_IDLE_CONNECTIONS_MAX, EXTENSION_IDLE_TIMEOUT};
-use bytes::Bytes;
-use http_body_util::Full;
 use https::{Identity, Tls};
-use hyper::client::conn::http1::SendRequest;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use store::view::{ResourceSubset, View};
@@ -32,7 +29,7 @@ struct ServerUse {
 
 pub(super) struct ServerConnection {
     pub endpoint: Endpoint,
-    pub sender: SendRequest<Full<Bytes>>,
+    pub sender: https::Sender,
 }
 
 impl ServerPool {
@@ -114,12 +111,7 @@ fn tls(server: &Server) -> Result<Tls, CallError> {
     };
     let identity = server.identity.as_ref();
     let identity = identity.map(|own| Identity { certificate: &own.certificate, key: &own.key });
-    match Tls::new(trust, identity) {
-        Ok(tls) => Ok(tls.with_protocol("http/1.1")),
-        Err(error) => {
-            Err(CallError::Configuration(format!("unable to load root certificates: {error}")))
-        }
-    }
+    Ok(Tls::new(trust, identity)?.with_protocol("http/1.1"))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

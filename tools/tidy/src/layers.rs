@@ -13,7 +13,9 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/pki", "model rt"),
     ("lib/messages", "model"),
     ("lib/link", "model rt pki messages"),
-    ("lib/https", ""),
+    ("lib/https", "rt"),
+    ("lib/grpc", "rt https"),
+    ("lib/client", "model rt https"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),
@@ -23,11 +25,11 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("controllers", "model api store"),
     ("lib/reconciler", "model api store scheduler controllers"),
     ("lib/feed", "model api store controllers messages"),
-    ("cloud", "model api rt https store scheduler controllers"),
+    ("cloud", "model api rt https grpc store scheduler controllers"),
     ("debugger", "model api store scheduler controllers reconciler"),
-    ("node", "model api rt https link pki messages"),
-    ("node/ingress", "model api rt https"),
-    ("node/linux", "model api rt https link pki messages node"),
+    ("node", "model api rt https grpc link pki messages"),
+    ("node/ingress", "model api rt https client"),
+    ("node/linux", "model api rt https grpc link pki messages node"),
     ("apiserver", "model cel api rt https store consensus debugger"),
     (
         "control",
@@ -37,14 +39,17 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers debugger pki reconciler cloud",
+         controllers debugger pki reconciler cloud client",
     ),
     (
         "cli",
-        "model api rt https store link debugger console control node node-ingress node-linux \
+        "model api rt client store link debugger console control node node-ingress node-linux \
          simulation pki cloud",
     ),
-    ("tools/bench", "model api rt store link pki messages debugger control node node-linux cli"),
+    (
+        "tools/bench",
+        "model api rt grpc client store link pki messages debugger control node node-linux cli",
+    ),
     ("tools/contracts", "api rt node node-ingress"),
     ("tools/testing", "rt"),
 ];
@@ -59,7 +64,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
     ("lib/feed", &["serde", "serde_json", "bytes"]),
     ("lib/reconciler", &["serde_json"]),
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
-    ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata"]),
+    ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata", "semver"]),
     (
         "api",
         &[
@@ -103,7 +108,7 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 7] = [
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
     ("rtnetlink", &["node/linux"]),
-    ("tonic", &["node", "node/linux"]),
+    ("tonic", &["lib/grpc"]),
     ("dashmap", &["apiserver"]),
     ("loom", &["store"]),
 ];
@@ -183,9 +188,13 @@ fn every_dependency_has_a_reason_and_is_used() {
         let home = root().join(name);
         let code: String = crate_sources(name).iter().map(|path| read(path)).collect();
         for (dependency, _) in dependency_lines(&home.join("Cargo.toml"), true) {
+            unused.remove(&dependency);
+            // The code that this macro generates names prost.
+            if dependency == "prost" && names(&code, "protobuf_messages") {
+                continue;
+            }
             let word = dependency.replace('-', "_");
             assert!(names(&code, &word), "{name} depends on {dependency} and never names it");
-            unused.remove(&dependency);
         }
     }
     assert!(unused.is_empty(), "no crate depends on {unused:?}");
