@@ -136,7 +136,7 @@ pub const ALL: &[Invariant] = &[
         service,
         "during permanent faults, healthy members and nodes serve, and Services avoid dead ones"
     ),
-    invariant!(record_version, "no record of version 2 is written while a member reads only 1"),
+    invariant!(record_version, "the format is not raised while a member cannot read the new one"),
     invariant!(
         clocks_heal,
         "a minute after the clocks agree, the log has the right time, a CronJob fires, a probe \
@@ -257,7 +257,7 @@ pub const ALL: &[Invariant] = &[
     invariant!(authorization, "no request succeeds without a rule that authorizes it"),
     invariant!(
         secrets_encrypted,
-        "in format 2 no password is logged, each one reads back, and no Secret has a forgotten key"
+        "no password is logged, each one reads back, and no Secret has a forgotten key"
     ),
     invariant!(transaction_atomic, "a transaction writes all of its objects, or none"),
     invariant!(undo_exact, "an undo, also of an undo, brings back exactly the earlier data"),

@@ -91,7 +91,7 @@ pub(crate) trait FaultTarget {
     fn jump(&self, node: Node, millis: i64);
     /// All agents and members, including those that will replace others.
     fn all_processes(&self) -> Vec<Node>;
-    /// Begins to replace the previous version with this one.
+    /// Begins to replace this version with the next one.
     fn upgrade(&self, step: &PlannedFault);
     /// Replaces an agent's machine with an empty one.
     fn reinstall(&self, agent: Node);

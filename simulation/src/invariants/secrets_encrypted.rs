@@ -44,8 +44,7 @@ fn has_wrong_password(secret: &Value) -> bool {
 fn check_log(evidence: &Evidence) -> Result<(), String> {
     let (mut state, mut keys) = (EncryptionState::default(), BTreeMap::new());
     let encoded = encode(PASSWORD.as_bytes());
-    // In an upgraded cluster, a request from before the upgrade may arrive in plain text at any
-    // time. The leader then seals it.
+    // A real cluster's log may have begun in format 1, with plain text.
     let mut is_required = false;
     for event in &evidence.members.reference.events {
         let (object, key) = (&event.object, &event.object.key);

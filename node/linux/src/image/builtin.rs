@@ -140,6 +140,23 @@ mod tests {
     use std::io::Write as _;
 
     #[test]
+    fn a_damaged_image_is_made_again() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let binary = dir.path().join("program");
+        std::fs::write(&binary, "a program").expect("writes");
+        let find = || {
+            let store = crate::image::store::ImageStore::open(&dir.path().join("images"), &binary)
+                .expect("opens");
+            let image = store.find("rutter.dev/hello").expect("reads").expect("it is built in");
+            image.lowers[0].join("rutter")
+        };
+        let file = find();
+        // It is a hard link, so emptying it would change the binary.
+        std::fs::remove_file(&file).and_then(|()| File::create(&file)).expect("empties");
+        assert_eq!(std::fs::read(find()).expect("reads"), b"a program");
+    }
+
+    #[test]
     fn the_elf_interpreter_is_found_in_the_headers_unless_they_are_damaged() {
         let interpreter_of = |bytes: &[u8]| {
             let mut file = tempfile::tempfile().expect("a file");
