@@ -14,9 +14,10 @@ use key::{EncryptionKey, SEALED_WITH};
 use model::object::key::Key;
 use model::object::reader::ObjectReader;
 use model::object::{Body, Object, raw};
+use parking_lot::{Mutex, MutexGuard};
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use store::view::View;
 use tokio::sync::Notify;
 
@@ -115,7 +116,7 @@ impl Keys {
     }
 
     fn lock(&self) -> MutexGuard<'_, Keyring> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock()
     }
 }
 

@@ -27,6 +27,7 @@ use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::limits::REQUEST_BYTES_MAX;
+use parking_lot::Mutex;
 use rt::fair::{Busy, Slot, Slots};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::WebPkiClientVerifier;
@@ -36,8 +37,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -88,7 +89,7 @@ impl Listener {
     /// If the certificates are not usable. The old ones then stay.
     pub fn replace_identity(&self, identity: &ServerIdentity) -> Result<(), HttpError> {
         let acceptor = Arc::new(server_config(identity)?).into();
-        *self.acceptor.lock().unwrap_or_else(PoisonError::into_inner) = acceptor;
+        *self.acceptor.lock() = acceptor;
         Ok(())
     }
 
@@ -214,7 +215,7 @@ async fn accept(listener: TcpListener, shared: Listener, stop: Arc<Notify>, api:
                     continue;
                 };
                 let client = Client { peer, user: None, slot: slot.clone() };
-                let acceptor = acceptor.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let acceptor = acceptor.lock().clone();
                 let serving = Box::pin(connection(socket, client, acceptor, api.clone()));
                 let open = open.clone();
                 drop(rt::spawn("apiserver connection", async move {

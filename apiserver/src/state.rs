@@ -34,12 +34,13 @@ use consensus::Member;
 use dashmap::DashMap;
 use expression_threads::ExpressionThreads;
 use model::revision::Revision;
+use parking_lot::Mutex;
 use rt::fair::{Slot, Slots};
 use rt::turns::Turns;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use store::view::View;
 use tokio::sync::{Notify, Semaphore};
 
@@ -213,7 +214,7 @@ impl ServerState {
 
     /// Returns the semaphore that admits one request of `holder` to the debugger at a time.
     pub(crate) fn debugger_queue(&self, holder: Holder) -> Arc<Semaphore> {
-        let mut queues = self.debugger_queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.debugger_queues.lock();
         queues.retain(|_, queue| queue.strong_count() > 0);
         if let Some(queue) = queues.get(&holder).and_then(Weak::upgrade) {
             return queue;
@@ -225,7 +226,7 @@ impl ServerState {
 
     /// Caches a view for the next pages of a list. Evicts the least recently used view.
     pub(crate) fn keep_page(&self, view: &Arc<View>) {
-        let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pages = self.pages.lock();
         pages.insert(view.revision(), (rt::now(), view.clone()));
         let oldest = pages
             .iter()
@@ -238,7 +239,7 @@ impl ServerState {
 
     #[must_use]
     pub(crate) fn page(&self, revision: Revision) -> Option<Arc<View>> {
-        let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pages = self.pages.lock();
         let (last_used, view) = pages.get_mut(&revision)?;
         *last_used = rt::now();
         Some(view.clone())

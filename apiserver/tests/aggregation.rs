@@ -12,9 +12,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, join_all};
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -44,7 +45,7 @@ impl ExtensionClient for Remote {
         request: ExtensionRequest,
     ) -> BoxFuture<'a, Result<ExtensionResponse, CallError>> {
         assert!(server.identity.is_some());
-        let mut state = self.0.lock().expect("unpoisoned");
+        let mut state = self.0.lock();
         state.calls += 1;
         if state.hangs {
             return futures::future::pending().boxed();
@@ -141,8 +142,8 @@ impl Cluster {
         ask(&self.api, "GET", path, headers, "").await
     }
 
-    fn remote(&self) -> std::sync::MutexGuard<'_, RemoteState> {
-        self.remote.0.lock().expect("unpoisoned")
+    fn remote(&self) -> parking_lot::MutexGuard<'_, RemoteState> {
+        self.remote.0.lock()
     }
 
     /// Lets time pass until the document at `path` contains `text`.

@@ -8,8 +8,9 @@ use apiserver::audit::sink::{AuditConfig, Sink};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 #[derive(Default)]
 pub(crate) struct RecordingSink(pub(crate) Mutex<Vec<Value>>);
@@ -17,7 +18,7 @@ pub(crate) struct RecordingSink(pub(crate) Mutex<Vec<Value>>);
 impl Sink for RecordingSink {
     fn take(&self, line: Bytes) -> bool {
         let event = serde_json::from_slice(&line).expect("an event is JSON");
-        self.0.lock().expect("unpoisoned").push(event);
+        self.0.lock().push(event);
         true
     }
 }
@@ -25,7 +26,7 @@ impl Sink for RecordingSink {
 impl RecordingSink {
     /// The events since the last call, as `stage level verb name code`.
     pub(crate) fn summaries(&self) -> Vec<String> {
-        let events = std::mem::take(&mut *self.0.lock().expect("unpoisoned"));
+        let events = std::mem::take(&mut *self.0.lock());
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let line = |event: &Value| {
             let what = if event["objectRef"].is_object() {
@@ -46,7 +47,7 @@ impl RecordingSink {
     }
 
     fn last(&self) -> Value {
-        self.0.lock().expect("unpoisoned").last().cloned().expect("an event")
+        self.0.lock().last().cloned().expect("an event")
     }
 }
 

@@ -10,8 +10,9 @@ use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const V1: &str = "/apis/sea.dev/v1/namespaces/default/boats";
@@ -45,7 +46,7 @@ impl ExtensionClient for Webhook {
         review["response"] =
             if is_admission { self.admit(&question) } else { self.convert(&question) };
         review["response"]["uid"] = question["uid"].clone();
-        if let Some(fault) = *self.fault.lock().expect("not poisoned") {
+        if let Some(fault) = *self.fault.lock() {
             fault(&mut review);
         }
         let answer = match review {
@@ -60,7 +61,7 @@ impl Webhook {
     fn convert(&self, question: &Value) -> Value {
         let (objects, to) =
             (question["objects"].as_array().expect("objects"), &question["desiredAPIVersion"]);
-        self.reviews.lock().expect("not poisoned").push(objects.len());
+        self.reviews.lock().push(objects.len());
         let convert = |object: &Value| {
             assert_ne!(object["apiVersion"], *to);
             let (mut object, spec) = (object.clone(), &object["spec"]);
@@ -85,7 +86,7 @@ impl Webhook {
 
     fn admit(&self, question: &Value) -> Value {
         let specs = json!([question["oldObject"]["spec"], question["object"]["spec"]]);
-        self.admissions.lock().expect("not poisoned").push(specs);
+        self.admissions.lock().push(specs);
         if question["object"].is_null() {
             return json!({"allowed": true});
         }
@@ -94,11 +95,11 @@ impl Webhook {
     }
 
     fn set_fault(&self, fault: Option<Fault>) {
-        *self.fault.lock().expect("not poisoned") = fault;
+        *self.fault.lock() = fault;
     }
 
     fn take_reviews(&self) -> Vec<usize> {
-        std::mem::take(&mut self.reviews.lock().expect("not poisoned"))
+        std::mem::take(&mut self.reviews.lock())
     }
 }
 
@@ -330,7 +331,7 @@ async fn an_admission_webhook_sees_the_version_of_its_rule() {
         let created = create(&api, name, "h:1").await;
         assert_eq!(created["spec"], json!({"hostPort": "h:1", "colour": "grey"}));
         success(&ask(&api, "DELETE", &format!("{path}/{name}"), &[], "").await);
-        let seen = std::mem::take(&mut *webhook.admissions.lock().expect("not poisoned"));
+        let seen = std::mem::take(&mut *webhook.admissions.lock());
         let creation = json!([null, {"host": "h", "port": "1"}]);
         assert_eq!(seen, [creation, json!([{"host": "h", "port": "1", "color": "grey"}, null])]);
     }
@@ -392,7 +393,7 @@ async fn a_webhook_that_is_down_fails_only_what_needs_it() {
     success(&ask(&api, "DELETE", &format!("{V2}/a"), &[], "").await);
     assert_eq!(success(&ask(&api, "DELETE", V2, &[], "").await)["status"], "Success");
     assert_eq!(get(&api, V1).await["items"], json!([]));
-    assert_eq!(webhook.admissions.lock().expect("not poisoned").len(), 2);
+    assert_eq!(webhook.admissions.lock().len(), 2);
 }
 
 /// Gives `spec.masts` a default in v1.

@@ -9,12 +9,13 @@ use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// A fake server's response to a path and a body.
 type Answer = Arc<dyn Fn(&str, &Value) -> (u16, Value) + Send + Sync>;
@@ -103,7 +104,7 @@ async fn an_issuer_authenticates_its_tokens() {
             }
             "/keys" => {
                 counted.fetch_add(1, Ordering::SeqCst);
-                (200, json!({"keys": *shown.lock().expect("unpoisoned")}))
+                (200, json!({"keys": *shown.lock()}))
             }
             _ => (404, json!({})),
         })
@@ -149,7 +150,7 @@ async fn an_issuer_authenticates_its_tokens() {
         );
     }
     assert_eq!(fetched.load(Ordering::SeqCst), 1, "the keys are kept");
-    keys.lock().expect("unpoisoned").push(signers[1].key().to_jwk());
+    keys.lock().push(signers[1].key().to_jwk());
     assert_eq!(
         who(&server, &signers[1].sign(&good)).await,
         Err(401),

@@ -219,7 +219,7 @@ async fn logs_and_commands_reach_the_node() {
         (channels[1].0, &status["details"]["causes"][0]["message"]),
         (3, &serde_json::json!("7"))
     );
-    let streams = streams.lock().expect("unpoisoned").clone();
+    let streams = streams.lock().clone();
     assert!(
         matches!(
             &streams[0].what,

@@ -646,7 +646,7 @@ async fn parameters_of_pods_are_honoured_or_refused() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let pod = ask(&api, "GET", &format!("{PODS}/p"), &[], "").await.json();
     assert_eq!(pod["metadata"]["deletionTimestamp"], Value::Null);
-    let streams = format!("{:?}", streams.lock().expect("unpoisoned"));
+    let streams = format!("{:?}", streams.lock());
     for documented in [
         "follow: true",
         "previous: true",

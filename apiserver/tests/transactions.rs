@@ -360,7 +360,7 @@ async fn the_values_of_a_secret_come_back_and_are_never_shown() {
     let changed = cluster.apply("ann", json!([secret("s", "password-new")])).await;
     let undone = cluster.undo("ann", json!({})).await;
     assert_eq!(undone["objects"][0]["fields"][0]["path"], "data.password");
-    let events = format!("{:?}", audited.0.lock().expect("unpoisoned"));
+    let events = format!("{:?}", audited.0.lock());
     assert_has(audited.summaries().join("\n"), &["Metadata patch s 200", "Metadata update s 200"]);
     assert_eq!(cluster.get(&format!("{SECRETS}/s")).await["data"]["password"], "cGFzc3dvcmQtb2xk");
 

@@ -20,9 +20,10 @@ use consensus::Member;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use hyper::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -49,8 +50,8 @@ impl ExtensionClient for Outside {
     ) -> BoxFuture<'a, Result<ExtensionResponse, CallError>> {
         let name = request.path[1..].split('?').next().expect("a path").to_owned();
         let review: Value = serde_json::from_slice(&request.body).expect("a review is JSON");
-        let handler = self.handlers.lock().expect("unpoisoned")[&name].clone();
-        self.calls.lock().expect("unpoisoned").push((name, review["request"].clone()));
+        let handler = self.handlers.lock()[&name].clone();
+        self.calls.lock().push((name, review["request"].clone()));
         Box::pin(async move {
             let (code, body) = handler(review).await;
             Ok(ExtensionResponse::whole(StatusCode::from_u16(code).expect("a code"), body.into()))
@@ -60,7 +61,7 @@ impl ExtensionClient for Outside {
 
 impl Sink for Outside {
     fn take(&self, line: Bytes) -> bool {
-        *self.audit_event.lock().expect("unpoisoned") = line;
+        *self.audit_event.lock() = line;
         true
     }
 }
@@ -110,7 +111,7 @@ impl Cluster {
         name: &str,
         handler: impl Fn(Value) -> BoxFuture<'static, (u16, String)> + Send + Sync + 'static,
     ) {
-        self.outside.handlers.lock().expect("unpoisoned").insert(name.into(), Arc::new(handler));
+        self.outside.handlers.lock().insert(name.into(), Arc::new(handler));
     }
 
     async fn send(&self, method: &str, path: &str, body: Value) -> Reply {
@@ -128,7 +129,7 @@ impl Cluster {
 
     /// The calls since the last look.
     fn calls(&self) -> Vec<(String, Value)> {
-        std::mem::take(&mut self.outside.calls.lock().expect("unpoisoned"))
+        std::mem::take(&mut self.outside.calls.lock())
     }
 
     fn called(&self) -> Vec<String> {
@@ -136,7 +137,7 @@ impl Cluster {
     }
 
     fn audit_annotations(&self) -> Value {
-        let event = self.outside.audit_event.lock().expect("unpoisoned");
+        let event = self.outside.audit_event.lock();
         serde_json::from_slice::<Value>(&event).expect("an event")["annotations"].take()
     }
 }

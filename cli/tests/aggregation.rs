@@ -3,6 +3,7 @@
 
 use crate::cluster::machines::Machines;
 use crate::cluster::text;
+use parking_lot::Mutex;
 use pki::authority::{Authority, CertificateSubject, Identity};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -14,7 +15,7 @@ use serde_json::json;
 use std::error::Error;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use testing::eventually;
 
 /// Trusts only the front proxy CAs that it has read last. Like `k8s.io/apiserver`, it verifies the
@@ -46,11 +47,11 @@ impl AggregatedServer {
     }
 
     fn trust(&self, bundle: &str) {
-        bundle.clone_into(&mut self.bundle.lock().expect("no panic"));
+        bundle.clone_into(&mut self.bundle.lock());
     }
 
     fn verifier(&self) -> Arc<dyn ClientCertVerifier> {
-        let bundle = self.bundle.lock().expect("no panic").clone();
+        let bundle = self.bundle.lock().clone();
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
             roots.add(authority.expect("PEM")).expect("a CA");

@@ -7,11 +7,12 @@ use cloud::grpc::{CloudEndpoint, GrpcCloud, TlsFiles};
 use cloud::messages::{LoadBalancerSpec, NewInstance, Port, Target};
 use cloud::provider::{CloudError, CloudProvider};
 use contract::check_contract;
+use parking_lot::Mutex;
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use testing::{Process, TIMEOUT, eventually};
 
 /// Starts `rutter cloud local`.
@@ -62,7 +63,7 @@ fn serve(reply: Arc<Mutex<&'static str>>) -> u32 {
             let lines = std::io::BufRead::lines(std::io::BufReader::new(&stream));
             lines.map_while(Result::ok).find(String::is_empty);
             // The client may have left.
-            let _ = stream.write_all(reply.lock().expect("no thread has panicked").as_bytes());
+            let _ = stream.write_all(reply.lock().as_bytes());
         }
     });
     port.into()
@@ -97,7 +98,7 @@ async fn a_local_load_balancer_checks_sources_and_health_and_a_refusal_changes_n
     let address = &ensure(open.clone()).await.expect("valid").addresses[0];
 
     assert_eq!(get(address, 18_082), None, "the target is unhealthy");
-    *health.lock().expect("no thread has panicked") = "HTTP/1.1 200 OK";
+    *health.lock() = "HTTP/1.1 200 OK";
     for (range, expected) in [("192.0.2.0/24", None), ("127.0.0.0/8", Some("page"))] {
         let spec = LoadBalancerSpec { source_ranges: vec![range.into()], ..open.clone() };
         ensure(spec).await.expect("valid");

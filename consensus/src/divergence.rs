@@ -10,7 +10,7 @@ use crate::rpc::codec::{Request, Response};
 use crate::state::{Health, MemberState};
 use openraft_rt::WatchReceiver;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use store::view::StateHash;
 
 /// Compares the hashes periodically while this member is healthy.
@@ -18,7 +18,7 @@ pub(crate) async fn run(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Pe
     let mut compared = 0;
     while shared.unhealthy_reason().is_none() {
         rt::sleep(COMPARE_EVERY).await;
-        let newest = shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).newest();
+        let newest = shared.hashes.lock().newest();
         match newest {
             Some((index, hash)) if shared.leadership().here && index > compared => {
                 compared = index;

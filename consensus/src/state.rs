@@ -20,8 +20,9 @@ use crate::submit::pending::PendingCommands;
 use futures::FutureExt as _;
 use model::revision::Millis;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::disk::Disk;
 use store::history::History;
 use store::log::Log;
@@ -189,7 +190,7 @@ impl MemberState {
     }
 
     pub(crate) fn clock(&self) -> MutexGuard<'_, Clock> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clock.lock()
     }
 
     /// Returns the cluster's time.
@@ -296,7 +297,7 @@ impl MemberState {
     }
 
     fn ids(&self) -> MutexGuard<'_, MemberIds> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock()
     }
 
     /// Records the current members and the highest id in use. This member stops serving if it is no

@@ -11,12 +11,13 @@ use crate::authentication;
 use crate::error::ControlError;
 use crate::limits::OLD_REQUESTS_GRACE;
 use apiserver::authentication::signer::Signer;
+use parking_lot::{Mutex, MutexGuard};
 use pki::authority::Authority;
 use pki::sealing::SealingKey;
 use rt::monitor::Metric;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 pub(crate) const EXPIRATION: Metric = Metric::gauge(
@@ -80,7 +81,7 @@ impl CurrentAuthority {
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.0.lock()
     }
 
     #[must_use]

@@ -17,7 +17,8 @@ use consensus::{Member, MemberInfo, MembershipEntry};
 use futures::future::join_all;
 use key_store::KeyStore;
 use link::error::LinkError;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Why a step has failed. Trying again may help.

@@ -17,9 +17,10 @@ use link::error::LinkError;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
+use parking_lot::{Mutex, MutexGuard};
 use standing_stream::StandingStream;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 
 /// Starts the first frame of a Raft stream, followed by the sender's and the receiver's ID (u64,
@@ -205,11 +206,11 @@ impl Peers {
 
 impl SessionPool {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ConnectionState>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock()
     }
 
     fn standing(&self) -> MutexGuard<'_, BTreeMap<StreamPurpose, Option<StandingStream>>> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.standing.lock()
     }
 
     fn first_frame(&self, kind: u8, to: u64) -> [u8; 17] {

@@ -15,10 +15,11 @@ use futures::future::BoxFuture;
 use hyper::StatusCode;
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
+use parking_lot::Mutex;
 use reconciler::Reconciler;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use testing::eventually_async;
 
 const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
@@ -51,7 +52,7 @@ impl ExtensionClient for Webhook {
             "allowed": request["object"]["spec"]["replicas"].as_i64().unwrap_or(0) <= 3,
             "patch": base64::engine::general_purpose::STANDARD.encode(patch.to_string()),
         });
-        self.requests.lock().expect("no panic").push(request);
+        self.requests.lock().push(request);
 
         let response = match self.is_down.load(SeqCst) {
             true => Err(CallError::Connection("connection refused".into())),
@@ -150,7 +151,7 @@ impl Cluster {
     }
 
     fn requests(&self) -> Vec<Value> {
-        self.webhook.requests.lock().expect("no panic").clone()
+        self.webhook.requests.lock().clone()
     }
 }
 

@@ -22,8 +22,9 @@ use crate::evidence::log::LogEvidence;
 use crate::scenario::size::Size;
 use crate::world::clock::Nanos;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The process name under which the start and the end of the fault phase are recorded.
@@ -81,7 +82,7 @@ impl ApiWatches {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<ApiWatch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -66,9 +66,10 @@ use model::object::uid::Uid;
 use node::dns::DnsInputs;
 use node::network::policy::PolicyTable;
 use node::network::routes::DesiredRoutes;
+use parking_lot::{Mutex, MutexGuard};
 use pki::authority::Authority;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::log::Log;
 use store::state::State;
@@ -244,7 +245,7 @@ impl Harness {
     }
 
     fn lock(&self) -> MutexGuard<'_, HarnessState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn processes(&self) -> Vec<Node> {

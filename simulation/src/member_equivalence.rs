@@ -14,10 +14,11 @@ use crate::world::World;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use crate::world::watchdog::run_watched;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// How long a client creates objects before the comparison, and how long the cluster may then take
@@ -54,12 +55,12 @@ pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equiv
             if let Err(error) = all.run(&here, &scenario, requests, writes).await {
                 all.found.differs.push(error);
             }
-            *result.lock().unwrap_or_else(PoisonError::into_inner) = all.found;
+            *result.lock() = all.found;
             flag.store(true, Ordering::Relaxed);
         });
         world.run(RUN_MAX, |_| over.load(Ordering::Relaxed));
         world.enter(|| world.clear());
-        let mut found = found.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut found = found.lock().clone();
         if !over.load(Ordering::Relaxed) {
             found.differs.push("the comparison did not finish".into());
         }

@@ -23,9 +23,10 @@ use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
 use consensus::Logged;
 use model::command::{Change, Command, Entry};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SECOND: Nanos = 1_000_000_000;
@@ -144,7 +145,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         let (over, found) = (over.clone(), found.clone());
         world.spawn_on(Node::default(), "scenario", async move {
             let what = run_phases(&harness, &scenario, &watches, &counts).await;
-            *found.lock().unwrap_or_else(PoisonError::into_inner) = what;
+            *found.lock() = what;
             over.store(true, Ordering::Relaxed);
         });
     }
@@ -159,7 +160,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         over.load(Ordering::Relaxed)
     });
     let RecoveryResult { recovery, convergence_error, idle_writes, timers, service } =
-        std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
+        std::mem::take(&mut *found.lock());
     let livelock = match last {
         Step::Livelock(task) => Some(task.to_owned()),
         _ => None,
@@ -503,10 +504,10 @@ pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
         harness.world.spawn_on(Node::default(), "fault", async move {
             rt::sleep(Duration::from_millis(step.at)).await;
             (step.fault.begin)(&here, &step);
-            active.lock().unwrap_or_else(PoisonError::into_inner).insert(number, step.clone());
+            active.lock().insert(number, step.clone());
             rt::sleep(Duration::from_millis(step.lasts)).await;
             let others: Vec<faults::PlannedFault> = {
-                let mut active = active.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut active = active.lock();
                 active.remove(&number);
                 active.values().filter(|other| other.is_reset_by(&step)).cloned().collect()
             };

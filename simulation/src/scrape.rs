@@ -8,7 +8,8 @@ use crate::workloads::Counts;
 use crate::world::World;
 use crate::world::trace::Node;
 use crate::world::watchdog::STACK_BYTES;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -31,9 +32,9 @@ pub fn first_match(
         let shared = result.clone();
         world.spawn_on(Node::default(), "scrape", async move {
             let found = search(&harness, &scenario, is_found).await;
-            *shared.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
+            *shared.lock() = Some(found);
         });
-        let found = || *result.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = || *result.lock();
         world.run(crate::run::RUN_MAX, |_| found().is_some());
         world.enter(|| world.clear());
         found().expect("the cluster forms")

@@ -12,11 +12,11 @@ use crate::world::clock::Nanos;
 use crate::world::log_capture::CaptureMode;
 use crate::world::trace::Trace;
 use crate::world::watchdog::{run_watched, run_with_progress};
+use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// The settings of a sweep.
 #[derive(Clone)]
@@ -217,7 +217,7 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
         }
         progress(Progress::Line(&format_summary(seed, &run)));
         let failure = analyze_failure(&scenario, &run, options, progress);
-        let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut report = report.lock();
         report.add(seed, &run);
         if let Some(failure) = failure {
             progress(Progress::Line(&failure.text_report));
@@ -225,8 +225,8 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
         }
         report.failures.len() < options.failures_max
     });
-    let artifacts = kept.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Report { artifacts, ..report.into_inner().unwrap_or_else(PoisonError::into_inner) }
+    let artifacts = kept.into_inner();
+    Report { artifacts, ..report.into_inner() }
 }
 
 /// Saves the run's artifacts if it is more relevant than the saved run.
@@ -237,7 +237,7 @@ fn keep_artifacts(
     progress: OnProgress,
 ) {
     let (seed, failed) = (scenario.seed, !run.violations.is_empty());
-    let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut kept = kept.lock();
     if kept.as_ref().is_some_and(|other| {
         !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))
     }) {
@@ -391,7 +391,7 @@ mod tests {
         let taken = |from, seeds| {
             let all = Mutex::new(Vec::new());
             for_each_seed(from, seeds, 3, &|seed| {
-                all.lock().expect("no panic").push(seed);
+                all.lock().push(seed);
                 true
             });
             let all = all.into_inner().expect("no panic");

@@ -7,12 +7,12 @@
     clippy::disallowed_types,
     reason = "the test calls forbidden functions to check that they are detected"
 )]
+use parking_lot::Mutex;
 use simulation::{Scenario, SessionKind, Size, in_fresh_thread};
 use std::backtrace::Backtrace;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
-use std::sync::{Mutex, PoisonError};
 
 unsafe extern "C" {
     fn dlsym(handle: *mut c_void, name: *const c_char) -> *mut c_void;
@@ -36,7 +36,7 @@ fn note(what: &CStr) {
     WITHIN.set(false);
     let trace = Backtrace::force_capture().to_string();
     let what = what.to_string_lossy().into_owned();
-    LEAKS.lock().unwrap_or_else(PoisonError::into_inner).entry(trace).or_insert(what);
+    LEAKS.lock().entry(trace).or_insert(what);
     WITHIN.set(true);
 }
 
@@ -79,7 +79,7 @@ guarded! {
 
 /// Removes and returns the recorded calls.
 fn leaks() -> Vec<String> {
-    let found = std::mem::take(&mut *LEAKS.lock().unwrap_or_else(PoisonError::into_inner));
+    let found = std::mem::take(&mut *LEAKS.lock());
     found
         .into_iter()
         .map(|(trace, what)| format!("{what} is called from within a task:\n{trace}"))

@@ -24,8 +24,9 @@ use crate::view::View;
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The past of one log. Cloning it clones the handle.
 #[derive(Clone)]
@@ -73,7 +74,7 @@ impl History {
     }
 
     fn cache(&self) -> MutexGuard<'_, StateCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Records the state and the events after each applied entry. Only the single writer calls it,

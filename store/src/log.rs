@@ -10,7 +10,8 @@ use crate::log::index::{LogIndex, Offsets, Segment, WriteBatch};
 use crate::log::reader::Reader;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 mod damage;
@@ -485,7 +486,7 @@ impl Retention {
 }
 
 fn lock(writing: &Mutex<()>) -> MutexGuard<'_, ()> {
-    writing.lock().unwrap_or_else(PoisonError::into_inner)
+    writing.lock()
 }
 
 #[cfg(test)]

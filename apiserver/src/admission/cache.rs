@@ -4,8 +4,9 @@ use super::webhook::WebhookCaller;
 use crate::limits::ALL_WEBHOOK_CALLS_MAX;
 use api::admission::configuration::{Configuration, Pass, RESOURCES};
 use api::admission::matching::Action;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 use tokio::sync::Semaphore;
 
@@ -32,7 +33,7 @@ impl Default for AdmissionCache {
 impl AdmissionCache {
     /// The webhooks and policies of `view`; `None` if no rule of theirs covers `action`.
     pub(super) fn covering(&self, view: &View, action: Action<'_>) -> Option<Arc<Loaded>> {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock();
         let (part, loaded) = &mut *cached;
         if !part.is_current(view) {
             let configuration = loaded.configuration.updated(view);

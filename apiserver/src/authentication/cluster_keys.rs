@@ -3,7 +3,8 @@
 use super::keys::PublicKey;
 use super::signer::Signer;
 use crate::extension::aggregation::identity::FrontProxy;
-use std::sync::{Arc, PoisonError, RwLock};
+use parking_lot::RwLock;
+use std::sync::Arc;
 
 pub struct ClusterKeys {
     /// Signs service account tokens.
@@ -34,14 +35,14 @@ impl SharedKeys {
     }
 
     pub(crate) fn get(&self) -> Arc<ClusterKeys> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     pub(crate) fn is(&self, keys: &Arc<ClusterKeys>) -> bool {
-        Arc::ptr_eq(&self.0.read().unwrap_or_else(PoisonError::into_inner), keys)
+        Arc::ptr_eq(&self.0.read(), keys)
     }
 
     pub(crate) fn set(&self, keys: ClusterKeys) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+        *self.0.write() = Arc::new(keys);
     }
 }

@@ -1,8 +1,8 @@
 //! A bounded cache of authentication results. It stores digests, never tokens.
 use crate::limits::CACHED_TOKENS_MAX;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// SHA-256 of a token.
@@ -24,14 +24,14 @@ impl<T: Clone> TokenCache<T> {
     pub fn get(&self, token: &str) -> Option<T> {
         // Tokens can be long: hash before taking the lock.
         let digest = token_digest(token);
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.lock();
         entries.get(&digest).filter(|(until, _)| *until > rt::now()).map(|(_, value)| value.clone())
     }
 
     /// Stores a result. A full cache evicts expired entries, or else an arbitrary one.
     pub fn insert(&self, token: &str, value: T, lifetime: Duration) {
         let (now, digest) = (rt::now(), token_digest(token));
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         if entries.len() >= CACHED_TOKENS_MAX {
             entries.retain(|_, (until, _)| *until > now);
         }
@@ -58,7 +58,7 @@ mod tests {
         for number in 0..CACHED_TOKENS_MAX + 10 {
             cache.insert(&number.to_string(), number, Duration::from_secs(60));
         }
-        assert_eq!(cache.entries.lock().expect("unpoisoned").len(), CACHED_TOKENS_MAX);
+        assert_eq!(cache.entries.lock().len(), CACHED_TOKENS_MAX);
         assert_eq!(cache.get(&(CACHED_TOKENS_MAX + 9).to_string()), Some(CACHED_TOKENS_MAX + 9));
         cache.insert("gone", 0, Duration::ZERO);
         assert_eq!(cache.get("gone"), None);

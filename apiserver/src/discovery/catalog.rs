@@ -7,10 +7,11 @@ use crate::state::served_kinds::ServedKinds;
 use api::kinds::apiregistration::api_service::{BUILTIN_GROUPS, CUSTOM_PRIORITIES};
 use api::kinds::version_order;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 pub(crate) struct Catalog {
     pub served: Arc<ServedKinds>,
@@ -27,7 +28,7 @@ impl CatalogCache {
         let remote = routes.delegated().map(|api| (api.clone(), api.shared.documents())).collect();
         let new = Arc::new(Catalog { remote, ..Catalog::local(served) });
 
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         if let Some(known) = cached.as_ref().filter(|known| known.has_same_sources(&new)) {
             return known.clone();
         }
@@ -96,7 +97,7 @@ impl Catalog {
         if self.remote.is_empty() {
             return self.served.cached_bytes(name, make);
         }
-        let merged = || self.merged.lock().unwrap_or_else(PoisonError::into_inner);
+        let merged = || self.merged.lock();
         if let Some(known) = merged().get(name) {
             return Some(known.clone());
         }

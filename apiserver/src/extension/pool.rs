@@ -4,8 +4,9 @@ use super::client::{CallError, Server, Trust};
 use super::endpoints::{self, Endpoint};
 use crate::limits::{EXTENSION_IDLE_CONNECTIONS_MAX, EXTENSION_IDLE_TIMEOUT};
 use https::{Identity, Tls};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use store::view::{ResourceSubset, View};
 
 #[derive(Default)]
@@ -34,7 +35,7 @@ pub(super) struct ServerConnection {
 
 impl ServerPool {
     pub(super) fn server(&self, server: &Server) -> Result<Arc<KnownServer>, CallError> {
-        if let Some(known) = lock(&self.0).get(server) {
+        if let Some(known) = self.0.lock().get(server) {
             return Ok(known.clone());
         }
         let state = ServerUse {
@@ -45,7 +46,7 @@ impl ServerPool {
         };
         let known = Arc::new(KnownServer { tls: tls(server)?, state: Mutex::new(state) });
 
-        let mut servers = lock(&self.0);
+        let mut servers = self.0.lock();
         if servers.is_empty() {
             drop(rt::spawn("extension connections", expire(Arc::downgrade(&self.0))));
         }
@@ -60,7 +61,7 @@ impl KnownServer {
         view: &View,
         server: &Server,
     ) -> Result<Arc<[Endpoint]>, CallError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.used = rt::now();
         if !state.source.is_current(view) {
             state.endpoints = endpoints::find(view, &server.address)?.into();
@@ -70,14 +71,14 @@ impl KnownServer {
     }
 
     pub(super) fn take(&self, endpoint: &Endpoint) -> Option<ServerConnection> {
-        let idle = &mut lock(&self.state).idle;
+        let idle = &mut self.state.lock().idle;
         idle.retain(|(_, connection)| !connection.sender.is_closed());
         let index = idle.iter().rposition(|(_, connection)| connection.endpoint == *endpoint)?;
         Some(idle.remove(index).1)
     }
 
     pub(super) fn keep(&self, connection: ServerConnection) {
-        let idle = &mut lock(&self.state).idle;
+        let idle = &mut self.state.lock().idle;
         if idle.len() >= EXTENSION_IDLE_CONNECTIONS_MAX {
             idle.remove(0);
         }
@@ -91,9 +92,9 @@ async fn expire(servers: Weak<Servers>) {
         rt::sleep(EXTENSION_IDLE_TIMEOUT).await;
         let Some(servers) = servers.upgrade() else { return };
         let recent = |time: rt::Instant| rt::now().since(time) < EXTENSION_IDLE_TIMEOUT;
-        let mut servers = lock(&servers);
+        let mut servers = servers.lock();
         servers.retain(|_, known| {
-            let mut state = lock(&known.state);
+            let mut state = known.state.lock();
             state.idle.retain(|(since, _)| recent(*since));
             recent(state.used)
         });
@@ -112,8 +113,4 @@ fn tls(server: &Server) -> Result<Tls, CallError> {
     let identity = server.identity.as_ref();
     let identity = identity.map(|own| Identity { certificate: &own.certificate, key: &own.key });
     Ok(Tls::new(trust, identity)?.with_protocol("http/1.1"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

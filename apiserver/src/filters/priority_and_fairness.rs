@@ -13,10 +13,11 @@ use api::user::UserInfo;
 use consensus::Member;
 use hyper::header::HeaderName;
 use model::object::Uid;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
 const SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
@@ -61,7 +62,7 @@ pub struct Schema {
 impl FlowControl {
     /// The configuration in the member's newest view.
     pub fn configuration(&self, member: &Member) -> Arc<Configuration> {
-        let mut current = self.configuration.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.configuration.lock();
         // Read under the lock, so that the queues never return to an older configuration.
         let view = member.view();
         if !current.part.is_current(&view) {

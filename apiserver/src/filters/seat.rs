@@ -6,9 +6,10 @@ use crate::limits::{REJECTION_DELAY, UNSEATED_REQUESTS_MAX};
 use crate::metrics::flow_control::FlowMetrics;
 use api::status::Status;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use rt::fair::Slots;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -52,7 +53,7 @@ impl Default for Dispatcher {
 impl Dispatcher {
     /// Changes the queues, and wakes the requests that can start afterwards.
     pub fn change<T>(&self, change: impl FnOnce(&mut Queues<oneshot::Sender<()>>) -> T) -> T {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         let result = change(&mut queues);
         while let Some(request) = queues.dispatch() {
             // A request that has just ended frees these seats with its `Queued`.

@@ -5,9 +5,10 @@
 //! bytes leave after the other tasks that are ready have run; no timer is involved.
 use crate::limits::COALESCED_BYTES_MAX;
 use bytes::{Buf as _, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -58,7 +59,7 @@ struct Buffered<S> {
 
 impl<S> Coalescing<S> {
     fn lock(&self) -> MutexGuard<'_, Buffered<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

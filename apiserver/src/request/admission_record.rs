@@ -1,8 +1,9 @@
 //! What webhooks and policies add to a request apart from its object: warnings for the response,
 //! annotations for the audit event, and their names for the note of the command.
 use crate::limits::{ADMISSION_ANNOTATION_BYTES_MAX, ADMISSION_REMARKS_MAX, WARNINGS_BYTES_MAX};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Marks the name of a policy among those of webhooks, which have no slash.
 pub(crate) const POLICY_PREFIX: &str = "policy/";
@@ -80,6 +81,6 @@ impl AdmissionRecord {
     }
 
     fn content(&self) -> MutexGuard<'_, Recorded> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

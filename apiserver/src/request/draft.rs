@@ -3,8 +3,9 @@ use model::command::{Change, Condition, Refusal, Write};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::apply::preview_above;
 use store::view::View;
 
@@ -87,6 +88,6 @@ impl Draft {
     }
 
     fn staged(&self) -> MutexGuard<'_, Staged> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.staged.lock()
     }
 }

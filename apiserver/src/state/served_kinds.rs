@@ -13,8 +13,9 @@ use bytes::Bytes;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 use store::view::{ResourceSubset, View};
 
 /// The kinds of the current view and of recently read past views, most recently built first.
@@ -47,12 +48,12 @@ impl KindCache {
         let find = |cached: &[Arc<ServedKinds>]| {
             cached.iter().find(|served| served.is_for(view, parts)).cloned()
         };
-        if let Some(known) = find(&self.0.read().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(known) = find(&self.0.read()) {
             return known;
         }
 
         // Building under the lock lets concurrent requests share one result.
-        let mut cached = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.write();
         if let Some(known) = find(&cached) {
             return known;
         }
@@ -124,7 +125,7 @@ impl ServedKinds {
     }
 
     fn documents(&self) -> MutexGuard<'_, BTreeMap<String, Document>> {
-        self.documents.lock().unwrap_or_else(PoisonError::into_inner)
+        self.documents.lock()
     }
 
     /// Returns the document `name`, which depends on all kinds, building it on first use.

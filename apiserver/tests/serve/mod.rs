@@ -11,13 +11,14 @@ use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A bootstrapped server without sockets.
@@ -47,7 +48,7 @@ impl Nodes for EchoNode {
         node: &str,
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
-        self.opened.lock().expect("unpoisoned").push(stream.clone());
+        self.opened.lock().push(stream.clone());
         let node = node.to_owned();
         async move {
             if node != "n1" {

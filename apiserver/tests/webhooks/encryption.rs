@@ -49,7 +49,7 @@ impl Cluster {
         let view = self.member.view();
         let objects: Vec<_> = view.all().map(|object| object.bytes.clone()).collect();
         let log = self.member.log(1, view.index()).expect("the log can be read");
-        format!("{log:?} {objects:?} {:?}", self.outside.audit_event.lock().expect("unpoisoned"))
+        format!("{log:?} {objects:?} {:?}", self.outside.audit_event.lock())
     }
 
     fn assert_hidden(&self, step: &str) {

@@ -9,9 +9,9 @@ use node_linux::image::archive;
 use node_linux::image::progress::Progress;
 use node_linux::image::removal::NodeImages;
 use node_linux::image::store::ImageStore;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 #[derive(Debug, clap::Subcommand)]
@@ -184,7 +184,7 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 fn progress(node: String, output: Output) -> Box<Progress> {
     let shown = Mutex::new(rt::now());
     Box::new(move |step, done, total| {
-        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = shown.lock();
         if rt::now().since(*shown) < PROGRESS_EVERY {
             return;
         }

@@ -18,7 +18,7 @@ use model::command::{Command, Outcome};
 use model::revision::Revision;
 use openraft_rt::{Instant as _, WatchReceiver};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::view::StateHash;
 
@@ -176,7 +176,7 @@ impl RaftNode {
             (role, metrics.current_term, metrics.current_leader)
         };
         let view = self.shared.published.view();
-        let newest = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).newest();
+        let newest = self.shared.hashes.lock().newest();
         Status {
             id: self.info.id,
             name: self.info.name.clone(),
@@ -215,7 +215,7 @@ impl RaftNode {
 
     /// The revision and the state hash after the entry at `index`, if that is one of the newest.
     pub(crate) fn state_at(&self, index: u64) -> Option<(Revision, StateHash)> {
-        self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).state_at(index)
+        self.shared.hashes.lock().state_at(index)
     }
 
     /// Returns at most `LOG_LINES_MAX` entries from index `from` to `to` inclusive, including those

@@ -5,7 +5,8 @@ use crate::state::MemberState;
 use crate::submit::SubmitError;
 use model::command::{Command, Entry, Outcome};
 use model::record;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use store::apply::apply_entry;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
@@ -51,7 +52,7 @@ impl StandaloneMember {
     pub(crate) fn history(&self) -> Option<History> {
         let mut history = History::open(self.log.reader().clone()).ok()?;
         let indexer = history.attach_index(Arc::new(MemoryIndex::default()));
-        *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) = Some(indexer);
+        *self.indexer.lock() = Some(indexer);
         Some(history)
     }
 
@@ -65,7 +66,7 @@ impl StandaloneMember {
             return Err(SubmitError::Unavailable(error.into()));
         }
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let time = rt::wall().max(state.view().time());
         let commands = as_stored([&command], &state.view());
         let payload = record::encode(&Entry::new(time, 1, commands));
@@ -94,7 +95,7 @@ impl StandaloneMember {
             history.note(&state, &applied.events);
             history.queue_for_index(&state, Some((&commands, &applied)));
         }
-        if let Some(indexer) = &mut *self.indexer.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(indexer) = &mut *self.indexer.lock() {
             indexer.step().map_err(|error| unknown(&error))?;
         }
         let view = state.view();

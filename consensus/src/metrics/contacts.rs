@@ -2,11 +2,11 @@
 //! stops answering, and when it returns.
 use crate::limits::PEER_SILENCE;
 use crate::raft::types::MemberInfo;
+use parking_lot::{Mutex, MutexGuard};
 use rt::monitor::{Metric, Monitor, Series};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const ROUND_TRIP: Metric = Metric::histogram(
@@ -78,6 +78,6 @@ impl Contacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Failing>> {
-        self.failing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failing.lock()
     }
 }

@@ -24,10 +24,11 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The reason why a member sent no response.
@@ -82,17 +83,17 @@ impl Peers {
 
     /// Records that the callers of member `from` wait until it has applied their commands.
     pub(crate) fn note_forward(&self, from: u64) {
-        self.forwarded.lock().unwrap_or_else(PoisonError::into_inner).insert(from, rt::now());
+        self.forwarded.lock().insert(from, rt::now());
     }
 
     fn has_forwarded_recently(&self, id: u64) -> bool {
-        let forwarded = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        let forwarded = self.forwarded.lock();
         forwarded.get(&id).is_some_and(|at| rt::now().since(*at) < FORWARDER_DURATION)
     }
 
     /// Replaces the known members.
     pub(crate) fn set_members(&self, membership: &Membership) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         *known = membership.nodes().map(|(id, info)| (*id, info.clone())).collect();
     }
 
@@ -137,7 +138,7 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + 'static {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let moved = known.get(&to.id).filter(|known| known.link != to.link).cloned();
         drop(known);
         self.call(moved.as_ref().unwrap_or(to), request, limit)
@@ -149,7 +150,7 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Response, PeerError>> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&to).cloned();
+        let known = self.known.lock().get(&to).cloned();
         match known {
             Some(info) => self.call(&info, request, limit).boxed(),
             None => futures::future::ready(Err(PeerError::UnknownMember(to))).boxed(),

@@ -27,9 +27,10 @@ use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft_rt::WatchSender as _;
+use parking_lot::Mutex;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::{Applied, apply_entry, outcome};
 use store::disk::DiskError;
 use store::history::History;
@@ -93,7 +94,7 @@ impl SnapshotStore {
     }
 
     pub(crate) fn newest(&self) -> Option<StateSnapshot> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newest.lock().clone()
     }
 
     pub(crate) fn saved_time(&self) -> Millis {
@@ -175,7 +176,7 @@ impl SnapshotStore {
             saving.await;
         }
         // A newer snapshot may have arrived from the leader meanwhile.
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock();
         if newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id)
         {
             let replaced = newest.replace(snapshot);
@@ -282,8 +283,7 @@ impl StateMachine {
         };
         if let Some(snapshot) = newest {
             machine.restore(&snapshot);
-            *machine.snapshots.newest.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some(snapshot);
+            *machine.snapshots.newest.lock() = Some(snapshot);
             machine.publish(AppliedBatch::default());
         }
         Ok(machine)
@@ -296,7 +296,7 @@ impl StateMachine {
         self.shared.sizes.reset(&self.state.view());
         self.applied = snapshot.meta.last_log_id;
         self.membership = snapshot.meta.last_membership.clone();
-        self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.shared.hashes.lock().clear();
         self.shared.hub.skip_to(self.state.view().revision());
         if let Some(history) = self.shared.history() {
             history.forget();
@@ -314,12 +314,7 @@ impl StateMachine {
     /// there.
     fn compare(&self, index: u64) -> Result<(), io::Error> {
         let (revision, hash) = (self.state.view().revision(), self.state.view().hash());
-        let noted = self
-            .shared
-            .hashes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .note(index, revision, hash);
+        let noted = self.shared.hashes.lock().note(index, revision, hash);
         noted
             .map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
     }

@@ -2,8 +2,8 @@
 //! a bounded time for its predecessor in the same stream. If a request is lost, the sender starts a
 //! new stream.
 use crate::limits::{APPEND_ORDER_WAIT_MAX, APPEND_STREAMS_MAX};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 /// The newest append stream of each sender. A leader uses one client for replication and another
@@ -39,7 +39,7 @@ struct AppendStream {
 
 impl AppendOrder {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ClientId, AppendStream>> {
-        self.by_sender.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_sender.lock()
     }
 
     /// Waits until all requests before `sequence` have reached Raft. Returns false after a timeout,

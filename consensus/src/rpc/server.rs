@@ -23,7 +23,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest,
 };
 use std::fmt::Display;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use store::view::StateHash;
 
 /// Handles the requests of other members.
@@ -135,8 +135,7 @@ impl RpcServer {
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
                 let _ = rt::timeout(READ_ROUND_MAX / 4, self.shared.applied.wait(index)).await;
-                let hash =
-                    self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).at(index);
+                let hash = self.shared.hashes.lock().at(index);
                 Response::Hash { hash: hash.map(|hash| hash.0) }
             }
             Request::MajorityHash { index, hash } => self.compare(index, hash),
@@ -165,8 +164,7 @@ impl RpcServer {
     /// Stops this member if its hash at `index` is not the `hash` of a majority.
     fn compare(&self, index: u64, hash: u128) -> Response {
         let theirs = StateHash(hash);
-        let known =
-            self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).expect(index, theirs);
+        let known = self.shared.hashes.lock().expect(index, theirs);
         if let Err(own) = known {
             self.shared.mark_unhealthy(Health::Diverged {
                 index,

@@ -6,9 +6,9 @@ use crate::snapshot::StateSnapshot;
 use crate::state::MemberState;
 use bytes::Bytes;
 use model::backoff::doubling;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use store::log::Log;
 
 #[derive(Default)]
@@ -59,7 +59,7 @@ impl SnapshotReceiver {
         part: &Bytes,
     ) -> Result<Option<StateSnapshot>, String> {
         let whole = {
-            let mut incoming = self.by_member.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut incoming = self.by_member.lock();
             let bytes = incoming.entry(from).or_default();
             if offset == 0 {
                 bytes.clear();

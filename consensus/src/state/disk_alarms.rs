@@ -3,8 +3,8 @@
 use crate::limits::{
     ALARM_DURATION, BASE_SPACE_BYTES_MAX, BASE_SPACE_PARTS, BATCH_BYTES_MAX, ENTRY_SPACE_PARTS,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use store::log::reserve::LogSpace;
 use tokio::sync::Notify;
 
@@ -68,7 +68,7 @@ impl DiskLevel {
 
 impl DiskAlarms {
     fn lock(&self) -> MutexGuard<'_, Alarms> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     pub(crate) fn own(&self) -> DiskLevel {

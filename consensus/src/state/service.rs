@@ -1,8 +1,8 @@
 //! Which members serve clients: this one by its own reads, and the others by their reports.
 use crate::limits::SERVICE_REPORT_DURATION;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 #[derive(Default)]
@@ -31,6 +31,6 @@ impl ServiceState {
     }
 
     fn reports(&self) -> MutexGuard<'_, BTreeMap<u64, (bool, rt::Instant)>> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reports.lock()
     }
 }

@@ -13,8 +13,9 @@ use model::command::{Change, Command};
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use model::watch_event::{EventType, WatchEvent};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::view::View;
 
 const DAY_MS: u128 = 24 * 3_600 * 1_000;
@@ -59,7 +60,7 @@ impl StateSizes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Sizes> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     pub(crate) fn total_bytes(&self) -> u64 {

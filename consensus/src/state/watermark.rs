@@ -1,7 +1,7 @@
 //! A number that only grows, such as the applied index. Tasks can wait until it reaches a value,
 //! and each increase wakes only the tasks whose value was reached.
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ struct Inner {
 impl Watermark {
     /// Raises the number to `value`. A smaller value changes nothing.
     pub(crate) fn raise(&self, value: u64) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.reached = inner.reached.max(value);
         while let Some(first) = inner.waiting.first_entry()
             && first.key().0 <= value
@@ -31,13 +31,13 @@ impl Watermark {
     }
 
     pub(crate) fn reached(&self) -> u64 {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).reached
+        self.inner.lock().reached
     }
 
     /// Returns once the number is at least `value`.
     pub(crate) async fn wait(&self, value: u64) {
         let receiver = {
-            let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut inner = self.inner.lock();
             if inner.reached >= value {
                 return;
             }

@@ -2,8 +2,8 @@
 //! them when it applies the command. So a caller on any member can read its own write, and outcomes
 //! never cross the network.
 use model::command::{CommandId, Outcome};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ impl PendingCommands {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<CommandId, Vec<oneshot::Sender<Outcome>>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

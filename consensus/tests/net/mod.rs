@@ -12,8 +12,9 @@ use model::object::Body;
 use model::object::facet::Facet;
 use model::object::key::Key;
 use model::revision::Revision;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
@@ -49,7 +50,7 @@ impl Transport for MemoryTransport {
         assert_ne!(from, to, "a member asks itself over the network");
         Box::pin(async move {
             let (member, delay, cut) = {
-                let inner = network.inner.lock().expect("no panic");
+                let inner = network.inner.lock();
                 (inner.members.get(&to).cloned(), inner.delay, inner.cut.contains(&(from, to)))
             };
             if cut {
@@ -62,7 +63,7 @@ impl Transport for MemoryTransport {
             rt::sleep(delay).await;
             let response = member.serve(from, request).await;
             rt::sleep(delay).await;
-            let cut = network.inner.lock().expect("no panic").cut.contains(&(to, from));
+            let cut = network.inner.lock().cut.contains(&(to, from));
             if cut {
                 std::future::pending::<()>().await;
             }
@@ -116,7 +117,7 @@ impl Network {
         let options =
             Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning };
         let member = Member::start(options).await?;
-        self.inner.lock().expect("no panic").members.insert(id, member.clone());
+        self.inner.lock().members.insert(id, member.clone());
         Ok(member)
     }
 
@@ -140,21 +141,21 @@ impl Network {
 
     /// The member that runs under this id.
     pub fn member(&self, id: u64) -> Member {
-        self.inner.lock().expect("no panic").members[&id].clone()
+        self.inner.lock().members[&id].clone()
     }
 
     pub async fn kill(&self, id: u64) {
-        let member = self.inner.lock().expect("no panic").members.remove(&id);
+        let member = self.inner.lock().members.remove(&id);
         member.expect("it was up").stop().await;
     }
 
     pub fn delay(&self, delay: Duration) {
-        self.inner.lock().expect("no panic").delay = delay;
+        self.inner.lock().delay = delay;
     }
 
     /// Cuts one member off from all others.
     pub fn isolate(&self, id: u64) {
-        let mut inner = self.inner.lock().expect("no panic");
+        let mut inner = self.inner.lock();
         for other in 1..10 {
             inner.cut.insert((id, other));
             inner.cut.insert((other, id));
@@ -162,7 +163,7 @@ impl Network {
     }
 
     pub fn heal(&self) {
-        self.inner.lock().expect("no panic").cut.clear();
+        self.inner.lock().cut.clear();
     }
 }
 

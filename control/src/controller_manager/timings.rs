@@ -1,9 +1,10 @@
 //! Keeps the durations of the scheduler's newest decisions, for `/rutter/v1/decisions`.
 use crate::limits::DECISION_TIMINGS_KEPT;
 use model::revision::Revision;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One decision of the scheduler.
@@ -22,7 +23,7 @@ pub struct SchedulerTimings(Arc<Mutex<VecDeque<DecisionTiming>>>);
 
 impl SchedulerTimings {
     pub(super) fn record(&self, read: Revision, commands: usize, took: Duration) {
-        let mut timings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut timings = self.0.lock();
         if timings.len() == DECISION_TIMINGS_KEPT {
             timings.pop_front();
         }
@@ -35,7 +36,7 @@ impl SchedulerTimings {
 
     /// Returns the decisions on views after `revision`, oldest first.
     pub(crate) fn after(&self, revision: Revision) -> Vec<DecisionTiming> {
-        let timings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let timings = self.0.lock();
         timings.iter().filter(|timing| timing.read > revision).copied().collect()
     }
 }

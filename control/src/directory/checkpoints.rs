@@ -2,9 +2,9 @@
 //! fail or be deleted at any time: the state is rebuilt from the log, and the next save recreates
 //! the database.
 use consensus::{Checkpoint as CheckpointData, CheckpointStore};
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use store::checkpoint::{Checkpoint, CheckpointError};
 
 pub(crate) struct Checkpoints {
@@ -25,7 +25,7 @@ impl Checkpoints {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Checkpoint>> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// On a full disk the database cannot be opened for writing, but its checkpoint is intact.

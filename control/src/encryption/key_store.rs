@@ -4,8 +4,9 @@ use crate::error::{Cause, ControlError, PathError};
 use crate::limits::KEYS_HELD_MAX;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::{Keys, config};
+use parking_lot::{Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The name of the member's own file in its directory.
 pub const KEY_FILE: &str = "encryption.yaml";
@@ -75,7 +76,7 @@ impl KeyStore {
     }
 
     pub(super) fn held(&self) -> HeldKeys {
-        lock(&self.held).clone()
+        self.held.lock().clone()
     }
 
     /// Reads the operator's file again, and adds `keys` to the member's own.
@@ -94,7 +95,7 @@ impl KeyStore {
 
     /// Deletes the keys with these ids, and never takes them again.
     pub(super) async fn forget(&self, ids: &[String]) -> Result<(), ControlError> {
-        if lock(&self.held).forgotten == ids {
+        if self.held.lock().forgotten == ids {
             return Ok(());
         }
         let ids = ids.to_vec();
@@ -112,7 +113,7 @@ impl KeyStore {
     ) -> Result<(), ControlError> {
         let store = self.clone();
         let changing = rt::blocking("encryption keys", move || {
-            let file = lock(&store.file);
+            let file = store.file.lock();
             let mut held = store.held();
             let before = text(&held.own);
             change(&mut held)?;
@@ -129,7 +130,7 @@ impl KeyStore {
     fn publish(&self, held: HeldKeys) {
         let all = held.own.iter().chain(&held.provided);
         self.keys.set(all.filter(|key| !held.forgotten.iter().any(|id| id == key.id())).cloned());
-        *lock(&self.held) = held;
+        *self.held.lock() = held;
     }
 }
 
@@ -149,8 +150,4 @@ fn extend(keys: &mut Vec<Arc<EncryptionKey>>, more: Vec<Arc<EncryptionKey>>) {
 
 fn text(keys: &[Arc<EncryptionKey>]) -> Option<String> {
     (!keys.is_empty()).then(|| config::print(keys))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,7 +11,7 @@ use apiserver::encryption::state::{EncryptionState, KeyRecord, PlainText};
 use model::cluster::{self};
 use model::command::Outcome;
 use serde_json::{Value, json};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use store::view::View;
 
 impl Encryption {
@@ -102,7 +102,7 @@ impl Encryption {
             }
             state.keys.retain(|key| key.id != id);
             state.keys.push(record);
-            self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take();
+            self.candidate.lock().take();
             self.commit(by, view, &state, &format!("encrypt Secrets with the key {id}")).await?;
         }
         Ok(json!({"key": id, "new": is_new, "lacking": lacking}))
@@ -130,7 +130,7 @@ impl Encryption {
         }
 
         let key = {
-            let mut candidate = self.candidate.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut candidate = self.candidate.lock();
             candidate.get_or_insert_with(|| Arc::new(EncryptionKey::generate())).clone()
         };
         let answers = self.ask_all(&KeyRequest { add: vec![key.secret()], want: Vec::new() }).await;

@@ -17,7 +17,7 @@ use model::cluster::{self};
 use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use model::object::Object;
 use reconciler::MEMBER_ACTOR;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use store::view::View;
 use store::watch::WatchFilter;
 
@@ -162,7 +162,7 @@ impl Encryption {
                 outcomes.iter().filter(|one| !matches!(one, Ok(Outcome::Done { .. }))).count();
         }
         unfinished += secrets.len() + stuck.len();
-        *self.stuck.lock().unwrap_or_else(PoisonError::into_inner) = stuck;
+        *self.stuck.lock() = stuck;
         if unfinished > 0 {
             return Err(EncryptionError::Unfinished(unfinished));
         }

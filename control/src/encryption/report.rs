@@ -4,7 +4,6 @@ use crate::limits::NAMES_SHOWN_MAX;
 use apiserver::encryption::state::{EncryptionState, KeyRecord, PlainText};
 use model::revision::Millis;
 use rt::monitor::{Metric, Registration, Report};
-use std::sync::PoisonError;
 
 const ENABLED: Metric =
     Metric::gauge("rutter_secrets_encrypted", "Whether new Secrets are encrypted at rest.");
@@ -51,7 +50,7 @@ impl Encryption {
             Some(PlainText::Before { .. }) | None => {}
         }
 
-        let stuck = self.stuck.lock().unwrap_or_else(PoisonError::into_inner);
+        let stuck = self.stuck.lock();
         if !stuck.is_empty() && self.member.leading().is_some() {
             let some = stuck[..stuck.len().min(NAMES_SHOWN_MAX)].join(", ");
             report.problem(

@@ -9,11 +9,12 @@ use apiserver::audit::sink::{AuditConfig, Sink};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Reads the policy and opens the log file.
@@ -57,19 +58,15 @@ struct Lines {
 impl SharedBuffer {
     fn lines(&self) -> MutexGuard<'_, Lines> {
         // The buffer is consistent after every step, so poisoning is harmless.
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock()
     }
 
     /// Waits for a batch; `None` when the buffer is closed and empty.
     fn take(&self) -> Option<Vec<u8>> {
         let none = |lines: &mut Lines| lines.waiting.is_empty() && !lines.closed;
-        let lines =
-            self.some.wait_while(self.lines(), none).unwrap_or_else(PoisonError::into_inner);
-        let gather = |lines: &mut Lines| !lines.closed;
-        let (mut lines, _) = self
-            .some
-            .wait_timeout_while(lines, AUDIT_BATCH_WAIT, gather)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines();
+        self.some.wait_while(&mut lines, none);
+        self.some.wait_while_for(&mut lines, |lines| !lines.closed, AUDIT_BATCH_WAIT);
         let taken = std::mem::take(&mut lines.waiting);
         drop(lines);
         self.taken.notify_waiters();

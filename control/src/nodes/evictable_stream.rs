@@ -1,10 +1,11 @@
 //! A stream to a pod that closes when another namespace takes its slot. It closes even if nobody
 //! polls it, because its client may have stopped reading.
 use link::session::{Receiver, Sender};
+use parking_lot::Mutex;
 use rt::fair::Slot;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
@@ -40,7 +41,7 @@ impl<T: Unpin> Half<T> {
     }
 
     fn close(&self) {
-        let open = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.0.lock().take();
         if let Some((_, waker)) = open {
             waker.wake();
         }
@@ -51,7 +52,7 @@ impl<T: Unpin> Half<T> {
         context: &mut Context<'_>,
         operation: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<io::Result<R>>,
     ) -> Poll<io::Result<R>> {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock();
         let Some((half, waker)) = &mut *open else {
             return Poll::Ready(Err(io::Error::other("this namespace has too many open streams")));
         };

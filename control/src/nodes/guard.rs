@@ -13,7 +13,8 @@ use messages::{RenewalResponse, ToNode};
 use model::command::Outcome;
 use model::object::{Object, Uid};
 use model::revision::Revision;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 
@@ -51,7 +52,7 @@ impl NodeGuard {
     /// Returns the session's Node; `None` if the session may still create it.
     pub(super) fn check<'a>(&self, view: &'a View) -> Result<Option<&'a Arc<Object>>, NodeRefusal> {
         let node = view.get(Node::RESOURCE, "", &self.node);
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         match (node, *seen) {
             // Another task of the session has checked a newer view.
             (_, Some((_, revision))) if view.revision() < revision => {}

@@ -2,10 +2,10 @@
 use crate::limits::POD_STREAMS_MAX;
 use link::session::Session;
 use model::revision::Millis;
+use parking_lot::{Mutex, MutexGuard};
 use rt::fair::Slots;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The sessions of this member.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub(crate) struct ConnectedNode {
 
 impl SessionTable {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Registers the node's session and closes its previous one. Returns the generation for

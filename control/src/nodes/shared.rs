@@ -17,8 +17,9 @@ use feed::newest_services::NewestServices;
 use feed::shared::{SharedChange, SharedObjects};
 use messages::pack;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 use store::watch::WatchFilter;
@@ -132,7 +133,7 @@ impl SharedFeed {
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentSteps> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     fn head(&self) -> SharedPosition {
@@ -149,7 +150,7 @@ impl SharedFeed {
         if namespaces.is_empty() {
             return Revision(0);
         }
-        let mut newest = self.newest_services.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest_services.lock();
         newest.revision(view, namespaces)
     }
 

@@ -3,8 +3,8 @@ use api::typed::core_v1::{Node, Pod};
 use model::object::Uid;
 use model::revision::Millis;
 use model::usage::{Sample, TimedSample, UsageReport, UsageSubject};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::view::View;
 
@@ -30,7 +30,7 @@ struct Received {
 
 impl UsageTable {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Received>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Replaces the report of `node`. Samples of pods that are not bound to it are never served.

@@ -5,8 +5,9 @@ use futures::task::AtomicWaker;
 use model::object::key::Key;
 use model::revision::Revision;
 use model::watch_event::WatchEvent;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use store::watch::{RevisionTooOld, WatchFilter};
 
@@ -25,7 +26,7 @@ struct WokenWatches {
 
 impl WokenWatches {
     fn filters(&self) -> MutexGuard<'_, BTreeSet<Arc<WatchFilter>>> {
-        self.filters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.filters.lock()
     }
 }
 

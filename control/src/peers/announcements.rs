@@ -3,8 +3,9 @@
 use consensus::MemberInfo;
 use link::peer::Peer;
 use link::session::Session;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The announcements for each member id, one for each session, the newest last.
 type Table = BTreeMap<u64, Vec<Arc<Announcement>>>;
@@ -51,6 +52,6 @@ impl Announcements {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -12,8 +12,8 @@ use futures::stream::FuturesUnordered;
 use link::error::LinkError;
 use link::session::{Receiver, Sender};
 use messages::frame::FrameError;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
 type Caller = oneshot::Sender<Bytes>;
@@ -31,7 +31,7 @@ impl StandingStream {
         let (queue, mut requests) = mpsc::channel::<(Bytes, Caller)>(STANDING_QUEUE_MAX);
         let driver = async move {
             let callers = Mutex::new(BTreeMap::<u64, Caller>::new());
-            let callers = || callers.lock().unwrap_or_else(PoisonError::into_inner);
+            let callers = || callers.lock();
             let sending = async {
                 let mut number = 0;
                 while let Some((request, caller)) = requests.recv().await {

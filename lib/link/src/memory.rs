@@ -3,7 +3,8 @@ use crate::error::LinkError;
 use crate::limits::STREAM_WINDOW_BYTES;
 use crate::peer::Peer;
 use crate::session::{BoxFuture, Reader, Session, SessionTransport, StreamWriter, Writer};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::io::{DuplexStream, WriteHalf};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 
@@ -39,14 +40,11 @@ struct CloseState {
 
 impl CloseState {
     fn why(&self) -> Option<LinkError> {
-        self.why.lock().unwrap_or_else(PoisonError::into_inner).clone().map(LinkError::Closed)
+        self.why.lock().clone().map(LinkError::Closed)
     }
 
     fn set(&self, why: &str) {
-        self.why
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert_with(|| why.to_owned());
+        self.why.lock().get_or_insert_with(|| why.to_owned());
         self.notify.notify_waiters();
     }
 

@@ -16,6 +16,7 @@ use crate::stateless_reset::{self};
 use crate::steering::{self, SocketRole};
 use crate::tls;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use pki::authority::{AuthorityPin, Identity, pins, random_seed};
 use pki::error::PkiError;
 use pki::reset_secret::ResetSecret;
@@ -27,7 +28,7 @@ use rt::fair::{Slot, Slots, address_holder};
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// The TLS alert for a certificate that is expired or not yet valid (RFC 8446, 6.2).
 const CERTIFICATE_EXPIRED: u8 = 45;
@@ -368,7 +369,7 @@ impl Sessions for Endpoint {
 }
 
 fn lock(trust: &Mutex<Trust>) -> MutexGuard<'_, Trust> {
-    trust.lock().unwrap_or_else(PoisonError::into_inner)
+    trust.lock()
 }
 
 impl Attempt {

@@ -9,11 +9,12 @@
 //!
 //! Otherwise the newcomer is refused. The result depends only on the order of the calls, and each
 //! call takes logarithmic time.
+use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The holder that stands for a client's address: an IPv4 address, or the /64 of an IPv6 address,
@@ -102,7 +103,7 @@ impl<K: Ord + Clone> Slots<K> {
     }
 
     fn table(&self) -> MutexGuard<'_, Table<K>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

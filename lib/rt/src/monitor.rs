@@ -23,8 +23,9 @@ mod series;
 pub use report::{Labels, Problem, Report};
 pub use series::{Metric, Series};
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 type Source = dyn Fn(&mut Report) + Send + Sync;
 
@@ -101,7 +102,7 @@ impl Monitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

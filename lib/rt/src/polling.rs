@@ -1,7 +1,8 @@
 //! Controls when a part of a task is polled.
+use parking_lot::Mutex;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 pin_project_lite::pin_project! {
@@ -21,7 +22,7 @@ struct WakeSignal {
 impl Wake for WakeSignal {
     fn wake(self: Arc<Self>) {
         self.is_set.store(true, Ordering::SeqCst);
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let task = self.task.lock().clone();
         task.wake();
     }
 }
@@ -44,7 +45,7 @@ impl<F: Future> Future for WhenWoken<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let mut this = self.project();
-        this.signal.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(context.waker());
+        this.signal.task.lock().clone_from(context.waker());
         for _ in 0..*this.polls_max {
             if !this.signal.is_set.swap(false, Ordering::SeqCst) {
                 break;
@@ -100,11 +101,11 @@ mod tests {
         let order = Mutex::new(String::new());
         let steps = async |name, count| {
             for _ in 0..count {
-                order.lock().expect("nothing panics").push(name);
+                order.lock().push(name);
                 yield_now().await;
             }
         };
         crate::race(with_long_turns(steps('a', 7), 3), steps('b', 9)).await;
-        assert_eq!(*order.lock().expect("nothing panics"), "aaabaaaba");
+        assert_eq!(*order.lock(), "aaabaaaba");
     }
 }

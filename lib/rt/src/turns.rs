@@ -8,8 +8,9 @@
 //!
 //! In a simulation computing takes no time, so nothing waits.
 use crate::runtime::{Instant, now, simulated, spawn};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -101,7 +102,7 @@ impl<K: Ord + Clone + Send + 'static> Turns<K> {
     }
 
     fn rotation(&self) -> MutexGuard<'_, Rotation<K>> {
-        self.0.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.rotation.lock()
     }
 }
 
@@ -182,7 +183,7 @@ mod tests {
             spawn("request", async move {
                 for _ in 0..4 {
                     pace.step().await;
-                    order.lock().expect("not poisoned").push(holder);
+                    order.lock().push(holder);
                 }
             })
         };
@@ -192,7 +193,7 @@ mod tests {
         }
 
         // With one queue for all, the last turn of `b` would be the 84th.
-        let order = order.lock().expect("not poisoned");
+        let order = order.lock();
         let last = order.rfind('b').expect("b has had its turns");
         assert!(order.len() == 84 && last < 12 * turns.0.threads, "{order}");
     }

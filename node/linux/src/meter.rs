@@ -7,10 +7,10 @@ use node::agent::pressure::{
     Activity, Availability, FreeResources, Pressure, ResourceMeter, Signal,
 };
 use node::runtime::Counters;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub struct HostMeter {
     volume_dir: PathBuf,
@@ -47,7 +47,7 @@ impl HostMeter {
     }
 
     pub(crate) fn activities(&self) -> MutexGuard<'_, Activities> {
-        self.activities.lock().unwrap_or_else(PoisonError::into_inner)
+        self.activities.lock()
     }
 }
 

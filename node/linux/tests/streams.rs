@@ -13,9 +13,10 @@ use node::runtime::{
     Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use node_linux::shim::protocol::{frame, take_frame};
+use parking_lot::Mutex;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use testing::{eventually_within, seen};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -86,7 +87,7 @@ impl Runtime for FakeRuntime {
         not_here()
     }
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
-        let views = self.views.lock().expect("views").clone();
+        let views = self.views.lock().clone();
         Box::pin(async move {
             Ok(views.into_iter().filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect())
         })
@@ -312,7 +313,7 @@ async fn a_followed_log_ends_with_its_container() {
     assert_eq!(&seen, b"two\nthree\n");
     add(&path, "2024-01-01T00:00:04Z stdout P no end");
     add(&path, "\n");
-    runtime.views.lock().expect("views")[0].containers[0].end = Some(ContainerExit::default());
+    runtime.views.lock()[0].containers[0].end = Some(ContainerExit::default());
     assert_eq!(text(receiver).await, "no end");
 }
 
@@ -434,9 +435,9 @@ async fn a_proxy_reaches_only_the_pods_address_and_a_port_forward_tries_it_secon
     assert!(code == 503 && message.starts_with("dial tcp 127.0.0.2:1: "), "{code} {message}");
 
     // The fake runtime refuses connections to the loopback address of this sandbox.
-    runtime.views.lock().expect("views")[0].id = "refuse".into();
+    runtime.views.lock()[0].id = "refuse".into();
     for (own, address) in [(vec![], HOST_IP), (vec!["127.0.0.3".to_owned()], "127.0.0.3")] {
-        runtime.views.lock().expect("views")[0].ips = own;
+        runtime.views.lock()[0].ips = own;
         let server = tokio::net::TcpListener::bind((address, 0)).await.expect("listens");
         let port = server.local_addr().expect("an address").port();
         for head in [proxy(port), forward("u", port)] {
@@ -482,7 +483,7 @@ async fn invalid_stream_requests_get_the_messages_of_kubernetes() {
     for (head, code, message) in table {
         assert_eq!(refusal(&session, &head).await, (code, message), "{head:?}");
     }
-    runtime.views.lock().expect("views")[0].ready = false;
+    runtime.views.lock()[0].ready = false;
     assert_eq!(
         refusal(&session, &forward("u", 80)).await,
         (400, "pod \"p\" is not running".into())

@@ -3,7 +3,8 @@
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::state_file::StateFile;
 use model::backoff::doubling;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Clones share their state.
@@ -88,6 +89,6 @@ impl KnownMembers {
     }
 
     fn learned(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.learned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.learned.lock()
     }
 }

@@ -1,6 +1,6 @@
 //! Passes a new address of the machine to the running agent.
 use link::session::Session;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Where other machines reach the node.
@@ -48,6 +48,6 @@ impl CurrentAddress {
     }
 
     fn lock(&self) -> MutexGuard<'_, (String, Option<Session>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

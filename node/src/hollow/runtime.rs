@@ -19,10 +19,10 @@ use crate::volume::{VolumeError, Volumes};
 use api::typed::core_v1;
 use futures::future::{BoxFuture, ready};
 use model::revision::Millis;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -78,7 +78,7 @@ impl HollowRuntime {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Changes the sandbox `id`, or that of the container `id`. Returns false if there is none.

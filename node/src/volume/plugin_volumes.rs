@@ -8,10 +8,11 @@ use super::plugin::{Location, Publication, Users, VolumePlugin, VolumeRequest};
 use crate::state_file::StateFile;
 use api::kinds::core::persistent_volume::source_name;
 use messages::CsiNodeDriver;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, watch};
 
 /// The default has no plug-ins.
@@ -200,7 +201,7 @@ impl PluginVolumes {
     }
 
     fn records(&self) -> MutexGuard<'_, Vec<MountRecord>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 
     fn is_published(&self, record: &MountRecord) -> bool {
@@ -223,7 +224,7 @@ impl PluginVolumes {
     }
 
     fn lock(&self, at: &Location) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry((at.driver.clone(), at.handle.clone())).or_default().clone().lock_owned()
     }

@@ -6,8 +6,9 @@ use cloud::messages::{
 };
 use cloud::provider::{CloudError, CloudProvider, Reply};
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The zones. Each has one group of the same name.
@@ -216,7 +217,7 @@ impl SimulatedCloud {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&State) -> T) -> Reply<'_, T> {

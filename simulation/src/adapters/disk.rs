@@ -7,9 +7,10 @@ use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::disk::{Disk, DiskError, DiskSpace};
 
@@ -260,7 +261,7 @@ impl Device {
     }
 
     fn lock(&self) -> MutexGuard<'_, DiskState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Calls that hang and resources that run low on a simulated node.
 use node::agent::pressure::Availability;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which a hanging call checks whether it may continue.
@@ -39,7 +40,7 @@ pub(crate) enum HostCall {
 
 impl HostFaults {
     pub(crate) fn lock(&self) -> MutexGuard<'_, ActiveHostFaults> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Waits as long as the call hangs.

@@ -6,8 +6,9 @@ use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ProxyConfig, RouteRequest};
 use node_ingress::store::{ConfigStore, SaveError};
 use node_ingress::{IngressProxy, ProxyError};
+use parking_lot::{Mutex, MutexGuard};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 const PROGRAM: &str = "the simulated proxy";
 
@@ -31,7 +32,7 @@ impl SimulatedIngress {
     }
 
     fn lock(&self) -> MutexGuard<'_, IngressState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the endpoint that gets a request from 127.0.0.1 without TLS.

@@ -4,8 +4,9 @@
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use node::runtime::Counters;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 const IDLE: Counters = Counters { cpu_nanos: 0, memory_bytes: 1 << 20 };
 const SERVER_MEMORY_BYTES: u64 = 16 << 20;
@@ -27,7 +28,7 @@ struct LoadState {
 impl Load {
     /// Advances the counters to `now`.
     fn at(&self, now: Nanos) -> MutexGuard<'_, LoadState> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let LoadState { until, servers, machines } = &mut *state;
         let elapsed = now - std::mem::replace(until, now);
         for ((_, millicores), containers) in servers {

@@ -19,8 +19,9 @@ use node::runtime::{
     ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError,
     SandboxSpec, SandboxView,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -161,7 +162,7 @@ impl Machine {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, MachineState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn set_failure_rates(&self, rates: FailureRates) {

@@ -7,9 +7,10 @@ use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use consensus::TransportError;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -111,7 +112,7 @@ impl Network {
     }
 
     fn lock(&self) -> MutexGuard<'_, NetworkState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Waits while one message is in flight. Returns whether it arrived.

@@ -6,10 +6,11 @@ use super::injected;
 use node::network::address::Cidr;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// A shared handle to one machine's pod network.
 #[derive(Clone, Default)]
@@ -37,7 +38,7 @@ impl Allocations {
 
 impl SimulatedPodNetwork {
     fn lock(&self) -> MutexGuard<'_, Allocations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// While `broken` is true, attaching a pod fails.

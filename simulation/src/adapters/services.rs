@@ -14,8 +14,9 @@ use node::service_proxy::table::{
 };
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
 use node::system_error::SystemError;
+use parking_lot::{Mutex, MutexGuard};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The origin of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +52,7 @@ impl SimulatedServices {
 
     /// Makes a process of the machine listen on the port, or stops that process.
     pub fn hold_port(&self, port: Option<u16>) {
-        *self.held_port.lock().unwrap_or_else(PoisonError::into_inner) = port;
+        *self.held_port.lock() = port;
     }
 
     /// Returns the endpoints that a TCP connection through this node may reach.
@@ -100,7 +101,7 @@ impl SimulatedServices {
         mut table: PortTable,
         mut changed: PortTable,
     ) -> Result<Vec<UnservedPort>, SystemError> {
-        let taken = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = *self.held_port.lock();
         let is_taken = |_, address: SocketAddrV4| Some(address.port()) == taken;
         let unserved = changed.values_mut().flat_map(|ports| remove_taken_ports(ports, is_taken));
         let unserved = unserved.collect();
@@ -157,7 +158,7 @@ struct AppliedState<T> {
 
 impl<T: Clone> Applied<T> {
     fn lock(&self) -> MutexGuard<'_, AppliedState<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     #[must_use]

@@ -17,13 +17,14 @@ use link::limits::CONNECT_MAX;
 use link::peer::Peer;
 use link::session::{BoxFuture, Session};
 use link::sessions::{IncomingSession, Sessions};
+use parking_lot::Mutex;
 use pki::authority::Identity;
 use pki::error::PkiError;
 pub use routing::Addresses;
 use routing::{Listener, ProcessEndpoint, RETRANSMIT_MAX};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
 
 /// The endpoint of one process.
@@ -74,7 +75,7 @@ impl Endpoint {
             let (sender, response) = oneshot::channel();
             let (addresses, own, address) =
                 (self.addresses.clone(), self.peer.clone(), address.to_owned());
-            let shown = self.certificate.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let shown = self.certificate.lock().clone();
             self.addresses.send(here, async move {
                 if !addresses.deliver(here, to, 0, || !sender.is_closed()).await {
                     return;
@@ -155,7 +156,7 @@ impl Sessions for Endpoint {
     fn renew(&self, identity: &Identity) -> Result<(), LinkError> {
         let der = CertificateDer::from_pem_slice(identity.certificate_pem.as_bytes());
         let der = der.map_err(|error| LinkError::Pki(PkiError::Certificate(error.to_string())))?;
-        *self.certificate.lock().unwrap_or_else(PoisonError::into_inner) = Some(der.to_vec());
+        *self.certificate.lock() = Some(der.to_vec());
         Ok(())
     }
 }

@@ -3,8 +3,9 @@
 //! damaged.
 use futures::future::BoxFuture;
 use node::state_file::{StateFile, StateFileError};
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The duration of each of the two syncs of a change.
@@ -29,7 +30,7 @@ pub(crate) struct StateDisk {
 
 impl SimulatedStateFile {
     pub(crate) fn lock(&self) -> MutexGuard<'_, StateDisk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Changes one byte in the middle of the file.

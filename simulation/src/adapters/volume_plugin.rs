@@ -8,9 +8,10 @@ use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
 use node::volume::plugin::{Location, Publication, VolumePlugin, VolumeRequest};
 use node::volume::plugin_volumes::PluginVolumes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time of a call before and after its effect. An agent may die in between.
@@ -101,16 +102,16 @@ impl SimulatedPlugin {
     }
 
     pub(crate) fn events(&self) -> Vec<MountEvent> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.log.lock().clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, PluginState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn record(&self, volume: String, mounted: bool) {
         let event = MountEvent { node: self.node.clone(), volume, mounted };
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+        self.log.lock().push(event);
     }
 
     fn mount(&self, state: &mut PluginState, at: &Location, request: &VolumeRequest) {

@@ -16,11 +16,12 @@ use node::runtime::Mount;
 use node::volume::VolumeError;
 use node::volume::Volumes;
 use node::volume::driver::{DriverFuture, VolumeDriver};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// A shared handle to one machine's volumes.
 #[derive(Clone, Default)]
@@ -75,7 +76,7 @@ impl SimulatedVolumes {
     }
 
     fn lock(&self) -> MutexGuard<'_, VolumeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn set_fault(&self, fault: Option<VolumeFault>) {

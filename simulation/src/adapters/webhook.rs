@@ -10,9 +10,10 @@ use apiserver::extension::client::{
 use base64::Engine as _;
 use futures::future::BoxFuture;
 use hyper::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The name of the Service, and of the container that it adds.
@@ -55,7 +56,7 @@ impl SimulatedWebhooks {
     }
 
     fn lock(&self) -> MutexGuard<'_, Webhooks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,8 +2,9 @@
 //! linearizability. Simulated and real clients both use it.
 use crate::world::clock::Nanos;
 use model::object::key::Key;
+use parking_lot::Mutex;
 use serde_json::Value;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// One request and its response.
 #[derive(Clone, Debug)]
@@ -38,13 +39,13 @@ pub struct ApiCalls(Arc<Mutex<Vec<ApiCall>>>);
 
 impl ApiCalls {
     pub fn add(&self, call: ApiCall) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        self.0.lock().push(call);
     }
 
     /// Removes and returns all calls.
     #[must_use]
     pub fn take(&self) -> Vec<ApiCall> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

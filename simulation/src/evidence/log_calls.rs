@@ -5,8 +5,9 @@ use model::command::{Command, Outcome};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::view::StateHash;
 use store::watch::{Batch, WatchFilter};
 
@@ -99,6 +100,6 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, LogHistory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

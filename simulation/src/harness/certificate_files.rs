@@ -4,10 +4,11 @@ use control::authority::{AuthorityStore, MemberKeys};
 use control::error::ControlError;
 use link::error::LinkError;
 use node::agent::{IdentityError, IdentityStore, NodeIdentity};
+use parking_lot::{Mutex, MutexGuard};
 use pki::authority::{Authority, Key};
 use pki::error::PkiError;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The files of all machines. A write is atomic and durable.
 #[derive(Clone, Default)]
@@ -29,7 +30,7 @@ pub(super) struct MachineFiles(pub(super) Certificates, pub(super) Node);
 
 impl Certificates {
     pub(super) fn lock(&self) -> MutexGuard<'_, CertificateFiles> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn of_member(&self, member: Node) -> Arc<dyn AuthorityStore> {

@@ -11,11 +11,12 @@ use client::ApiError;
 use client::reflector::{ApiReply, ClusterApi};
 use futures::StreamExt as _;
 use futures::future::{AbortHandle, BoxFuture, abortable};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The namespace of the workload `ingress`.
@@ -43,7 +44,7 @@ struct IngressPod {
 
 impl IngressPods {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, IngressPod>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The proxies whose containers run.

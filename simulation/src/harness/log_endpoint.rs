@@ -8,8 +8,9 @@ use consensus::{Member, SubmitError, TransportError};
 use model::command::{Command, Outcome};
 use model::object::key::Key;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::watch::{Batch, WatchFilter};
 use tokio::sync::mpsc;
@@ -137,6 +138,6 @@ impl LogEndpoints {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Node, Inbox<LogRequest, LogResponse>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }

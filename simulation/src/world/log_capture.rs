@@ -2,10 +2,11 @@
 //! this cost.
 use crate::world::World;
 use crate::world::trace::Node;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -44,7 +45,7 @@ pub(crate) fn capture<T>(
     let subscriber =
         LogCapture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
     let result = tracing::subscriber::with_default(subscriber, body);
-    let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
+    let lines = std::mem::take(&mut *lines.lock());
     (result, lines.into_iter().map(|(node, lines)| (node, lines.into())).collect())
 }
 
@@ -90,7 +91,7 @@ impl Subscriber for LogCapture {
                     event.metadata().target(),
                     text.0
                 );
-                let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut lines = self.lines.lock();
                 let lines = lines.entry(node).or_default();
                 if lines.len() == LINES_KEPT {
                     lines.pop_front();

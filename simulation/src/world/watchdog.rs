@@ -4,10 +4,11 @@
 //! until the process exits.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The stack size of a run's thread, which executes the whole cluster.
@@ -51,7 +52,7 @@ thread_local! {
 pub(crate) fn register(probe: Probe) {
     PROBE.with_borrow(|slot| {
         if let Some(slot) = slot {
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(probe);
+            *slot.lock() = Some(probe);
         }
     });
 }
@@ -103,7 +104,7 @@ fn wait<T: Send + 'static>(
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
-        let now = slot.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|probe| probe());
+        let now = slot.lock().as_ref().map(|probe| probe());
         let (time, polled) = now.unwrap_or_default();
         progress(time);
         seen = if polled.is_some() && seen.0 == Some(time) {

@@ -1,7 +1,8 @@
 //! A `Disk` in memory, for tests and standalone members. It injects no faults.
 use crate::disk::{Disk, DiskError};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// A directory in memory. Cloning it clones the handle.
 #[derive(Clone, Debug, Default)]
@@ -11,7 +12,7 @@ pub struct MemoryDisk {
 
 impl MemoryDisk {
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     fn with<T>(&self, name: &str, body: impl FnOnce(&mut Vec<u8>) -> T) -> Result<T, DiskError> {

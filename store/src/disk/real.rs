@@ -2,6 +2,7 @@
 use crate::disk::{Disk, DiskError, DiskSpace};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};
@@ -9,7 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The name of the file whose lock says that the directory is in use.
 const LOCK: &str = "lock";
@@ -103,7 +104,7 @@ impl RealDisk {
     }
 
     fn handles(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn file(&self, name: &str) -> Result<Arc<File>, DiskError> {

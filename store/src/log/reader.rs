@@ -5,7 +5,8 @@ use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ChainHash, Frame, FrameError, Position};
 use crate::log::index::{LogIndex, Recent};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 
 /// Bytes read for one entry before its length is known.
 const GUESS_BYTES: usize = 4096;
@@ -25,7 +26,7 @@ enum EntryLocation {
 
 impl Reader {
     pub(crate) fn log_index(&self) -> MutexGuard<'_, LogIndex> {
-        self.log_index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log_index.lock()
     }
 
     /// The first retained entry; equal to `next` if there is none.

@@ -171,7 +171,7 @@ fn lines_have_at_most_100_columns() {
 fn crates_share_no_files_by_path() {
     // The fuzzer is another workspace, loom compiles a file with other atomics, and an example is
     // no library.
-    let allowed = ["tools/fuzz/", "publish/latest.rs", "docs/examples/", "cli/src/print.rs"];
+    let allowed = ["tools/fuzz/", "publish/latest.rs", "docs/examples/"];
     let is_shared = |line: &str| {
         line.starts_with("#[path = \"../") && !allowed.iter().any(|path| line.contains(path))
     };

@@ -14,8 +14,9 @@ use consensus::Member;
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Revision;
+use parking_lot::{Mutex, RwLock};
 use rt::fair::Slots;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 use store::view::{ResourceSubset, View};
 use tokio::sync::Semaphore;
 
@@ -61,18 +62,18 @@ pub(crate) struct Shared {
 impl RouteCache {
     /// Makes the next request build the routes again, with the newest client certificate.
     pub(crate) fn invalidate(&self) {
-        let mut cached = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.write();
         *cached = Arc::new(Routes { apis: cached.apis.clone(), ..Routes::default() });
     }
 
     pub(crate) fn current(&self, member: &Member, keys: &SharedKeys) -> Arc<Routes> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.0.read().clone();
         if known.is_for(&member.view()) {
             return known;
         }
 
         // The view is taken under the lock, so that older routes never replace newer ones.
-        let mut cached = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.write();
         let view = member.view();
         if !cached.is_for(&view) {
             let keys = keys.get();
@@ -185,13 +186,13 @@ impl Shared {
     }
 
     pub(crate) fn documents(&self) -> Arc<Documents> {
-        self.documents.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.documents.lock().clone()
     }
 
     /// Equal documents keep their address, so that the merged ones stay cached.
     pub(super) fn set_documents(&self, new: Documents) {
         if *self.documents() != new {
-            *self.documents.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+            *self.documents.lock() = Arc::new(new);
         }
     }
 }

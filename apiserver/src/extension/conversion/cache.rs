@@ -5,8 +5,9 @@ use api::status::Status;
 use futures::future::{BoxFuture, Shared};
 use model::object::Object;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 
 /// The memory of an entry apart from its JSON, approximately.
@@ -41,7 +42,7 @@ pub struct Entries {
 
 impl ConversionCache {
     pub fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,8 +3,9 @@
 use crate::limits::{ENCODED_EVENTS_BYTES_MAX, ENCODED_EVENTS_MAX};
 use bytes::Bytes;
 use model::revision::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The revision, the event type, and for tables (which show ages) the current second; otherwise 0.
 pub type EventKey = (Revision, &'static str, u64);
@@ -28,14 +29,14 @@ impl EncodedEvents {
             // No other watcher uses this format.
             return make();
         }
-        let slot = lock(&self.cache).frames.entry(key).or_default().clone();
+        let slot = self.cache.lock().frames.entry(key).or_default().clone();
         let mut made = false;
         let frame = slot.get_or_init(|| {
             made = true;
             make()
         });
         if made {
-            lock(&self.cache).count(&key, &slot, frame.len());
+            self.cache.lock().count(&key, &slot, frame.len());
         }
         frame.clone()
     }
@@ -65,7 +66,7 @@ impl EncodedEventCache {
     /// Returns the shared cache of the format `name`.
     #[must_use]
     pub fn for_format(&self, name: String) -> Arc<EncodedEvents> {
-        let mut formats = lock(&self.formats);
+        let mut formats = self.formats.lock();
         if let Some(known) = formats.get(&name).and_then(Weak::upgrade) {
             return known;
         }
@@ -74,10 +75,6 @@ impl EncodedEventCache {
         formats.insert(name, Arc::downgrade(&made));
         made
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -97,7 +94,7 @@ mod tests {
                 vec![0; ENCODED_EVENTS_BYTES_MAX / 4].into()
             });
         }
-        let cache = lock(&one.cache);
+        let cache = one.cache.lock();
         assert!(
             cache.frames.len() == 4 && cache.bytes <= ENCODED_EVENTS_BYTES_MAX,
             "{} {}",
@@ -112,9 +109,9 @@ mod tests {
         let formats = EncodedEventCache::default();
         let one = formats.for_format("a".into());
         one.get((Revision(7), "ADDED", 0), || Bytes::from_static(b"x"));
-        assert!(lock(&one.cache).frames.is_empty());
+        assert!(one.cache.lock().frames.is_empty());
         drop(one);
         drop(formats.for_format("b".into()));
-        assert_eq!(lock(&formats.formats).len(), 1, "unused formats are removed");
+        assert_eq!(formats.formats.lock().len(), 1, "unused formats are removed");
     }
 }

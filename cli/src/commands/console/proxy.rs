@@ -14,8 +14,9 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use model::limits::REQUEST_BYTES_MAX;
+use parking_lot::Mutex;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -51,7 +52,7 @@ impl ConsoleProxy {
         let ticket = new_secret();
         let path = format!("/{ticket}/");
         let expiry = rt::now().after(TICKET_LIFETIME);
-        *self.ticket.lock().unwrap_or_else(PoisonError::into_inner) = Some((ticket, expiry));
+        *self.ticket.lock() = Some((ticket, expiry));
         path
     }
 
@@ -115,7 +116,7 @@ impl ConsoleProxy {
     }
 
     fn redeem_ticket(&self, path: &str) -> Result<ProxyResponse, Status> {
-        let mut ticket = self.ticket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ticket = self.ticket.lock();
         let redeemed = ticket.take_if(|(secret, expiry)| {
             guard::strip_secret(path, secret).is_some() && rt::now() < *expiry
         });

@@ -5,7 +5,8 @@ use crate::kubeconfig::{Kubeconfig, KubeconfigFiles};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a member may take to accept a connection, or to list the members.
@@ -182,7 +183,7 @@ impl Upstream {
     }
 
     fn lock(&self) -> MutexGuard<'_, UpstreamState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -132,7 +132,7 @@ async fn an_oversized_command_is_refused_before_it_is_proposed() {
 /// Members that call each other directly.
 #[derive(Default)]
 struct Members {
-    members: std::sync::Mutex<BTreeMap<u64, Arc<RaftNode>>>,
+    members: parking_lot::Mutex<BTreeMap<u64, Arc<RaftNode>>>,
 }
 
 struct DirectTransport(u64, Arc<Members>);
@@ -145,7 +145,7 @@ impl Transport for DirectTransport {
         request: Bytes,
     ) -> futures::future::BoxFuture<'static, Result<Bytes, crate::rpc::transport::TransportError>>
     {
-        let there = self.1.members.lock().expect("no panic").get(&to.id).cloned();
+        let there = self.1.members.lock().get(&to.id).cloned();
         let from = self.0;
         Box::pin(async move {
             let there = there
@@ -171,7 +171,7 @@ async fn join(members: &Arc<Members>, id: u64, disk: MemoryDisk) -> Arc<RaftNode
     })
     .await;
     let node = Arc::new(node.expect("starts"));
-    members.members.lock().expect("no panic").insert(id, node.clone());
+    members.members.lock().insert(id, node.clone());
     node
 }
 
@@ -204,7 +204,7 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
     assert!(matches!(again, Ok(Outcome::Done { .. })), "{again:?}");
     let before = second.status();
     second.stop().await;
-    members.members.lock().expect("no panic").remove(&2);
+    members.members.lock().remove(&2);
     let second = join(&members, 2, disk).await;
     assert!(second.shared.applied.reached() >= applied, "it starts from the checkpoint");
     let view = second.reader.linearizable().await.expect("reads");
@@ -232,7 +232,7 @@ async fn a_member_without_its_checkpoint_rebuilds_the_state_from_the_log() {
     waiting.metrics(|metrics| metrics.purged.is_some(), "a purge").await.expect("it is done");
     let before = first.status();
     first.stop().await;
-    members.members.lock().expect("no panic").remove(&1);
+    members.members.lock().remove(&1);
     drop(first);
     let lost: Vec<String> =
         disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-")).collect();

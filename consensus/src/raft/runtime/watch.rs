@@ -2,9 +2,10 @@
 //! uses a random number for that, which would make simulations nondeterministic.
 use openraft_rt::watch::{RecvError, SendError};
 use openraft_rt::{OptionalSend, OptionalSync, WatchReceiver, WatchSender};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::task::{Context, Poll, Waker};
 
 pub(crate) struct WatchChannel;
@@ -21,13 +22,12 @@ struct Shared<T> {
 
 impl<T> Shared<T> {
     fn wake(&self) {
-        let waiting =
-            std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        let waiting = std::mem::take(&mut *self.waiting.lock());
         waiting.into_iter().for_each(|(_, waker)| waker.wake());
     }
 
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+        self.value.read()
     }
 
     fn receiver(self: &Arc<Self>, seen: u64) -> Receiver<T> {
@@ -97,7 +97,7 @@ impl<T> Clone for Receiver<T> {
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         self.shared.receivers.fetch_sub(1, Ordering::SeqCst);
-        let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.shared.waiting.lock();
         waiting.retain(|(id, _)| *id != self.id);
     }
 }
@@ -105,7 +105,7 @@ impl<T> Drop for Receiver<T> {
 impl<T> Receiver<T> {
     fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
         // The version is read while `waiting` is locked, so any later change finds the waker.
-        let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.shared.waiting.lock();
         let version = self.shared.version.load(Ordering::SeqCst);
         if version != self.seen {
             self.seen = version;
@@ -148,7 +148,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<WatchChannel, T> for Sender<T> 
     where
         F: FnOnce(&mut T) -> bool,
     {
-        let mut value = self.shared.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut value = self.shared.value.write();
         if !modify(&mut value) {
             return false;
         }

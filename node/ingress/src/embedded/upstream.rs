@@ -6,9 +6,10 @@ use https::{Protocol, Sender};
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
 use hyper::{Request, Response};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Requests on one HTTP/2 connection. Servers should allow as many (RFC 9113, section 6.5.2).
@@ -58,7 +59,7 @@ impl EndpointPool {
 
     fn take_idle(&self, idle_max: Duration) -> Option<Sender<ProxyBody>> {
         let now = rt::now();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         while idle
             .front()
             .is_some_and(|(used, sender)| sender.is_closed() || now.since(*used) > IDLE_TIMEOUT)
@@ -117,7 +118,7 @@ impl UpstreamConnection {
             && !sender.is_closed()
         {
             let now = rt::now();
-            let mut idle = pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = pool.idle.lock();
             if idle.len() == IDLE_CONNECTIONS_MAX {
                 idle.pop_front();
             }

@@ -5,13 +5,13 @@ use crate::limits::{DNS_ASKED_MAX, DNS_FRESH_MAX, DNS_KEPT_MAX, DNS_STALE_MAX, D
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, WeakShared};
 use node::dns::config::parse_nameservers;
+use parking_lot::{Mutex, MutexGuard};
 use rt::fair::Slots;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Result};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
@@ -50,7 +50,7 @@ impl Forwarder {
     }
 
     fn state(&self) -> MutexGuard<'_, ForwarderState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The servers in the host's `resolv.conf`. The file is checked at most once a second.

@@ -13,13 +13,14 @@ use nix::unistd::{Gid, Uid};
 use node::dns::config::{PORT, ServerConfig};
 use node::dns::zone::ZoneChange;
 use node::system_error::SystemError;
+use parking_lot::{Mutex, MutexGuard};
 use rt::fair::{Slot, Slots};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpStream, UnixStream};
@@ -200,7 +201,7 @@ struct DnsServer {
 
 impl DnsServer {
     fn config(&self) -> MutexGuard<'_, ServerConfig> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner)
+        self.config.lock()
     }
 
     fn answer(&self, question: &[u8], tcp: bool) -> QueryAction {

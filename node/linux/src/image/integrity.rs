@@ -3,13 +3,13 @@
 use crate::context::Context as _;
 use crate::limits::LAYER_CHECK_INTERVAL;
 use node::image::{ImageError, digest_text};
+use parking_lot::Mutex;
 use rt::durable::{self, Readers};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LayerState {
@@ -32,7 +32,7 @@ impl LayerSizes {
     }
 
     pub(super) fn layer_state(&self, layer: &Path) -> LayerState {
-        let checked = || self.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = || self.checked.lock();
         if !layer.is_dir() {
             return LayerState::Damaged;
         }

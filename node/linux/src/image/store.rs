@@ -13,12 +13,13 @@ use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
 use node::runtime::ImageInfo;
+use parking_lot::Mutex;
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// How layers are unpacked. It is part of each layer's name. A process that may not mount writes
@@ -55,7 +56,7 @@ pub(super) struct KeyedLocks(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>
 impl KeyedLocks {
     pub(super) async fn hold(&self, name: &str) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.lock();
             all.retain(|_, lock| Arc::strong_count(lock) > 1);
             all.entry(name.to_owned()).or_default().clone()
         };
@@ -192,7 +193,7 @@ impl ImageStore {
     }
 
     fn name(&self, reference: &Reference, image: Image) -> Result<Image, ImageError> {
-        let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _naming = self.naming.lock();
         self.write_record(reference, &image)?;
         Ok(image)
     }
@@ -281,7 +282,7 @@ impl ImageStore {
     /// Unpacks a damaged image, or one of an earlier format, from its blobs. Without them, the
     /// damaged one is removed, and the other keeps its layers until it is pulled or loaded again.
     fn unpack_again(&self, reference: &Reference) -> Result<(), ImageError> {
-        let _upgrading = self.upgrading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _upgrading = self.upgrading.lock();
         let _store_lock = self.hold()?;
         let current = || Ok::<_, ImageError>(self.record(reference)?.map(|record| record.image));
         let Some(old) = current()? else { return Ok(()) };
@@ -290,7 +291,7 @@ impl ImageStore {
         let unpacked = self.unpack(reference, old.id.rsplit('@').next().unwrap_or_default());
 
         // A pull may have moved the name meanwhile.
-        let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _naming = self.naming.lock();
         if current()?.as_ref() != Some(&old) {
             return Ok(());
         }

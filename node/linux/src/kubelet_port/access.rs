@@ -5,11 +5,11 @@ use crate::limits::{
     REVIEW_ALLOWED_FOR, REVIEW_DENIED_FOR, REVIEW_DENIED_PAUSE, REVIEWS_CACHED_MAX, REVIEWS_MAX,
 };
 use messages::{Access, Credential, PortRequest, PortResponse, Subresource};
+use parking_lot::{Mutex, MutexGuard};
 use rt::fair::Slots;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Who has a connection or a review. A hostile pod can have the same address as Prometheus, so the
 /// clients that have been allowed before get a share of their own.
@@ -91,7 +91,7 @@ impl Reviews {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 }
 

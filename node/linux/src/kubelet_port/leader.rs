@@ -3,8 +3,8 @@ use crate::limits::KUBELET_LEADER_WAIT;
 use link::error::LinkError;
 use link::session::Session;
 use messages::{PortRequest, PortResponse};
+use parking_lot::Mutex;
 use pki::authority::pins;
-use std::sync::{Mutex, PoisonError};
 
 #[derive(Default)]
 pub(super) struct Leader {
@@ -15,15 +15,15 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn set(&self, session: Session) {
-        *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
+        *self.session.lock() = Some(session);
     }
 
     pub(super) fn set_authority(&self, authority: String) {
-        *self.authority.lock().unwrap_or_else(PoisonError::into_inner) = Some(authority);
+        *self.authority.lock() = Some(authority);
     }
 
     pub(super) fn authority(&self) -> Option<String> {
-        self.authority.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.authority.lock().clone()
     }
 
     /// Whether a rotation has ended the trust in one of these CAs (PEM).
@@ -38,7 +38,7 @@ impl Leader {
     /// # Errors
     /// If there is no session, or the leader refuses the request or does not answer in time.
     pub(super) async fn ask(&self, request: &PortRequest) -> Result<PortResponse, LinkError> {
-        let session = self.session.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let session = self.session.lock().clone();
         let session = session.ok_or_else(|| LinkError::Closed("no leader has answered".into()))?;
         let asking = async {
             let (mut sender, mut receiver) = session.open().await?;

@@ -10,12 +10,11 @@ use node::network::nft::NftError;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
+use parking_lot::Mutex;
 use rt::durable::{self, Readers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub struct Bridge {
@@ -97,7 +96,7 @@ impl Bridge {
     }
 
     fn range(&self) -> Result<Cidr, NetworkError> {
-        self.range.lock().unwrap_or_else(PoisonError::into_inner).ok_or(NetworkError::NoPodCidr)
+        self.range.lock().ok_or(NetworkError::NoPodCidr)
     }
 
     async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, NetworkError> {
@@ -358,7 +357,7 @@ impl Bridge {
 impl PodNetwork for Bridge {
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         let range = Cidr::parse(cidr)?;
-        *self.range.lock().unwrap_or_else(PoisonError::into_inner) = Some(range);
+        *self.range.lock() = Some(range);
         Ok(())
     }
 

@@ -34,9 +34,10 @@ use node::runtime::{
     ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
     container_log,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use stream::Streams;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -266,7 +267,7 @@ impl Cri {
     }
 
     fn resized(&self) -> MutexGuard<'_, BTreeMap<String, Limits>> {
-        self.resized.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resized.lock()
     }
 
     async fn update_resources(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {

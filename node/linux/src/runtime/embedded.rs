@@ -23,10 +23,11 @@ use node::runtime::{
     BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
     ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -765,6 +766,6 @@ impl Runtime for Embedded {
     }
 
     fn events(&self) -> Option<UnboundedReceiver<String>> {
-        self.changes.lock().ok()?.take()
+        self.changes.lock().take()
     }
 }

@@ -8,9 +8,9 @@ use crate::conntrack;
 use node::network::address::Cidr;
 use node::service_proxy::table::{PortTable, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::sync::{Mutex, PoisonError};
 
 pub struct External {
     proxy: Nftables,
@@ -56,7 +56,7 @@ impl ServiceProxy for External {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
         Box::pin(async move {
             let local = conntrack::local_addresses()?;
-            let gateways = self.gateways.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let gateways = self.gateways.lock().clone();
             let own: Vec<ServicePort> =
                 table.iter().filter_map(|port| own_part(port, &local, &gateways)).collect();
             self.proxy.apply(&own).await
@@ -66,7 +66,7 @@ impl ServiceProxy for External {
     fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
         Box::pin(async move {
             let local = conntrack::local_addresses()?;
-            let gateways = self.gateways.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let gateways = self.gateways.lock().clone();
             let mut own = changed.clone();
             for ports in own.values_mut() {
                 *ports =
@@ -85,8 +85,7 @@ impl ServiceProxy for External {
     }
 
     fn set_pod_ranges(&self, ranges: &[Cidr]) {
-        *self.gateways.lock().unwrap_or_else(PoisonError::into_inner) =
-            ranges.iter().map(|range| range.gateway()).collect();
+        *self.gateways.lock() = ranges.iter().map(|range| range.gateway()).collect();
         self.proxy.set_pod_ranges(ranges);
     }
 

@@ -10,10 +10,11 @@ use node::service_proxy::{
     ProxyFuture, ServiceProxy, ServiceProxyError, UnservedPort, remove_taken_ports,
 };
 use node::system_error::SystemError;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{SocketAddrV4, UdpSocket};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The br_netfilter sysctl (per network namespace) that passes bridged packets through netfilter.
 const BRIDGE_NETFILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -104,7 +105,7 @@ impl<F: PacketFilter> KernelProxy<F> {
     }
 
     fn node_network(&self) -> NodeNetwork {
-        let pod_ranges = self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let pod_ranges = self.pod_ranges.lock().clone();
         let seen = std::fs::read_to_string(BRIDGE_NETFILTER).is_ok_and(|text| text.trim() == "1");
         NodeNetwork { pod_ranges, bridge_netfilter: seen }
     }
@@ -183,7 +184,7 @@ impl<F: PacketFilter> KernelProxy<F> {
         if written.unchecked.is_empty() {
             return;
         }
-        let pod_ranges = self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let pod_ranges = self.pod_ranges.lock().clone();
         let deleted: Result<(), SystemError> = async {
             let check = FlowCheck {
                 frontends: written.frontends.clone(),
@@ -253,7 +254,7 @@ impl<F: PacketFilter> ServiceProxy for KernelProxy<F> {
     }
 
     fn set_pod_ranges(&self, ranges: &[Cidr]) {
-        *self.pod_ranges.lock().unwrap_or_else(PoisonError::into_inner) = ranges.to_vec();
+        *self.pod_ranges.lock() = ranges.to_vec();
     }
 
     fn shares_machine_with(&self, node: &str) -> bool {

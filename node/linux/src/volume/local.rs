@@ -21,13 +21,14 @@ use node::pod::spec::{HostPath, Pod};
 use node::pod::storage::FileUsage;
 use node::volume::driver::{DriverFuture, Purge, VolumeDriver};
 use node::volume::plugin::Users;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 
 /// The root of the provisioned volumes, in the agent's directory.
@@ -79,7 +80,7 @@ impl LocalDriver {
     }
 
     fn lock(&self, name: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry(name.to_owned()).or_default().clone().lock_owned()
     }

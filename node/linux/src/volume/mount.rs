@@ -53,7 +53,7 @@ pub(super) fn tmpfs(
 /// running shims. With systemd all mounts are shared already.
 pub(crate) fn share(dir: &Path) -> Result<(), SystemError> {
     // Pods are set up in parallel, and each would otherwise add a mount of its own.
-    static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock();
     if !is_root() || shared(dir)? {
         return Ok(());

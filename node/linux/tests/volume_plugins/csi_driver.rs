@@ -8,9 +8,10 @@ use bytes::Bytes;
 use driver::Driver;
 pub(super) use driver::{NAME, VOLUMES_MAX};
 use grpc::{Message, Status};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 pub(super) struct CsiDriver {
     driver: Driver,
@@ -53,12 +54,12 @@ impl CsiDriver {
     }
 
     pub(super) fn last<M: Message + Default>(&self, method: &str) -> M {
-        let request = self.requests.lock().expect("no test has panicked")[method].clone();
+        let request = self.requests.lock()[method].clone();
         M::decode(request).expect("the request is valid")
     }
 
     fn answer(&self, method: &str, request: Bytes) -> Result<Vec<u8>, Status> {
-        self.requests.lock().expect("no test has panicked").insert(method.into(), request.clone());
+        self.requests.lock().insert(method.into(), request.clone());
         let answer = self.driver.answer(method, request);
         if method == "NodeStageVolume" && self.lose.exists() {
             return Err(Status::unavailable("it does not answer"));

@@ -8,9 +8,9 @@ use crate::service_proxy::table::{PortTable, port_table, service_table};
 use api::typed::core_v1::Service;
 use api::typed::discovery_v1::EndpointSlice;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use std::sync::Mutex;
 
 /// The table, and the number of calls of `apply`.
 #[derive(Default)]
@@ -18,13 +18,13 @@ struct TableProxy(Mutex<(PortTable, usize)>);
 
 impl ServiceProxy for TableProxy {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
-        let mut state = self.0.lock().expect("no panic");
+        let mut state = self.0.lock();
         *state = (port_table(table), state.1 + 1);
         Box::pin(async { Ok(Vec::new()) })
     }
 
     fn update<'a>(&'a self, changed: &'a PortTable) -> ProxyFuture<'a, Vec<UnservedPort>> {
-        self.0.lock().expect("no panic").0.extend(changed.clone());
+        self.0.lock().0.extend(changed.clone());
         Box::pin(async { Ok(Vec::new()) })
     }
 
@@ -99,7 +99,7 @@ proptest! {
             let services: Vec<Value> = cache.services.services().map(decode).collect();
             let slices: Vec<Value> = cache.services.slices().map(decode).collect();
             let table = service_table(&services, &slices, Host::default(), &sync.cluster);
-            let (ports, rebuilds) = proxy.0.lock().expect("no panic").clone();
+            let (ports, rebuilds) = proxy.0.lock().clone();
             prop_assert_eq!(ports.into_values().flatten().collect::<Vec<_>>(), table.ports);
             prop_assert_eq!((&unserved, rebuilds), (&table.unserved, 1));
             let services = service_map(&services, &slices);

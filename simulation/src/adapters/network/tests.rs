@@ -17,7 +17,7 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
     world.spawn_on(Node(2), "echo", async move {
         while let Some(((from, request), answer)) = letters.recv().await {
             assert_eq!(from, 1);
-            record.lock().expect("not poisoned").0.push(request.clone());
+            record.lock().0.push(request.clone());
             // The caller may have stopped waiting.
             let _ = answer.send(request);
         }
@@ -31,8 +31,8 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
             let record = record.clone();
             rt::spawn("call", async move {
                 match rt::timeout(Duration::from_secs(1), call).await {
-                    Some(Ok(_)) => record.lock().expect("not poisoned").1 += 1,
-                    Some(Err(_)) => record.lock().expect("not poisoned").2 += 1,
+                    Some(Ok(_)) => record.lock().1 += 1,
+                    Some(Err(_)) => record.lock().2 += 1,
                     None => {}
                 }
             });
@@ -40,7 +40,7 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
     });
     world.run(10 * SECOND, |_| false);
     drop(network);
-    let result = seen.lock().expect("not poisoned").clone();
+    let result = seen.lock().clone();
     assert!(world.panics().is_empty(), "{:?}", world.panics());
     result
 }

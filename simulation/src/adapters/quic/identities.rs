@@ -2,11 +2,12 @@
 //! every run.
 use link::error::LinkError;
 use link::peer::Peer;
+use parking_lot::Mutex;
 use pki::authority::{Authority, CertificateSubject, Identity, Key};
 use pki::error::PkiError;
 use pki::reset_secret::ResetSecret;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The prefix of an Ed25519 key's 32 bytes in PKCS #8 (RFC 8410, section 7).
 const ED25519_HEAD: [u8; 16] =
@@ -37,7 +38,7 @@ impl Identities {
                 )));
             }
         };
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         if let Some(identity) = made.get(&peer.to_string()) {
             return Ok((identity.clone(), secret));
         }

@@ -5,10 +5,11 @@ use crate::world::World;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
 use link::datagrams::Datagrams;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// The Ethernet MTU minus the IP and UDP headers.
@@ -95,7 +96,7 @@ impl Sockets {
     }
 
     fn lock(&self) -> MutexGuard<'_, SocketTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     fn is_alive(&self, bound: &Binding) -> bool {
@@ -154,7 +155,7 @@ impl Sockets {
 
 impl Binding {
     fn lock(&self) -> MutexGuard<'_, ReceiveBuffer> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbox.lock()
     }
 }
 

@@ -4,8 +4,9 @@ use super::ordering::{BiStream, Direction, Frame};
 use super::routing::{Addresses, PAUSE_POLL_INTERVAL, ProcessEndpoint};
 use crate::world::clock::Nanos;
 use link::limits::{IDLE_MAX, KEEP_ALIVE};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -52,8 +53,8 @@ impl SessionEnd {
             })
         };
         let (one, two) = (end(dialler, listener), end(listener, dialler));
-        *one.other.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&two);
-        *two.other.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&one);
+        *one.other.lock() = Arc::downgrade(&two);
+        *two.other.lock() = Arc::downgrade(&one);
         for (end, dials) in [(&one, true), (&two, false)] {
             if addresses.is_alive(end.here) {
                 addresses.world.spawn_on(
@@ -67,7 +68,7 @@ impl SessionEnd {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, SessionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn reason(&self) -> Option<String> {
@@ -119,7 +120,7 @@ impl SessionEnd {
 
     /// The other end, if its process lives.
     fn peer(&self) -> Option<Arc<Self>> {
-        let other = self.other.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let other = self.other.lock().upgrade();
         other.filter(|other| self.addresses.is_alive(other.here))
     }
 

@@ -1,7 +1,8 @@
 //! Restores the order of frames in each direction of a simulated stream.
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
 
 /// The outgoing and the incoming direction of a stream.
@@ -50,7 +51,7 @@ impl BiStream {
 
 impl Direction {
     pub(super) fn lock(&self) -> MutexGuard<'_, StreamBuffer> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Receives a frame. Returns the stream if this opens it.

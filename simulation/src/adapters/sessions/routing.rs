@@ -6,8 +6,9 @@ use crate::world::trace::Node;
 use link::peer::Peer;
 use link::sessions::IncomingSession;
 use model::backoff::doubling;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -57,7 +58,7 @@ impl Addresses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Listener>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// Whether the process is still alive.

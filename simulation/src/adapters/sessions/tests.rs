@@ -7,8 +7,8 @@ use crate::harness::authority::{CERTIFICATE, KEY};
 use crate::world::{Order, Step, World};
 use link::limits::IDLE_MAX;
 use link::sessions::Sessions;
+use parking_lot::Mutex;
 use pki::authority::Authority;
-use std::sync::Mutex;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 
@@ -52,7 +52,7 @@ fn fixture(kind: Implementation, seed: u64) -> Fixture {
 
 impl Fixture {
     fn say(&self, text: impl std::fmt::Display) {
-        self.reported.lock().expect("one thread").push(text.to_string());
+        self.reported.lock().push(text.to_string());
     }
 
     fn endpoint(&self, node: Node, peer: Peer, address: &str) -> Arc<dyn Sessions> {
@@ -102,7 +102,7 @@ impl Fixture {
     }
 
     fn reported(&self) -> Vec<String> {
-        self.reported.lock().expect("one thread").clone()
+        self.reported.lock().clone()
     }
 }
 

@@ -10,13 +10,14 @@ use crate::limits::{
     INDEX_RESTART_INTERVAL, INDEX_SORTED_RUNS,
 };
 use model::revision::Revision;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::{
     BlockBasedOptions, Cache, CompactionDecision, DB, DBCompactionStyle, DBCompressionType,
     IngestExternalFileOptions, Options, ReadOptions, SliceTransform, SstFileWriter,
 };
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// The file that is ingested next.
 const NEW_ROWS: &str = "new-rows";
@@ -77,11 +78,11 @@ impl RocksDbIndex {
     }
 
     fn shared(&self) -> RwLockReadGuard<'_, Option<Database>> {
-        self.database.read().unwrap_or_else(PoisonError::into_inner)
+        self.database.read()
     }
 
     fn exclusive(&self) -> RwLockWriteGuard<'_, Option<Database>> {
-        self.database.write().unwrap_or_else(PoisonError::into_inner)
+        self.database.write()
     }
 
     /// Moves the buffer's rows into a file. Reads go on meanwhile.

@@ -6,7 +6,8 @@ use crate::history::index::storage::{IndexError, IndexStore};
 use crate::history::query::Scope;
 use crate::view::View;
 use model::revision::Revision;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 
 /// What the state machine, the indexer and the readers share.
 pub(crate) struct Index {
@@ -34,11 +35,11 @@ impl Index {
     }
 
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     pub(super) fn shared(&self) -> MutexGuard<'_, SharedState> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 

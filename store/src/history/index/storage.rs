@@ -5,7 +5,7 @@ use crate::log::error::LogError;
 use crate::log_replay::HistoryError;
 use imbl::OrdMap;
 use model::revision::Revision;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// A key and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
@@ -97,7 +97,7 @@ pub struct MemoryIndex(Mutex<OrdMap<Vec<u8>, Vec<u8>>>);
 
 impl MemoryIndex {
     fn rows(&self) -> MutexGuard<'_, OrdMap<Vec<u8>, Vec<u8>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

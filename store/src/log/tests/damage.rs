@@ -182,7 +182,7 @@ impl Disk for SharedDisk {
         Some(DiskSpace { total_bytes: 1 << 30, free_bytes: if is_full { 0 } else { 1 << 29 } })
     }
     fn reserve(&self, name: &str, bytes: Range<u64>) -> Result<(), DiskError> {
-        let mut reserved = self.reserved.lock().expect("no panic");
+        let mut reserved = self.reserved.lock();
         let until = reserved.entry(name.to_owned()).or_default();
         if bytes.end > *until && self.space().is_some_and(|space| space.free_bytes == 0) {
             return Err(DiskError::Full);

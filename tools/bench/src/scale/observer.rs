@@ -3,11 +3,12 @@ use cli::client::ApiClient;
 use client::ApiError;
 use client::reflector::{self, ApiReply, ClusterApi, CollectionChange};
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct Observed {
@@ -59,7 +60,7 @@ impl Observer {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Observed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     async fn watch(self, api: LastMember, path: &'static str, note: Note) {

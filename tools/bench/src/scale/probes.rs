@@ -12,10 +12,11 @@ use super::tally::Tally;
 use crate::measure::{Measurement, round};
 use cli::client::ApiClient;
 use cli::failure::Failure;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,7 +104,7 @@ impl Probes {
     }
 
     fn states(&self) -> MutexGuard<'_, [ProbeState; 5]> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        self.states.lock()
     }
 
     /// Disables all other probes. An operation that has begun goes on.
@@ -120,7 +121,7 @@ impl Probes {
     }
 
     pub(super) fn take_failure(&self) -> Option<Failure> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.failure.lock().take()
     }
 
     /// Adds the latencies since the last call to a phase's result. An unfinished operation counts
@@ -145,7 +146,7 @@ impl Probes {
                 rt::sleep(REQUEST_PROBE_PAUSE).await;
             }
             if let Err(failure) = self.run_once(probe, &mut caller, number).await {
-                *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure);
+                *self.failure.lock() = Some(failure);
                 return;
             }
             rt::sleep(probe.pause()).await;

@@ -17,6 +17,7 @@ use node::network::routes::{DesiredRoutes, RouteChanges, Routes, RoutesError};
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
+use parking_lot::Mutex;
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -24,7 +25,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Holds a directory for each attached sandbox. It is relative to the agent's directory.
@@ -107,7 +108,7 @@ impl CniNetwork {
     /// Plug-ins must not run in parallel for one sandbox.
     async fn lock_sandbox(&self, id: &str) -> tokio::sync::OwnedMutexGuard<()> {
         let lock = {
-            let mut locks = self.sandbox_locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.sandbox_locks.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let lock = locks.get(id).and_then(Weak::upgrade).unwrap_or_default();
             locks.insert(id.to_owned(), Arc::downgrade(&lock));
@@ -117,7 +118,7 @@ impl CniNetwork {
     }
 
     async fn attach_pod(&self, id: &str, pod: &SandboxSpec) -> Result<Attachment, NetworkError> {
-        let range = *self.range.lock().unwrap_or_else(PoisonError::into_inner);
+        let range = *self.range.lock();
         let range = range.ok_or(NetworkError::NoPodCidr)?;
         let configuration = self.configuration()?;
         let mut record = AttachmentRecord {
@@ -316,7 +317,7 @@ fn load(dir: &Path) -> Result<Option<AttachmentRecord>, SystemError> {
 
 impl PodNetwork for CniNetwork {
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
-        *self.range.lock().unwrap_or_else(PoisonError::into_inner) = Some(Cidr::parse(cidr)?);
+        *self.range.lock() = Some(Cidr::parse(cidr)?);
         Ok(())
     }
 

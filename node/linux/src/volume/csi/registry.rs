@@ -7,10 +7,11 @@ use crate::volume::layout::{KUBELET_DIR, Layout, path_component};
 use messages::CsiNodeDriver;
 use model::backoff::doubling;
 use node::volume::DriverError;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 
 const REGISTRATION: &str = "pluginregistration.Registration";
@@ -82,7 +83,7 @@ impl CsiRegistry {
     }
 
     fn sockets(&self) -> MutexGuard<'_, BTreeMap<Socket, Option<Result<Driver, DriverError>>>> {
-        self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sockets.lock()
     }
 
     /// Starts a task for each new socket, so that a driver that hangs delays no other.

@@ -5,13 +5,13 @@ use crate::tree;
 use api::kinds::core::persistent_volume::DELETED_DATA_KEPT;
 use model::revision::Millis;
 use node::volume::driver::Purge;
+use parking_lot::Mutex;
 use rt::durable;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// No volume has this name.
 const DIR: &str = ".deleted";
@@ -61,7 +61,7 @@ impl DeletedVolumes {
         purge: Purge,
         restored: &BTreeSet<String>,
     ) -> io::Result<bool> {
-        let _guard = self.purging.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.purging.lock();
         let removing = self.dir.join(REMOVING);
         tree::remove(&removing)?;
         let oldest = self.entries()?.into_iter().find(|entry| !restored.contains(&entry.volume));
