@@ -262,7 +262,8 @@ mod tests {
 
     #[test]
     fn text_is_compressed_once_and_only_if_the_client_accepts_gzip() {
-        let (files, path) = (example(), "/console/assets/a-1.js");
+        let files = example();
+        let path = "/console/assets/a-1.js";
         let [first, second] = [(); 2].map(|()| ask(&files, Method::GET, path, "br, gzip;q=0.5"));
         assert_eq!(first.headers()["content-encoding"], "gzip");
         assert_eq!(first.headers()["cache-control"], "max-age=31536000, immutable");

@@ -90,7 +90,8 @@ impl NetworkChoice {
     /// Names the first flag that differs from the cluster's setting.
     pub fn check_against(&self, cluster: &ClusterNetwork) -> Result<(), String> {
         let differs = |flag: &str, chosen: &dyn ToString, actual: &dyn ToString| {
-            let (chosen, actual) = (chosen.to_string(), actual.to_string());
+            let chosen = chosen.to_string();
+            let actual = actual.to_string();
             Err(format!("{flag} is {chosen}, but the cluster has {actual}, which cannot change"))
         };
         match self {

@@ -63,7 +63,9 @@ fn level(limits: &[&str]) -> Value {
     let (shares, lendable, response) = match *limits {
         [shares, lendable, "reject"] => (shares, lendable, json!({"type": "Reject"})),
         [shares, lendable, queues, hand, length] => {
-            let (queues, hand, length) = (number(queues), number(hand), number(length));
+            let queues = number(queues);
+            let hand = number(hand);
+            let length = number(length);
             let queuing = json!({"queues": queues, "handSize": hand, "queueLengthLimit": length});
             (shares, lendable, json!({"type": "Queue", "queuing": queuing}))
         }

@@ -77,7 +77,8 @@ fn select<'a>(step: &PathSegment, value: &'a Value) -> Vec<&'a Value> {
 }
 
 fn steps(path: &str) -> Option<Vec<PathSegment>> {
-    let (mut steps, mut rest) = (Vec::new(), path);
+    let mut steps = Vec::new();
+    let mut rest = path;
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix('.') {
             let (name, tail) = name(after);
@@ -118,7 +119,8 @@ fn name(text: &str) -> (String, &str) {
 
 /// Finds the closing bracket, skipping quoted text and nested brackets.
 fn find_closing_bracket(text: &str) -> Option<usize> {
-    let (mut quote, mut depth) = (None, 0);
+    let mut quote = None;
+    let mut depth = 0;
     for (at, c) in text.char_indices() {
         match (quote, c) {
             (Some(open), c) if open == c => quote = None,

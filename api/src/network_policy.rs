@@ -84,7 +84,9 @@ pub enum PortNumber {
 /// Reads the policies of one namespace, which must be ordered by name. The policy that exceeds a
 /// limit and all later ones still isolate their pods, but allow nothing.
 pub fn read(objects: impl Iterator<Item: Borrow<Value>>) -> impl Iterator<Item = ParsedPolicy> {
-    let (mut entries, mut terms, mut selectors) = (0, 0, BTreeSet::new());
+    let mut entries = 0;
+    let mut terms = 0;
+    let mut selectors = BTreeSet::new();
     objects.map(move |object| {
         let mut policy = read_policy(NetworkPolicy::new(object.borrow()), &mut entries);
         for selector in policy.peer_selectors() {
@@ -144,7 +146,8 @@ impl PeerSelector {
 }
 
 fn read_policy(policy: NetworkPolicy<'_>, entries: &mut usize) -> ParsedPolicy {
-    let (spec, namespace) = (policy.spec(), policy.metadata().namespace());
+    let spec = policy.spec();
+    let namespace = policy.metadata().namespace();
     let mut rules = Vec::new();
     if spec.policy_types().contains("Ingress") {
         let read = spec.ingress().iter().map(|rule| {

@@ -165,7 +165,8 @@ pub(crate) fn validate(config_map: &Value, errors: &mut FieldErrors) {
         return;
     }
     for (name, value) in entries(config_map, "data") {
-        let (path, value) = (format!("data[{name}]"), value.as_str().unwrap_or_default());
+        let path = format!("data[{name}]");
+        let value = value.as_str().unwrap_or_default();
         if name == INGRESS_IMAGE {
             if value.is_empty() || value.contains(char::is_whitespace) {
                 errors.invalid_text(path, value, "must be the name of a container image");

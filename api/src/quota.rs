@@ -107,7 +107,8 @@ impl Quota {
         };
 
         let only_count = self.limits_only_count(resource);
-        let (mut samples, mut positions) = (Vec::new(), BTreeMap::new());
+        let mut samples = Vec::new();
+        let mut positions = BTreeMap::new();
         for object in objects {
             let amounts = (!only_count).then(|| classes.field.of(object));
             let class = ((classes.is_finished)(&object.facet), amounts);
@@ -198,8 +199,10 @@ impl Quota {
             };
             over.iter().map(one).collect::<Vec<_>>().join(",")
         };
-        let (name, requested, used, limited) =
-            (&self.name, describe(increase), describe(used), describe(&self.hard));
+        let name = &self.name;
+        let requested = describe(increase);
+        let used = describe(used);
+        let limited = describe(&self.hard);
         Err(format!(
             "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"
         ))
@@ -263,7 +266,8 @@ pub fn capacity(
     wanted: usize,
     list: ListObjects<'_>,
 ) -> (usize, Option<String>) {
-    let (mut capacity, mut detail) = (wanted, None);
+    let mut capacity = wanted;
+    let mut detail = None;
     for object in quotas {
         let quota = Quota::read(&object.value());
         if let Err(missing) = quota.check_specified(&new) {
@@ -275,7 +279,8 @@ pub fn capacity(
         }
         let used = quota.used(list);
         let left = |(name, each): (&String, &Quantity)| {
-            let (hard, used) = (quota.hard.get(name), used.get(name));
+            let hard = quota.hard.get(name);
+            let used = used.get(name);
             hard.zip(used).map_or(0, |(hard, used)| hard.minus(*used).times(each))
         };
         let left = increase.iter().map(left).min().unwrap_or(capacity);

@@ -46,7 +46,8 @@ pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
 /// nothing.
 #[must_use]
 pub fn term_matches(term: &Value, name: &str, labels: &Labels) -> bool {
-    let (expressions, fields) = (items(term, "matchExpressions"), items(term, "matchFields"));
+    let expressions = items(term, "matchExpressions");
+    let fields = items(term, "matchFields");
     let known = |field: &Value| {
         text(field, "key") == NAME && requirement_matches(field, &[(NAME.into(), name.into())])
     };

@@ -360,7 +360,9 @@ impl FieldSelector {
 
 /// Splits at commas that no backslash escapes.
 fn split_terms(text: &str) -> Vec<&str> {
-    let (mut parts, mut start, mut escaped) = (Vec::new(), 0, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             _ if escaped => escaped = false,
@@ -388,7 +390,8 @@ fn term(part: &str) -> Result<Term, Status> {
     } else {
         return Err(bad_request(format!("invalid selector: '{part}'; can't understand '{part}'")));
     };
-    let (mut plain, mut escaped) = (String::with_capacity(value.len()), false);
+    let mut plain = String::with_capacity(value.len());
+    let mut escaped = false;
     for c in value.chars() {
         match c {
             ',' | '=' | '\\' if escaped => plain.push(c),

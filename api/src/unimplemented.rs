@@ -28,7 +28,8 @@ struct UnimplementedField {
 impl UnimplementedField {
     fn read(line: &'static str) -> Option<Self> {
         let mut cells = line.split('\t');
-        let (resource, field) = (cells.next()?, cells.next()?);
+        let resource = cells.next()?;
+        let field = cells.next()?;
         let (only_with, field) =
             field.split_once('&').map_or((None, field), |(other, field)| (Some(other), field));
         let (field, values) = field.split_once('=').unwrap_or((field, ""));
@@ -77,7 +78,9 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
 /// `values` is empty.
 fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
     if field.is_empty() {
-        if let Some(fields) = value.as_object().filter(|_| !values.is_empty()) {
+        if let Some(fields) = value.as_object()
+            && !values.is_empty()
+        {
             return values
                 .split(',')
                 .find(|name| fields.contains_key(*name))

@@ -133,8 +133,8 @@ impl PodVolumes {
         self.claims.push(key.clone());
         // The pods of a gang share a command, which may write a key only once.
         if claim.phase() == "Bound" && !taken.guarded.contains(key) {
-            let (condition, change) =
-                (Condition::Revision(claim.object.revision), Change::Put(claim.object.body()));
+            let condition = Condition::Revision(claim.object.revision);
+            let change = Change::Put(claim.object.body());
             self.guards.push(Write { key: key.clone(), condition, change });
         }
         match taken.shared.get(key) {
@@ -281,7 +281,8 @@ fn usable_claim(
     pod: &Object,
     reference: &VolumeClaim<'_>,
 ) -> Result<Claim, String> {
-    let (namespace, name) = (&pod.key.namespace, &reference.name);
+    let namespace = &pod.key.namespace;
+    let name = &reference.name;
     let claim =
         reader.get(CLAIMS, namespace, name).map(Claim::new).ok_or_else(|| {
             match reference.ephemeral {
@@ -314,7 +315,9 @@ pub fn check_owner(pod: &Object, claim: &Object) -> Result<(), String> {
     if claim.facet.controller().is_some_and(|owner| owner.uid == pod.uid.0) {
         return Ok(());
     }
-    let (namespace, claim, pod) = (&pod.key.namespace, &claim.key.name, &pod.key.name);
+    let namespace = &pod.key.namespace;
+    let claim = &claim.key.name;
+    let pod = &pod.key.name;
     Err(format!(
         "PVC {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)"
     ))

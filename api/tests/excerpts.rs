@@ -31,7 +31,8 @@ fn plain_pod() -> Value {
 /// Applies a merge patch as the manager with this number. Higher numbers write later.
 fn patched(old: &Value, patch: &Value, manager: usize, subresource: &str) -> Value {
     let mut new = api::patch::merge::apply(old, patch).expect("a merge patch");
-    let (name, time) = (format!("m{manager}"), format!("2026-01-01T00:00:{manager:02}Z"));
+    let name = format!("m{manager}");
+    let time = format!("2026-01-01T00:00:{manager:02}Z");
     let writer =
         FieldManager { name: &name, api_version: "v1", subresource, time: &time, force: false };
     record_update(SchemaPath::of(kind()), Some(old), &mut new, writer);
@@ -124,7 +125,8 @@ proptest! {
 
 #[test]
 fn the_size_limit_counts_the_parts_that_an_excerpt_lacks() {
-    let (mut pod, half) = (plain_pod(), "x".repeat(OBJECT_BYTES_MAX / 2));
+    let mut pod = plain_pod();
+    let half = "x".repeat(OBJECT_BYTES_MAX / 2);
     pod["spec"]["containers"][0]["args"] = json!([half]);
     let pod = stored(&pod);
     let (mut new, remainder) = excerpt::read(&pod, Ownership::Unchanged).expect("an excerpt");

@@ -80,8 +80,11 @@ fn custom() -> Shape {
         },
     });
     let kind = api::kinds::custom::from_crd(&definition).remove(0);
-    let (texts, one): (_, fn(&str) -> Value) = (["/spec/a", "/spec/b"], |text| json!(text));
-    let (map, items, of_item) = ("/spec/m", "/spec/items", ["v", "w"]);
+    let texts = ["/spec/a", "/spec/b"];
+    let one: fn(&str) -> Value = |text| json!(text);
+    let map = "/spec/m";
+    let items = "/spec/items";
+    let of_item = ["v", "w"];
     Shape { kind, texts, map, items, of_item, set: "/spec/set", whole: "/spec/whole", one }
 }
 
@@ -345,7 +348,8 @@ fn seen(shape: &Shape, object: &Value) -> Model {
 }
 
 fn follow(shape: &Shape, operations: Vec<Operation>) {
-    let (schema, version) = (SchemaPath::of(&shape.kind), shape.kind.api_version());
+    let schema = SchemaPath::of(&shape.kind);
+    let version = shape.kind.api_version();
     let mut model = Model::default();
     let mut live = built(shape, &Fields::new());
     for operation in operations {

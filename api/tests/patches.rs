@@ -195,7 +195,8 @@ fn a_negative_index_names_the_added_item_afterwards() {
 proptest! {
     #[test]
     fn a_merge_patch_from_a_diff_yields_the_new_object(old in values(), new in values()) {
-        let (old, new) = (object(old), object(new));
+        let old = object(old);
+        let new = object(new);
         let patch =
             merging(old.as_object().expect("an object"), new.as_object().expect("an object"));
         prop_assert_eq!(merge::apply(&old, &patch), Ok(new));

@@ -47,7 +47,8 @@ impl BigUint {
     }
 
     fn plus(&self, other: &Self) -> Self {
-        let (mut carry, mut digits) = (0, Vec::new());
+        let mut carry = 0;
+        let mut digits = Vec::new();
         for at in 0..self.0.len().max(other.0.len()) {
             let sum = self.0.get(at).unwrap_or(&0) + other.0.get(at).unwrap_or(&0) + carry;
             digits.push(sum % 10);
@@ -85,8 +86,8 @@ const UNITS: [(&str, u32, u32); 16] = [
 /// Returns the value in billionths as Kubernetes stores it: rounded up, and capped at 2^63-1 units.
 fn worth(whole: &str, fraction: &str, unit: (u32, u32)) -> BigUint {
     let all = BigUint::of(&format!("{whole}{fraction}")).power(10, unit.0).power(2, unit.1);
-    let (exact, most) =
-        (all.shifted_up(fraction.len()), BigUint::of("9223372036854775807").power(10, 9));
+    let exact = all.shifted_up(fraction.len());
+    let most = BigUint::of("9223372036854775807").power(10, 9);
     if exact.compared(&most) == Ordering::Greater { most } else { exact }
 }
 
@@ -136,11 +137,10 @@ proptest! {
 
     #[test]
     fn sums_match_exact_arithmetic(one in amounts(), other in amounts()) {
-        let (a, b) = (
-            Quantity::parse(&one.0).expect("a quantity"),
-            Quantity::parse(&other.0).expect("a quantity"),
-        );
-        let (sum, most) = (one.1.plus(&other.1), BigUint::of("9223372036854775807").power(10, 9));
+        let a = Quantity::parse(&one.0).expect("a quantity");
+        let b = Quantity::parse(&other.0).expect("a quantity");
+        let sum = one.1.plus(&other.1);
+        let most = BigUint::of("9223372036854775807").power(10, 9);
         let sum = if sum.compared(&most) == Ordering::Greater { most } else { sum };
         let up = a.plus(b);
         // Compare thousandths, which do not depend on the notation.
@@ -157,10 +157,8 @@ proptest! {
 
     #[test]
     fn a_minus_sign_negates_the_value(amount in amounts()) {
-        let (up, down) = (
-            Quantity::parse(&amount.0).expect("a quantity"),
-            Quantity::parse(&format!("-{}", amount.0)).expect("a quantity"),
-        );
+        let up = Quantity::parse(&amount.0).expect("a quantity");
+        let down = Quantity::parse(&format!("-{}", amount.0)).expect("a quantity");
         prop_assert_eq!(down.thousandths(), -up.thousandths());
         prop_assert!(up.plus(down).is_zero());
         prop_assert_eq!(down.canonical().trim_start_matches('-').to_owned(), up.canonical());

@@ -93,10 +93,8 @@ proptest! {
             wants.iter().map(|(key, want, spelling)| want.text(key, *spelling)).collect();
         let text = text.join(",");
         let object = json!({"metadata": {"labels": labels}});
-        let (facet, expected) = (
-            api::kinds::facet("pods", &object),
-            wants.iter().all(|(key, want, _)| want.holds(labels.get(key))),
-        );
+        let facet = api::kinds::facet("pods", &object);
+        let expected = wants.iter().all(|(key, want, _)| want.holds(labels.get(key)));
         let selector = LabelSelector::parse(&text).expect(&text);
         prop_assert_eq!(selector.matches(&facet), expected, "{} of {:?}", text, labels);
         prop_assert_eq!(selector.matches_map(&object["metadata"]["labels"]), expected);

@@ -197,7 +197,8 @@ fn sets(name: &str, old: &[Value], new: &[Value], patch: &mut Map<String, Value>
     let without = |all: &[Value], other: &[Value]| -> Vec<Value> {
         all.iter().filter(|item| !other.contains(item)).cloned().collect()
     };
-    let (added, gone) = (without(new, old), without(old, new));
+    let added = without(new, old);
+    let gone = without(old, new);
     if !added.is_empty() {
         patch.insert(name.to_owned(), added.into());
     }
@@ -442,7 +443,8 @@ proptest! {
         bits in any::<u64>(),
     ) {
         let patch = directed("", patch, &mut Random(bits));
-        let (new, model) = (patched(&old, &patch), merged(object(&old), object(&patch)));
+        let new = patched(&old, &patch);
+        let model = merged(object(&old), object(&patch));
         prop_assert_eq!(unordered("", &new), unordered("", &model), "{}", patch);
         order_holds(&old, &patch, &new);
     }

@@ -108,7 +108,8 @@ impl<'a> AdmissionChain<'a> {
     /// # Errors
     /// 400 for metadata of the wrong type, 422 for a new finalizer of a deleted object.
     pub(crate) fn reset(&self, object: &mut Value) -> Result<(), Status> {
-        let (kind, subresource) = (&self.request.kind, self.request.target.subresource.as_str());
+        let kind = &self.request.kind;
+        let subresource = self.request.target.subresource.as_str();
         match self.old {
             Some(old) if !matches!(subresource, "" | "scale") => {
                 *object = self.merge_subresource(old, object);

@@ -151,7 +151,9 @@ fn emit(
     if let Some((media, bytes)) = response_body {
         copy_status(&mut event, code, media, bytes);
     }
-    if let Some(status) = event.response_status.as_mut().filter(|_| is_secret) {
+    if let Some(status) = event.response_status.as_mut()
+        && is_secret
+    {
         // The error about an invalid patch quotes the whole object.
         status.status_fields.retain(|field, _| matches!(*field, "status" | "reason"));
     }

@@ -242,7 +242,8 @@ async fn send(
 ) -> Result<(), Status> {
     let uri = path.parse().map_err(|_| Status::internal("a bootstrap path is not a valid URI"))?;
     let body = object.to_string().into();
-    let (user, mut headers) = (Some(UserInfo::cluster()), HeaderMap::new());
+    let user = Some(UserInfo::cluster());
+    let mut headers = HeaderMap::new();
     if method == Method::PATCH {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
     }

@@ -294,9 +294,11 @@ async fn connection(socket: TcpStream, mut client: Client, acceptor: TlsAcceptor
 async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
     let peer = client.peer;
     let activity = Arc::new(ConnectionActivity::default());
-    let (server, counted) = (api.clone(), activity.clone());
+    let server = api.clone();
+    let counted = activity.clone();
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
-        let (api, client) = (server.clone(), client.clone());
+        let api = server.clone();
+        let client = client.clone();
         let open = (counted.open(), client.slot.busy());
         // hyper reserves memory for this future for the life of the connection or stream. A box is
         // freed with the response.
@@ -315,7 +317,8 @@ async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
     builder.http2().max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX));
     let mut serving =
         std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let (stopped, idle) = (std::pin::pin!(api.state().stopped()), std::pin::pin!(activity.idle()));
+    let stopped = std::pin::pin!(api.state().stopped());
+    let idle = std::pin::pin!(activity.idle());
     let mut done = match select(serving.as_mut(), select(stopped, idle)).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,
@@ -380,7 +383,9 @@ async fn serve(
         .contains_key(hyper::header::UPGRADE)
         .then(|| (hyper::upgrade::on(&mut incoming), slot.clone()));
     let (head, mut body) = incoming.into_parts();
-    let (method, uri, headers) = (head.method, head.uri, head.headers);
+    let method = head.method;
+    let uri = head.uri;
+    let headers = head.headers;
     let no_credentials = user.is_none() && !headers.contains_key(AUTHORIZATION);
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
     let response = api.handle_on(Some(&slot), request, Box::pin(read_body(&mut body))).await;
@@ -399,7 +404,9 @@ async fn serve(
 
 /// Reads a body that is within the limits of size, time and rate.
 async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
-    let (began, mut chunks, mut length) = (rt::now(), Vec::<Bytes>::new(), 0);
+    let began = rt::now();
+    let mut chunks = Vec::<Bytes>::new();
+    let mut length = 0;
     while !body.is_end_stream() {
         let earned = Duration::from_millis(length as u64 * 1_000 / BODY_BYTES_PER_SECOND_MIN);
         let allowed = (BODY_RATE_GRACE + earned).min(BODY_READ_TIMEOUT);

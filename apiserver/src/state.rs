@@ -232,7 +232,9 @@ impl ServerState {
             .iter()
             .min_by_key(|(_, (last_used, _))| *last_used)
             .map(|(revision, _)| *revision);
-        if let Some(oldest) = oldest.filter(|_| pages.len() > PAGED_VIEWS_MAX) {
+        if let Some(oldest) = oldest
+            && pages.len() > PAGED_VIEWS_MAX
+        {
             pages.remove(&oldest);
         }
     }

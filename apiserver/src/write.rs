@@ -80,7 +80,8 @@ async fn create_object(
     options: &WriteOptions,
     mut object: Value,
 ) -> Result<(Written, Warnings), Status> {
-    let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
+    let kind = &request.kind;
+    let strategy = kinds::strategy(&request.kind);
     let mut view = view_for_create(request, &object).await?;
 
     let admission = AdmissionChain::new(request, &view, options.dry_run, None);
@@ -244,7 +245,8 @@ async fn before_update(
     old: &Value,
     new: &mut Value,
 ) -> Result<Warnings, Status> {
-    let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
+    let kind = &request.kind;
+    let strategy = kinds::strategy(&request.kind);
     let subresource = request.target.subresource.as_str();
     let main_resource = subresource.is_empty();
     let applied_fields = new["metadata"].get("managedFields").filter(|_| options.applies).cloned();
@@ -295,7 +297,8 @@ pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
         return apply(request, patch).await;
     }
     let change = |current: &Object, old: &Value| patch.patch_object(request, current, old);
-    let (options, conditional) = (&patch.options, patch.is_conditional());
+    let options = &patch.options;
+    let conditional = patch.is_conditional();
     let (written, warnings) =
         guaranteed_update(request, options, conditional, patch.reads(), change).await?;
     Ok(written.respond(request, 200)?.warn(&warnings))
@@ -304,8 +307,9 @@ pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
 /// Server-side apply: updates the object, or creates it if it does not exist.
 async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
     let body_warnings = patch.check_configuration(request)?;
-    let (configuration, options, conditional) =
-        (&patch.document, &patch.options, patch.is_conditional());
+    let configuration = &patch.document;
+    let options = &patch.options;
+    let conditional = patch.is_conditional();
     let change = |current: &Object, _: &Value| {
         metadata::check_uid_unchanged(request, current, configuration)?;
         Ok((configuration.clone(), Vec::new()))
@@ -347,7 +351,8 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
 /// 422 for the options, 403 for a protected object or from admission, 404, 409 for a failed
 /// precondition.
 pub async fn delete(request: &ResourceRequest) -> Result<Response, Status> {
-    let (kind, strategy) = (&request.kind, &kinds::strategy(&request.kind).delete);
+    let kind = &request.kind;
+    let strategy = &kinds::strategy(&request.kind).delete;
     let options = deletion::read_options(request)?;
     if let Some(reason) = (strategy.protection)(&request.target.name) {
         return Err(Status::forbidden(&kind.group, &kind.plural, &request.target.name, reason));

@@ -343,8 +343,8 @@ fn a_terminating_namespace_says_why_a_server_still_has_its_objects() {
 fn the_config_map_of_an_older_cluster_gains_the_keys_of_the_front_proxy() {
     with_clock(async |clock| {
         let cluster = Cluster::new(clock).await;
-        let (maps, name) =
-            ("/api/v1/namespaces/kube-system/configmaps", "extension-apiserver-authentication");
+        let maps = "/api/v1/namespaces/kube-system/configmaps";
+        let name = "extension-apiserver-authentication";
         let old = json!({"metadata": {"name": name}, "data": {"client-ca-file": "CA, other CA"}});
         cluster.send("POST", maps, old).await;
 

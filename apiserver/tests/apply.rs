@@ -267,7 +267,8 @@ async fn concurrent_unconditional_writes_all_succeed() {
         "data": {"k": "v"},
     });
     let each = |number: usize| {
-        let (server, map) = (&server, &map);
+        let server = &server;
+        let map = &map;
         async move {
             let applied = apply(server, MAP, &format!("m{number}"), map).await;
             let patched = ask(

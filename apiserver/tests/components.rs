@@ -29,7 +29,9 @@ async fn with_uids(server: &ApiServer, body: &str) -> String {
 async fn requests_of_kubernetes_components_are_served() {
     let server = serve::standalone().await;
     apiserver::bootstrap::publish_authority(&server, "the authority").await.expect("published");
-    let (mut user, mut wrong, mut requests) = (None, Vec::new(), 0);
+    let mut user = None;
+    let mut wrong = Vec::new();
+    let mut requests = 0;
     for line in include_str!("components/requests.txt")
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -43,7 +45,11 @@ async fn requests_of_kubernetes_components_are_served() {
         }
         let mut parts = line.splitn(5, ' ');
         let mut next = || parts.next().unwrap_or_default();
-        let (method, path, code, media, body) = (next(), next(), next(), next(), next());
+        let method = next();
+        let path = next();
+        let code = next();
+        let media = next();
+        let body = next();
         let media = match media {
             "merge" => "application/merge-patch+json",
             "strategic" => "application/strategic-merge-patch+json",

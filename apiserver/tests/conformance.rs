@@ -271,10 +271,8 @@ async fn events_are_selected_by_the_field_names_of_their_group() {
 #[tokio::test]
 async fn deleting_a_job_orphans_its_pods_by_default() {
     let server = standalone().await;
-    let (jobs, controllers) = (
-        "/apis/batch/v1/namespaces/default/jobs",
-        "/api/v1/namespaces/default/replicationcontrollers",
-    );
+    let jobs = "/apis/batch/v1/namespaces/default/jobs";
+    let controllers = "/api/v1/namespaces/default/replicationcontrollers";
     let template = json!({
         "metadata": {"labels": {"a": "b"}},
         "spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]},

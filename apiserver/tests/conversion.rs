@@ -59,12 +59,13 @@ impl ExtensionClient for Webhook {
 
 impl Webhook {
     fn convert(&self, question: &Value) -> Value {
-        let (objects, to) =
-            (question["objects"].as_array().expect("objects"), &question["desiredAPIVersion"]);
+        let objects = question["objects"].as_array().expect("objects");
+        let to = &question["desiredAPIVersion"];
         self.reviews.lock().push(objects.len());
         let convert = |object: &Value| {
             assert_ne!(object["apiVersion"], *to);
-            let (mut object, spec) = (object.clone(), &object["spec"]);
+            let spec = &object["spec"];
+            let mut object = object.clone();
             let fields = if to == "sea.dev/v2" {
                 let (host, port) =
                     spec["hostPort"].as_str().and_then(|both| both.split_once(':')).unzip();
@@ -206,7 +207,8 @@ async fn events(watch: &mut Chunks, count: usize) -> Vec<String> {
 #[tokio::test]
 async fn every_write_in_another_version_is_stored_in_the_storage_version() {
     let (api, _) = start().await;
-    let (one, stored) = (format!("{V2}/a"), format!("{V1}/a"));
+    let one = format!("{V2}/a");
+    let stored = format!("{V1}/a");
     let mut new = boat("v2", "a", &json!({"host": "h", "port": "1"}));
     new["metadata"]["finalizers"] = json!(["sea.dev/moor"]);
     let mut shown = send(&api, "POST", V2, &new).await;
@@ -264,8 +266,8 @@ async fn watches_convert_in_order_and_end_when_the_webhook_fails() {
     let (api, webhook) = start().await;
     create(&api, "a", "x:1").await;
     let list = "sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan";
-    let (mut all, mut selected) =
-        (watch(&api, list).await, watch(&api, "fieldSelector=spec.host%3Dx").await);
+    let mut all = watch(&api, list).await;
+    let mut selected = watch(&api, "fieldSelector=spec.host%3Dx").await;
     assert_eq!(events(&mut all, 2).await, ["ADDED x", "BOOKMARK "]);
 
     for host_port in ["y:1", "x:2", "x:3"] {
@@ -409,7 +411,8 @@ async fn change_schema(api: &ApiServer) {
 async fn a_write_is_not_repeated_with_an_outdated_definition() {
     let (api, webhook) = start().await;
     create(&api, "a", "h:1").await;
-    let (gate, path) = (webhook.gate.lock().await, format!("{V2}/a"));
+    let gate = webhook.gate.lock().await;
+    let path = format!("{V2}/a");
     let slow = ask(&api, "PATCH", &path, &[MERGE], r#"{"spec": {"port": "2"}}"#);
     let meanwhile = async {
         while webhook.take_reviews().is_empty() {

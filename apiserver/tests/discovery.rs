@@ -11,7 +11,8 @@ const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch"
 
 /// The expected legacy discovery entry of each resource and subresource, by group version and name.
 fn expected_resources() -> BTreeMap<(String, String), Value> {
-    let (mut found, mut at) = (BTreeMap::new(), (String::new(), String::new(), false));
+    let mut found = BTreeMap::new();
+    let mut at = (String::new(), String::new(), false);
     let list =
         |text: &str| Value::from(text.split(',').filter(|word| *word != "-").collect::<Vec<_>>());
     for line in

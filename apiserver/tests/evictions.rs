@@ -83,8 +83,8 @@ async fn an_eviction_updates_the_budget_and_deletes_the_pod_in_one_command() {
     assert_eq!(tried.code, 201, "{}", tried.body);
     assert_eq!(get(&server, &format!("{BUDGETS}/b")).await, before, "a dry run spends nothing");
     assert_eq!(evict(&server, "p").await.code, 201);
-    let (pod, spent) =
-        (get(&server, &format!("{PODS}/p")).await, get(&server, &format!("{BUDGETS}/b")).await);
+    let pod = get(&server, &format!("{PODS}/p")).await;
+    let spent = get(&server, &format!("{BUDGETS}/b")).await;
     assert!(pod["metadata"]["deletionTimestamp"].is_string());
     let disrupted = &pod["status"]["conditions"][1];
     assert_eq!(

@@ -14,7 +14,8 @@ fn patches() -> impl Strategy<Value = Vec<(Value, &'static str, &'static str)>> 
         json!({"status": {list: [container]}})
     };
     let manager = json!({"operation": "Update", "fieldsV1": {"f:spec": {}}});
-    let (exited, running) = (json!({"terminated": {"exitCode": 1}}), json!({"running": {}}));
+    let exited = json!({"terminated": {"exitCode": 1}});
+    let running = json!({"running": {}});
     let patch = select(vec![
         state("containerStatuses", "c", exited.clone()),
         state("containerStatuses", "c", running.clone()),

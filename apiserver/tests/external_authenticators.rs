@@ -45,7 +45,8 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     let answer = answer(&url);
     drop(rt::spawn("fake server", async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let (acceptor, answer) = (acceptor.clone(), answer.clone());
+            let acceptor = acceptor.clone();
+            let answer = answer.clone();
             drop(rt::spawn("a connection", async move {
                 let Ok(stream) = acceptor.accept(socket).await else { return };
                 let service = hyper::service::service_fn(
@@ -95,9 +96,12 @@ async fn an_issuer_authenticates_its_tokens() {
         [Arc::new(Signer::from_seed(&[1; 32])), Arc::new(Signer::from_seed(&[2; 32]))];
     let keys = Arc::new(Mutex::new(vec![signers[0].key().to_jwk()]));
     let fetched = Arc::new(AtomicUsize::new(0));
-    let (shown, counted) = (keys.clone(), fetched.clone());
+    let shown = keys.clone();
+    let counted = fetched.clone();
     let (url, authority) = serve(move |url| {
-        let (url, shown, counted) = (url.to_owned(), shown.clone(), counted.clone());
+        let url = url.to_owned();
+        let shown = shown.clone();
+        let counted = counted.clone();
         Arc::new(move |path, _| match path {
             "/.well-known/openid-configuration" => {
                 (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys")}))

@@ -78,7 +78,8 @@ async fn a_new_user_takes_the_oldest_watch_of_the_largest_holder() {
     let server = small_server().await;
     let watch =
         |name| server.handle(request(UserInfo::new(name, &["system:masters"]), Method::GET, WATCH));
-    let (oldest, _newer) = (watch("first").await, watch("first").await);
+    let oldest = watch("first").await;
+    let _newer = watch("first").await;
     assert_eq!(watch("first").await.code, 429);
 
     let second = watch("second").await;

@@ -31,8 +31,8 @@ async fn a_response_names_its_schema_and_level() {
             uid(&api, &format!("prioritylevelconfigurations/{level}")).await,
         )
     };
-    let (exempt, other) =
-        (pair("exempt", "exempt").await, pair("global-default", "global-default").await);
+    let exempt = pair("exempt", "exempt").await;
+    let other = pair("global-default", "global-default").await;
     fn both((schema, level): &(String, String)) -> (Option<&str>, Option<&str>) {
         (Some(schema), Some(level))
     }
@@ -124,7 +124,8 @@ async fn both_kinds_have_every_verb_and_a_status() {
         ),
         ("flowschemas", schema, json!({"spec": {"matchingPrecedence": 9_999}})),
     ] {
-        let (all, one) = (format!("{GROUP}/{plural}"), format!("{GROUP}/{plural}/e2e"));
+        let all = format!("{GROUP}/{plural}");
+        let one = format!("{GROUP}/{plural}/e2e");
         let made = ask(&api, "POST", &all, &[], body.to_string()).await;
         assert_eq!(made.code, 201, "{}", made.body);
         let listed = ask(&api, "GET", &format!("{all}?labelSelector=t%3Dx"), &[], "").await.json();

@@ -106,7 +106,8 @@ impl GeneratedValues {
     }
 
     fn note(&mut self, name: &str, theirs: &mut Value, ours: &mut Value) {
-        let (here, there) = (ours.take(), theirs.take());
+        let here = ours.take();
+        let there = theirs.take();
         if let (Some(there), Some(here)) = (there.as_str(), here.as_str())
             && matches!(name, "uid" | "resourceVersion" | "continue")
             && there.len() > 2
@@ -162,10 +163,8 @@ fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) 
             let names: std::collections::BTreeSet<&String> =
                 left.keys().chain(right.keys()).collect();
             for name in names {
-                let (theirs, ours) = (
-                    left.get(name).unwrap_or(&Value::Null),
-                    right.get(name).unwrap_or(&Value::Null),
-                );
+                let theirs = left.get(name).unwrap_or(&Value::Null);
+                let ours = right.get(name).unwrap_or(&Value::Null);
                 differences(&format!("{at}.{name}"), theirs, ours, found);
             }
         }
@@ -214,8 +213,8 @@ fn compare(exchange: &Exchange, reply: &Reply, generated: &mut GeneratedValues) 
     if is_truncated(exchange) {
         return found;
     }
-    let (mut theirs, mut ours) =
-        (Value::from(values(&exchange.response)), Value::from(values(&reply.body)));
+    let mut theirs = Value::from(values(&exchange.response));
+    let mut ours = Value::from(values(&reply.body));
     generated.learn(&mut theirs, &mut ours);
     differences("", &theirs, &ours, &mut found);
     found
@@ -225,8 +224,9 @@ fn compare(exchange: &Exchange, reply: &Reply, generated: &mut GeneratedValues) 
 async fn responses_match_the_recorded_exchanges() {
     let server = standalone().await;
     let text = include_str!("golden/exchanges.jsonl");
-    let (mut generated, mut wrong, mut differing) =
-        (GeneratedValues::default(), Vec::new(), Vec::new());
+    let mut generated = GeneratedValues::default();
+    let mut wrong = Vec::new();
+    let mut differing = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let exchange: Exchange =
             serde_json::from_str(line).unwrap_or_else(|why| panic!("line {number}: {why}"));
@@ -239,7 +239,8 @@ async fn responses_match_the_recorded_exchanges() {
             Value::String(text) => text.clone(),
             value => value.to_string(),
         };
-        let (url, body) = (generated.translate(&exchange.url), generated.translate(&body));
+        let url = generated.translate(&exchange.url);
+        let body = generated.translate(&body);
         let reply =
             ask_as(&server, user(&exchange.label), &exchange.method, &url, &headers, body).await;
         if exchange.label == "create namespace" {

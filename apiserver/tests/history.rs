@@ -121,8 +121,9 @@ async fn a_request_is_authorized_before_the_past_view_is_built() {
             Ok(Bytes::from_static(br#"{"metadata": {"name": "m"}}"#))
         };
         let user = Some(UserInfo::new(name, &["system:authenticated"]));
-        let (method, uri, headers) =
-            (Method::POST, MAPS.parse().expect("a path"), HeaderMap::new());
+        let method = Method::POST;
+        let uri = MAPS.parse().expect("a path");
+        let headers = HeaderMap::new();
         let request = Request { method, uri, headers, body: Bytes::new(), user, from: None };
         assert_eq!(api.handle_with(request, body.boxed()).await.code.as_u16(), code);
         assert_eq!(read.load(std::sync::atomic::Ordering::SeqCst), code == 201, "{name}");
@@ -302,7 +303,9 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
 
 async fn open(api: &ApiServer, path: &str) -> Chunks {
     let user = Some(UserInfo::new("root", &["system:masters"]));
-    let (method, uri, headers) = (Method::GET, path.parse().expect("a path"), HeaderMap::new());
+    let method = Method::GET;
+    let uri = path.parse().expect("a path");
+    let headers = HeaderMap::new();
     let response =
         api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
     assert_eq!(response.code, 200, "{path}");

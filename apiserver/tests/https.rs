@@ -17,7 +17,9 @@ pub async fn tls(
     known: bool,
 ) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
     let read = |name: &str| std::fs::read(https.directory.path().join(name)).expect("written");
-    let (authority, certificate, key) = (read("ca.pem"), read("client.pem"), read("client.key"));
+    let authority = read("ca.pem");
+    let certificate = read("client.pem");
+    let key = read("client.key");
     let identity = known.then_some(Identity { certificate: &certificate, key: &key });
     let tls = Tls::new(Trust::Authorities(&authority), identity).expect("valid certificates");
     let socket = tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
@@ -295,7 +297,8 @@ fn idle_connections_end() {
         ] {
             let mut stream = tls(&https, true).await;
             stream.write_all(sent).await.expect("written");
-            let (mut ended, mut waited) = (false, Duration::ZERO);
+            let mut ended = false;
+            let mut waited = Duration::ZERO;
             while !ended && waited < Duration::from_secs(600) {
                 // The server looks at the clock between two steps.
                 let read = async {

@@ -48,7 +48,9 @@ async fn run(kubectl: &Path, https: &serve::Https, line: &str, input: &str) -> S
 
 /// Splits at spaces outside single quotes.
 fn shell_words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quoted) = (Vec::new(), String::new(), false);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quoted = false;
     for c in line.chars() {
         match c {
             '\'' => quoted = !quoted,

@@ -198,10 +198,8 @@ async fn deepest() {
     });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     assert_eq!(ask(&server, "POST", definitions, &[], kind.to_string()).await.code, 201);
-    let (nests, object) = (
-        "/apis/rutter.dev/v1/namespaces/default/nests",
-        "/apis/rutter.dev/v1/namespaces/default/nests/w",
-    );
+    let nests = "/apis/rutter.dev/v1/namespaces/default/nests";
+    let object = "/apis/rutter.dev/v1/namespaces/default/nests/w";
     let body = |levels: usize, bottom: u32| {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
         format!(
@@ -264,7 +262,8 @@ async fn deep_built_in() {
             "schema":{{"openAPIV3Schema":{schema}}}}}]}}}}"#
         )
     };
-    let (definitions, levels) = ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", 60);
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let levels = 60;
     let refused = ask(&server, "POST", definitions, &[], definition(JSON_DEPTH_MAX / 2 - 10)).await;
     assert!(
         refused.code == 422

@@ -86,7 +86,8 @@ const MAP: &str = r#"{"metadata":{"name":"n"}}"#;
 
 /// `dryRun` on each verb that writes.
 fn dry_runs() -> Vec<Row> {
-    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    let one = format!("{MAPS}/a");
+    let scale = format!("{DEPLOYMENT}/scale");
     vec![
         dry(row("POST", &format!("{MAPS}?dryRun=All"), "", MAP, 201, r#""name":"n""#)),
         row("POST", &format!("{MAPS}?dryRun=Some"), "", MAP, 422, "dryRun"),
@@ -130,7 +131,8 @@ fn dry_runs() -> Vec<Row> {
 
 /// `fieldValidation` on create, update and patch.
 fn field_validation() -> Vec<Row> {
-    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    let one = format!("{MAPS}/a");
+    let scale = format!("{DEPLOYMENT}/scale");
     let unknown = r#"{"metadata":{"name":"n"},"dta":{}}"#;
     vec![
         row("POST", &format!("{MAPS}?fieldValidation=Strict"), "", unknown, 400, "unknown field"),
@@ -196,7 +198,8 @@ fn field_validation() -> Vec<Row> {
 
 /// Bodies that cannot be decoded or stored.
 fn invalid_bodies() -> Vec<Row> {
-    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    let one = format!("{MAPS}/a");
+    let scale = format!("{DEPLOYMENT}/scale");
     vec![
         row("POST", MAPS, "", "", 400, "json parse error: unexpected end of JSON input (<empty>)"),
         row(
@@ -577,7 +580,8 @@ fn pod_subresources() -> Vec<Row> {
     let upgrade = |query: &str, code, contains| {
         row("GET", &format!("{PODS}/p/exec?{query}"), "Upgrade: websocket", "", code, contains)
     };
-    let (eviction, binding) = (format!("{PODS}/p/eviction"), format!("{PODS}/p/binding"));
+    let eviction = format!("{PODS}/p/eviction");
+    let binding = format!("{PODS}/p/binding");
     vec![
         log("container=z", 400, "container z is not valid"),
         log(
@@ -696,7 +700,8 @@ fn parameters(paths: &Value, documented: &mut BTreeSet<String>) {
         .flatten()
         .flat_map(|(_, item)| item.as_object().into_iter().flatten())
     {
-        let (of_path, of_verb) = (item.1.as_array(), item.1["parameters"].as_array());
+        let of_path = item.1.as_array();
+        let of_verb = item.1["parameters"].as_array();
         for parameter in of_path
             .into_iter()
             .chain(of_verb)

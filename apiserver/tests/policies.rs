@@ -49,9 +49,11 @@ pub async fn configure(server: &ApiServer, case: &Value) -> Result<(), Reply> {
             "objectSelector": {"matchLabels": {"case": case["name"]}},
         });
 
-        let (mut pass, mut binding) = ("validating", json!({"validationActions": ["Deny"]}));
+        let mut pass = "validating";
+        let mut binding = json!({"validationActions": ["Deny"]});
         if spec["mutations"].is_array() {
-            (pass, binding) = ("mutating", json!({}));
+            pass = "mutating";
+            binding = json!({});
             spec["mutations"] = elements(&spec["mutations"]).iter().map(mutation).collect();
             spec = with(json!({"reinvocationPolicy": "Never"}), &spec);
         }

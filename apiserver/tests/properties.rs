@@ -169,7 +169,9 @@ fn apply_events(
 }
 
 async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
-    let (mut joined, mut continuing, mut count) = (BTreeMap::new(), String::new(), 0);
+    let mut joined = BTreeMap::new();
+    let mut continuing = String::new();
+    let mut count = 0;
     loop {
         let reply =
             ask(api, "GET", &format!("{path}&limit={limit}&continue={continuing}"), &[], "").await;

@@ -58,7 +58,8 @@ async fn get(server: &ApiServer, path: &str, accept: &str) -> Answer {
 /// The length-delimited fields of a message.
 fn parts(mut bytes: &[u8]) -> Vec<(u64, Vec<u8>)> {
     let varint = |bytes: &mut &[u8]| {
-        let (mut number, mut shift) = (0_u64, 0);
+        let mut number = 0_u64;
+        let mut shift = 0;
         loop {
             let byte = bytes[0];
             *bytes = &bytes[1..];
@@ -136,8 +137,8 @@ async fn every_verb_responds_in_protobuf() {
     let made = send(&server, "POST", path, TYPED, "", body).await;
     assert_eq!((made.code, &*made.media), (201, PROTOBUF));
     let one = format!("{path}/d");
-    let (read, known) =
-        (get(&server, &one, TYPED).await, ask(&server, "GET", &one, &[], "").await.json());
+    let read = get(&server, &one, TYPED).await;
+    let known = ask(&server, "GET", &one, &[], "").await.json();
     assert_eq!((read.code, &*read.media, read.body == made.body), (200, PROTOBUF, true));
     assert_eq!(plain(&parse(&read.body).expect("readable")), plain(&known));
     assert_eq!(parse(&read.body).expect("readable")["spec"]["replicas"], 0);
@@ -205,7 +206,8 @@ async fn lists_and_watches_respond_in_protobuf() {
         (watch.code, &*watch.media),
         (200, "application/vnd.kubernetes.protobuf;stream=watch")
     );
-    let (mut rest, mut seen) = (&watch.body[..], Vec::new());
+    let mut rest = &watch.body[..];
+    let mut seen = Vec::new();
     while let Some((length, tail)) = rest.split_first_chunk::<4>() {
         let (frame, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
         let event = parts(frame);

@@ -232,7 +232,8 @@ async fn the_page_of_a_pod_does_not_share_the_consoles_origin() {
 
 #[tokio::test]
 async fn a_page_behind_kubectl_proxy_is_not_sandboxed() {
-    let (path, headers) = (format!("{NAMESPACE}/pods/p/proxy/page"), ["X-Forwarded-For: ::1"]);
+    let path = format!("{NAMESPACE}/pods/p/proxy/page");
+    let headers = ["X-Forwarded-For: ::1"];
     let page = ask(&server().await, "GET", &path, &headers, "").await;
     assert_eq!(page.code, 200, "{}", page.body);
     assert!(!page.headers.contains_key("content-security-policy"));

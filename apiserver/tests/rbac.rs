@@ -159,7 +159,8 @@ async fn a_backup_needs_the_right_to_all_objects_and_its_keys_need_all_rights() 
 
 #[tokio::test]
 async fn a_denial_names_user_verb_resource_and_namespace() {
-    let (server, ann) = (with_editor().await, user("ann"));
+    let server = with_editor().await;
+    let ann = user("ann");
     let refused = by(&server, &ann, "GET", "/api/v1/namespaces/b/pods", Value::Null).await;
     let want = concat!(
         r#"pods is forbidden: User "ann" cannot list resource "pods" in API group "" in the "#,
@@ -253,11 +254,9 @@ async fn with_namespace_admin() -> ApiServer {
 #[tokio::test]
 async fn a_user_cannot_grant_permissions_that_they_lack() {
     let server = with_namespace_admin().await;
-    let (adam, roles, bindings) = (
-        user("adam"),
-        format!("{RBAC}/namespaces/a/roles"),
-        format!("{RBAC}/namespaces/a/rolebindings"),
-    );
+    let adam = user("adam");
+    let roles = format!("{RBAC}/namespaces/a/roles");
+    let bindings = format!("{RBAC}/namespaces/a/rolebindings");
     let more = json!([
         {"verbs": ["get", "update"], "apiGroups": [""], "resources": ["resourcequotas", "nodes"]},
         {"verbs": ["use"], "apiGroups": ["x.io"], "resources": ["things"], "resourceNames": ["t"]},
@@ -306,11 +305,9 @@ async fn a_user_cannot_grant_permissions_that_they_lack() {
 #[tokio::test]
 async fn bind_and_escalate_allow_granting_more() {
     let server = with_namespace_admin().await;
-    let (adam, roles, bindings) = (
-        user("adam"),
-        format!("{RBAC}/namespaces/a/roles"),
-        format!("{RBAC}/namespaces/a/rolebindings"),
-    );
+    let adam = user("adam");
+    let roles = format!("{RBAC}/namespaces/a/roles");
+    let bindings = format!("{RBAC}/namespaces/a/rolebindings");
     let own = format!("{roles}/own");
     let rules = json!([
         {

@@ -200,7 +200,8 @@ proptest! {
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
-            let (member, policies) = (consensus::Member::standalone(), RbacAuthorizer::default());
+            let member = consensus::Member::standalone();
+            let policies = RbacAuthorizer::default();
             let first = member.view();
             for (at, step) in steps.into_iter().enumerate() {
                 match step {

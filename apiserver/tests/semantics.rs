@@ -491,10 +491,8 @@ async fn an_explicit_zero_is_not_defaulted() {
             "kind": kind,
         })
     };
-    let (deployments, sets) = (
-        "/apis/apps/v1/namespaces/default/deployments",
-        "/apis/apps/v1/namespaces/default/daemonsets",
-    );
+    let deployments = "/apis/apps/v1/namespaces/default/deployments";
+    let sets = "/apis/apps/v1/namespaces/default/daemonsets";
     for (path, kind, field, explicit) in [
         (deployments, "Deployment", "strategy", json!({"maxSurge": 0, "maxUnavailable": 1})),
         (deployments, "Deployment", "strategy", json!({"maxSurge": 1, "maxUnavailable": 0})),
@@ -654,7 +652,8 @@ async fn a_node_touches_only_its_own_pods() {
             user: Some(api::user::UserInfo::new(&format!("system:node:{node}"), &["system:nodes"])),
             from: None,
         };
-    let (patch, delete) = (hyper::Method::PATCH, hyper::Method::DELETE);
+    let patch = hyper::Method::PATCH;
+    let delete = hyper::Method::DELETE;
     for (node, method, path, code) in [
         ("n2", &patch, "pods/p/status", 403),
         ("n2", &delete, "pods/p", 403),

@@ -135,7 +135,8 @@ async fn begin(
         from: None,
     };
     let response = api.handle(request).await;
-    let (code, headers) = (response.code.as_u16(), response.headers.clone());
+    let code = response.code.as_u16();
+    let headers = response.headers.clone();
     match response.content {
         Content::Upgrade(run) => {
             let (near, far) = tokio::io::duplex(256 * 1024);
@@ -187,8 +188,9 @@ impl Spdy {
 
     /// Reads each stream until the server closes, and checks that every stream with data was ended.
     async fn received(mut self) -> BTreeMap<String, String> {
-        let (mut received, mut ended, mut replies) =
-            (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
+        let mut received = BTreeMap::<String, Vec<u8>>::new();
+        let mut ended = Vec::new();
+        let mut replies = 0;
         while let Ok(first) = self.socket.read_u32().await {
             let second = self.socket.read_u32().await.expect("a head");
             let mut body = vec![0; (second & 0xff_ffff) as usize];

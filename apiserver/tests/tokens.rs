@@ -68,7 +68,8 @@ fn pod(name: &str) -> Value {
 async fn a_service_account_token_authenticates_its_account() {
     let server = standalone().await;
     let reply = token(&server, "default", json!({"expirationSeconds": 600})).await;
-    let (token, answer) = (text(&reply), reply.json());
+    let token = text(&reply);
+    let answer = reply.json();
     assert_eq!(
         (&answer["metadata"]["name"], &answer["metadata"]["namespace"]),
         (&json!("default"), &json!("default"))
@@ -473,7 +474,8 @@ async fn the_body_is_read_after_token_authentication() {
     );
     let authority = https.directory.path().join("ca.pem");
     let ask = |token: String| {
-        let (url, authority) = (url.clone(), authority.clone());
+        let url = url.clone();
+        let authority = authority.clone();
         async move {
             let mut curl = tokio::process::Command::new("curl");
             curl.arg("-s")

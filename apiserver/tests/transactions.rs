@@ -125,8 +125,8 @@ fn binding(name: &str, (kind, role): (&str, &str), users: &[&str]) -> Value {
 
 fn workload(kind: &str, name: &str, variables: &[&str]) -> Value {
     let env: Vec<_> = variables.iter().map(|name| json!({"name": name, "value": "1"})).collect();
-    let (labels, container) =
-        (json!({"app": "web"}), json!({"name": "c", "image": "web:1", "env": env}));
+    let labels = json!({"app": "web"});
+    let container = json!({"name": "c", "image": "web:1", "env": env});
     let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
     object(kind, name, json!({"spec": {"selector": {"matchLabels": labels}, "template": template}}))
 }
@@ -158,7 +158,8 @@ async fn apply_writes_nothing_if_one_object_is_refused() {
     let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
     cluster.patch("root", "/api/v1/namespaces/a/resourcequotas/q/status", status).await;
 
-    let (first, second) = (map("m1", json!({})), map("m2", json!({})));
+    let first = map("m1", json!({}));
+    let second = map("m2", json!({}));
     let mut foreign = second.clone();
     foreign["metadata"]["namespace"] = "default".into();
     let escalation = binding("all", ("ClusterRole", "cluster-admin"), &["ann"]);
@@ -336,7 +337,8 @@ async fn a_restricted_user_learns_and_writes_nothing_more() {
     let role = object("Role", "r", json!({"rules": rules}));
     cluster.apply("root", json!([role, binding("b", ("Role", "r"), &["eve"])])).await;
     let both = cluster.apply("ann", json!([map("m", json!({})), secret("vault", "x")])).await;
-    let (of_map, of_secret) = (&both["revisions"][0], &both["revisions"][1]);
+    let of_map = &both["revisions"][0];
+    let of_secret = &both["revisions"][1];
 
     for (undo, error) in [
         (json!({"revision": of_secret}), "404 there is no change that you may read"),

@@ -118,8 +118,8 @@ async fn shared_frames_equal_separately_encoded_ones() {
                     .collect()
             };
             let alone = joined(to_the_end(open(&api, &path, accept).await).await);
-            let (first, second) =
-                (open(&api, &path, accept).await, open(&api, &path, accept).await);
+            let first = open(&api, &path, accept).await;
+            let second = open(&api, &path, accept).await;
             let (first, second) =
                 futures::future::join(to_the_end(first), to_the_end(second)).await;
             assert!(alone == joined(first) && alone == joined(second), "{accept} {query}");
@@ -218,8 +218,8 @@ async fn a_stalled_watcher_blocks_no_writer_and_misses_no_event() {
     let api = standalone().await;
     for accept in [FORMS[0], FORMS[1]] {
         let path = format!("{MAPS}?watch=1&resourceVersion={}", now(&api, MAPS).await);
-        let (mut slow, mut quick) =
-            (open(&api, &path, accept).await, open(&api, &path, accept).await);
+        let mut slow = open(&api, &path, accept).await;
+        let mut quick = open(&api, &path, accept).await;
         // More than the in-memory event buffer holds.
         let data = "x".repeat(1_000_000);
         let mut received = Vec::new();
@@ -277,7 +277,8 @@ async fn the_closing_bookmark_of_a_table_watch_has_a_marked_row_in_the_requested
         let mut chunks = open(&api, &format!("{MAPS}?{options}"), &accept).await;
         let frame = next(&mut chunks).await.expect("the bookmark");
         let event: Value = serde_json::from_slice(&frame).expect("one event");
-        let (table, version) = (&event["object"], format!("meta.k8s.io/{version}"));
+        let table = &event["object"];
+        let version = format!("meta.k8s.io/{version}");
         let shown = &table["rows"][0]["object"];
         assert_eq!(shown["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
         assert!(table["apiVersion"] == version && shown["apiVersion"] == version, "{table}");

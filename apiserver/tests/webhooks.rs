@@ -76,7 +76,8 @@ struct Cluster {
 
 impl Cluster {
     async fn new() -> Self {
-        let (member, outside) = (Member::standalone(), Arc::new(Outside::default()));
+        let member = Member::standalone();
+        let outside = Arc::new(Outside::default());
         let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
             rules: [{level: Request, verbs: [create]}, {level: Metadata}]";
         let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));

@@ -81,7 +81,8 @@ impl ApiClient {
 
     /// Connects to the first member that answers. Attempts start one after another (RFC 8305).
     pub async fn connect(&self) -> Result<Connection, Failure> {
-        let (mut attempts, mut failure) = (FuturesUnordered::new(), None);
+        let mut attempts = FuturesUnordered::new();
+        let mut failure = None;
         let mut untried = std::iter::once(self).chain(&self.others);
         loop {
             attempts.extend(untried.next().map(Self::connect_here));

@@ -31,8 +31,9 @@ pub(crate) fn format_entry(entry: &Value) -> String {
             Some(0) | None => String::new(),
             Some(revision) => format!(", because of revision {revision}"),
         };
-        let (actor, agent, read) =
-            (field(command, "actor"), field(command, "agent"), field(command, "read"));
+        let actor = field(command, "actor");
+        let agent = field(command, "agent");
+        let read = field(command, "read");
         lines += &format!("  {actor} ({agent}), having read revision {read}{cause}\n");
         for change in command["changes"].as_array().into_iter().flatten() {
             let changed: Vec<&str> = change["changed"]
@@ -41,8 +42,9 @@ pub(crate) fn format_entry(entry: &Value) -> String {
                 .flatten()
                 .filter_map(Value::as_str)
                 .collect();
-            let (act, key, revision) =
-                (field(change, "act"), field(change, "key"), field(change, "revision"));
+            let act = field(change, "act");
+            let key = field(change, "key");
+            let revision = field(change, "revision");
             lines +=
                 format!("    {revision} {act} {key} {}", escape(&changed.join(" "))).trim_end();
             lines.push('\n');
@@ -91,7 +93,8 @@ fn format_admission(note: &AdmissionNote) -> String {
         lines.push(format!("{} changed by {}", admitted.key, admitted.changed_by.join(", ")));
     }
     for refused in &note.refused {
-        let (verb, key) = (refused.action.verb(), refused.key());
+        let verb = refused.action.verb();
+        let key = refused.key();
         lines.push(format!("not allowed to {verb} {key}: {}", refused.message));
     }
     lines.iter().map(|line| format!("    {}\n", escape(line))).collect()

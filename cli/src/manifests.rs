@@ -98,7 +98,8 @@ mod tests {
     fn a_stream_yields_its_objects_and_the_items_of_its_lists() {
         let object = |kind: &str| format!("apiVersion: v1\nkind: {kind}\n");
         let list = "{kind: List, items: [{apiVersion: v1, kind: C}]}";
-        let (first, second) = (object("A"), object("B"));
+        let first = object("A");
+        let second = object("B");
         let text = format!(
             "# head\n---\n{first}---\n# empty\n---\n---\n{second}...\n--- # last\n{list}\n---\n"
         );

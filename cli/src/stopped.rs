@@ -18,7 +18,8 @@ pub(crate) async fn serve(dir: &Path) -> Result<TemporaryKubeconfig, Failure> {
     let member = offline::Member::stopped(log).map_err(|error| replay::bad(&shown, &error))?;
 
     let view = member.view();
-    let (revision, time) = (view.revision(), view.time().rfc3339());
+    let revision = view.revision();
+    let time = view.time().rfc3339();
     eprintln!("{shown} ends with revision {revision} at {time}, which counts as now");
     let kubeconfig = offline::serve(member, keys).await;
     let next = "check that the loopback interface is up";

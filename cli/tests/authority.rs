@@ -42,15 +42,17 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
         get("-n kube-system cm extension-apiserver-authentication", "requestheader-client-ca-file")
     };
     let of_secret = || text(&STANDARD.decode(get("secret old", "token")).expect("base64"));
-    let (old_root, old_config) = (cluster.path("old.crt"), cluster.path("old.kubeconfig"));
+    let old_root = cluster.path("old.crt");
+    let old_config = cluster.path("old.kubeconfig");
     std::fs::write(cluster.path("secret.yaml"), SECRET).expect("writes");
     cluster.kubectl(&["create", "-f", &cluster.path("secret.yaml").display().to_string()]);
     std::fs::write(&old_root, eventually("a CA", || Some(root()).filter(|pem| !pem.is_empty())))
         .expect("writes");
     std::fs::copy(cluster.kubeconfig(), &old_config).expect("copies");
     let with_old = ["--kubeconfig", old_config.to_str().expect("UTF-8")];
-    let (old_token, old_secret, old_proxy) =
-        (cluster.kubectl(&["create", "token", "default"]), of_secret(), proxy());
+    let old_token = cluster.kubectl(&["create", "token", "default"]);
+    let old_secret = of_secret();
+    let old_proxy = proxy();
     assert!(refusal(&cluster, &["authority", "finish"]).contains("no rotation is in progress"));
 
     let begun = cluster.rutter(&["authority", "rotate", "--wait-seconds", "0"]);

@@ -55,7 +55,8 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     cluster.stop();
 
     let output = simulate(&member, "--runs 3 --seed 1 --for 10s --twice --output json");
-    let (err, out) = (text(&output.stderr), text(&output.stdout));
+    let err = text(&output.stderr);
+    let out = text(&output.stdout);
     assert!(output.status.success(), "{err}\n{out}");
     assert!(
         err.contains("2 nodes; 3 objects had not converged"),
@@ -88,7 +89,8 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
         "the entry that created the Deployment is kept"
     );
     let replay = |dir: &Path| cluster.rutter(&["replay", "--dir", &dir.display().to_string()]);
-    let (real, simulated) = (replay(&member), replay(&left.join("m1")));
+    let real = replay(&member);
+    let simulated = replay(&left.join("m1"));
     assert!(
         simulated["revision"].as_u64() > real["revision"].as_u64(),
         "the simulation continued the log: {simulated}"

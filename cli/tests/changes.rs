@@ -49,7 +49,8 @@ fn the_page_about_changes_is_true() {
     assert!(steps.len() > 10);
     for (line, want) in steps.iter().filter_map(|step| step.split_once('\n')) {
         let printed = text(&shell(&cluster, line).output().expect("a shell runs").stdout);
-        let (have, want) = (normalize(&printed), normalize(want));
+        let have = normalize(&printed);
+        let want = normalize(want);
         let matches = match want.split_once("...") {
             Some((start, end)) => have.starts_with(start) && have.ends_with(end),
             None => have == want,

@@ -96,7 +96,8 @@ impl Console {
             "Sec-WebSocket-Version: 13",
             "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
         ];
-        let (mut socket, mut received) = (self.open(&line, &headers), String::new());
+        let mut socket = self.open(&line, &headers);
+        let mut received = String::new();
         while !received.contains("columnDefinitions") {
             let mut buffer = [0; 4_096];
             let count = socket.read(&mut buffer).expect("a message");

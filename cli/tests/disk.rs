@@ -251,8 +251,8 @@ fn assert_oldest_entries_are_deleted(members: &Machines, name: &str) {
 fn assert_read_only_copy_replays(members: &mut Machines, to: &str, hash: &str) {
     if require_for("the read-only copy", &[Need::Mounts]) {
         members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
-        let (from, copy) =
-            (members.home("m1").display().to_string(), members.home("copy").display().to_string());
+        let from = members.home("m1").display().to_string();
+        let copy = members.home("copy").display().to_string();
         tool(&["cp", "-r", &format!("{from}/log"), &copy]).expect("copies");
         tool(&["mount", "-o", "remount,ro", &copy]).expect("remounts");
         let replayed = replay(&members.home("copy"), &["--to", to])

@@ -170,7 +170,8 @@ fn a_fork_of_a_backup_does_what_was_forecast_and_calls_no_webhook() {
     add_node_and_webhook(&cluster, &webhook);
     check_forecasts(&cluster);
 
-    let (original, revision) = (pods(&cluster), cluster.status()["revision"].clone());
+    let original = pods(&cluster);
+    let revision = cluster.status()["revision"].clone();
     cluster.kubectl(&["create", "namespace", "later"]);
     expect(&cluster, "backup --to backup", 0, &[]);
     expect(&cluster, "fork --from home --to copy", 1, &["stop the member first"]);

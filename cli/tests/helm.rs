@@ -28,7 +28,8 @@ pub(crate) fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
         .stdin(Stdio::null())
         .output()
         .expect("helm runs");
-    let (out, err) = (text(&output.stdout), text(&output.stderr));
+    let out = text(&output.stdout);
+    let err = text(&output.stderr);
     assert!(output.status.success(), "helm for 1.{minor} {line}: {}\n{out}{err}", output.status);
     out
 }

@@ -72,7 +72,8 @@ fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_serve
     } else {
         Cluster::start(18_743, &[])
     };
-    let (first, address) = (deploy(&cluster), "127.0.0.1:32081");
+    let first = deploy(&cluster);
+    let address = "127.0.0.1:32081";
     eventually("the page is served", || get(&cluster, address, &first));
     if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start")
         .is_ok_and(|port| port == "1024\n")

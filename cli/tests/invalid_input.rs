@@ -87,17 +87,16 @@ fn noise_on_api(address: &str) {
 
 #[test]
 fn invalid_input_is_rejected_without_affecting_the_cluster() {
-    let (mut ours, mut other) = (Machines::new(18_250, &[]), Machines::new(18_270, &[]));
+    let mut ours = Machines::new(18_250, &[]);
+    let mut other = Machines::new(18_270, &[]);
     ours.found();
     other.begin("m1", &["--found"]);
     let dir = ours.dir.path().to_owned();
     let acknowledged = ours.create("m1", "a", 10, 100);
     let before = ours.agree("m1", 3);
-    let (member, node, foreign) = (
-        token(&ours, &["--role", "member"]),
-        token(&ours, &["--role", "node"]),
-        token(&other, &["--role", "member"]),
-    );
+    let member = token(&ours, &["--role", "member"]);
+    let node = token(&ours, &["--role", "node"]);
+    let foreign = token(&other, &["--role", "member"]);
 
     check_tokens(&ours, &member, &node, &foreign);
     check_names_and_addresses(&ours, &member, &node);

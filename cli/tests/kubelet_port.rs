@@ -51,10 +51,12 @@ fn nodes_serve_their_metrics_to_authorized_clients() {
 
     let config = cli::kubeconfig::read(&cluster.kubeconfig()).expect("a kubeconfig");
     let pem = |part: Option<Vec<u8>>| part.expect("the kubeconfig has it");
-    let (authority, certificate, key) =
-        (pem(config.authority), pem(config.certificate), pem(config.key));
+    let authority = pem(config.authority);
+    let certificate = pem(config.certificate);
+    let key = pem(config.key);
     let tls = |identity| Tls::new(Trust::Authorities(&authority), identity).expect("valid");
-    let (plain, admin) = (tls(None), tls(Some(Identity { certificate: &certificate, key: &key })));
+    let plain = tls(None);
+    let admin = tls(Some(Identity { certificate: &certificate, key: &key }));
     let reader = Some(token.trim());
     for (tls, token, node, path, expected) in [
         (&plain, None, &n1, "/metrics", 401),

@@ -34,8 +34,8 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
 #[test]
 fn each_rule_has_a_runbook_and_a_test() {
     let read = |path| std::fs::read_to_string(file(path)).expect("the file exists");
-    let (page, tests) =
-        (read("docs/guides/operations/runbooks.md"), read("tools/prometheus/rules-test.yaml"));
+    let page = read("docs/guides/operations/runbooks.md");
+    let tests = read("tools/prometheus/rules-test.yaml");
     let rules = rules();
     let names: Vec<_> = rules.iter().map(|rule| rule["alert"].as_str().expect("a name")).collect();
     let headings: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("## ")).collect();

@@ -184,7 +184,8 @@ impl Hosts {
     /// with the expected source addresses.
     fn assert_connectivity(&self, what: &str, pods: [(&str, &str); 2]) {
         for ((from, host), (to, other)) in [(pods[0], pods[1]), (pods[1], pods[0])] {
-            let (ip, own) = (self.ip(to), self.ip(from));
+            let ip = self.ip(to);
+            let own = self.ip(from);
             let seen = |source: &str| Ok((to.to_owned(), source.to_owned()));
             assert_eq!(self.in_pod(from, || tcp(ip, 9000)), seen(own), "{what}: {from} to {to}");
             assert_eq!(self.in_pod(from, || udp(ip, 9000)), seen(own), "{what}: {from} to {to}");

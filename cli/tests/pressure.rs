@@ -63,7 +63,8 @@ fn a_pod_that_fills_the_disk_is_evicted_and_no_other() {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
-    let (node, images) = (dir.path().join("home/nodes/n1"), dir.path().join("images"));
+    let node = dir.path().join("home/nodes/n1");
+    let images = dir.path().join("images");
     std::fs::create_dir_all(&node).and_then(|()| std::fs::create_dir(&images)).expect("creates");
     let mount = Mount(node.display().to_string());
     tool(&["mount", "-t", "tmpfs", "-o", "size=64m,nr_inodes=2000", "tmpfs", &mount.0])

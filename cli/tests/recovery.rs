@@ -85,14 +85,16 @@ fn await_backup(members: &Machines) -> (u64, String) {
 /// Kills the leader in each round, and the backup in every second one, while a client writes.
 /// Returns the acknowledged names.
 fn write_under_kills(members: &mut Machines, backup: &mut Process, rounds: usize) -> Vec<String> {
-    let (dir, mut acknowledged) = (members.dir.path().to_owned(), Vec::new());
+    let dir = members.dir.path().to_owned();
+    let mut acknowledged = Vec::new();
     for round in 0..rounds {
         let leader = eventually("a member leads", || {
             let status = members.try_rutter("m1", &["status"]).stdout;
             Some(serde_json::from_slice::<Value>(&status).ok()?["leader"].as_str()?.to_owned())
         });
         let other = NAMES.into_iter().find(|name| *name != leader).expect("there are three");
-        let (pid, shared) = (members.pid(&leader), &*members);
+        let pid = members.pid(&leader);
+        let shared = &*members;
         acknowledged.extend(std::thread::scope(|scope| {
             let writing = scope.spawn(|| shared.create(other, &format!("r{round}"), 20, 100));
             let size = || files(&dir.join("backup/log")).values().map(Vec::len).sum::<usize>();
@@ -208,7 +210,8 @@ fn return_to_superseded_member(mut members: Machines, lost: &[String]) {
 
 #[test]
 fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
-    let (mut members, mut others) = (Machines::new(21_320, &[]), Machines::new(21_330, &[]));
+    let mut members = Machines::new(21_320, &[]);
+    let mut others = Machines::new(21_330, &[]);
     members.begin("m1", &["--found"]);
     others.begin("m1", &["--found"]);
     let dir = &members.dir.path().to_owned();

@@ -58,7 +58,8 @@ fn transcript(cluster: &Cluster, line: &str, input: &str) -> String {
     let mut child = child.expect("rutter starts");
     child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("the input is written");
     let output = child.wait_with_output().expect("rutter ends");
-    let (out, err) = (text(&output.stdout), text(&output.stderr));
+    let out = text(&output.stdout);
+    let err = text(&output.stderr);
     println!("$ rutter {line}\n{out}{err}");
     assert_eq!(output.status.success(), err.is_empty());
 

@@ -71,7 +71,8 @@ fn a_volume_on_a_loop_device_moves_to_another_node_after_its_pod_has_ended() {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
-    let (drivers, script) = (dir.path().display().to_string(), dir.path().join("script"));
+    let drivers = dir.path().display().to_string();
+    let script = dir.path().join("script");
     let text = format!("#!/bin/sh\nLOOP_DIR={drivers} exec {LOOP_DRIVER} \"$@\"\n");
     std::fs::write(&script, text).expect("writes");
     let driver = dir.path().join("example.com~loop/loop");

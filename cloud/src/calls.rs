@@ -169,7 +169,8 @@ impl Calls {
                 continue;
             }
             self.started.insert(subject, began);
-            let (result, call) = (run(call.clone()), call.clone());
+            let result = run(call.clone());
+            let call = call.clone();
             let finish = move |result| Finished { call, began, ended: rt::now(), result };
             self.running.push(result.map(finish).boxed());
         }
@@ -218,7 +219,8 @@ mod tests {
 
     /// The seconds at which a call starts that always fails with `error`, beside one that hangs.
     fn attempts(error: &CloudError) -> Vec<u64> {
-        let (mut calls, started) = (Calls::default(), rt::now());
+        let mut calls = Calls::default();
+        let started = rt::now();
         let starts = |second: &u64| {
             let now = started.after(Duration::from_secs(*second));
             let wanted = [Call::Describe, Call::ListInstances];
@@ -242,7 +244,8 @@ mod tests {
     fn subjects_take_turns_if_more_are_wanted_than_may_run() {
         let delete = |uid: usize| Call::DeleteLoadBalancer { service: None, uid: uid.to_string() };
         let wanted: Vec<Call> = (0..=CLOUD_CALLS_MAX).map(delete).collect();
-        let (mut calls, last) = (Calls::default(), wanted[CLOUD_CALLS_MAX].subject());
+        let mut calls = Calls::default();
+        let last = wanted[CLOUD_CALLS_MAX].subject();
         for is_its_turn in [false, true] {
             calls.busy.clear();
             calls.start(rt::now(), wanted.iter(), |_| std::future::pending().boxed());

@@ -292,7 +292,8 @@ impl Instances {
 
     /// What the Node's annotation should say; `None` if there is nothing new.
     fn record_for(&self, node: &KnownNode) -> Result<Option<InstanceRecord>, CloudError> {
-        let (old, machine) = (node.record.clone().unwrap_or_default(), self.machine(node));
+        let old = node.record.clone().unwrap_or_default();
+        let machine = self.machine(node);
         let id = machine.map_or(&old.id, |machine| &machine.id);
         if old.state == InstanceState::Deleted || self.deleted.contains_key(id) {
             return Ok(Some(InstanceRecord { state: InstanceState::Deleted, ..old }));

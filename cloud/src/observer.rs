@@ -43,7 +43,8 @@ impl Observer {
         let settings = [cloud::key(), api::parts::key()].map(revision);
         let mut changed = std::mem::replace(&mut self.settings, settings) != settings;
 
-        let (nodes, now) = (view.part(&[Node::RESOURCE]), rt::now());
+        let nodes = view.part(&[Node::RESOURCE]);
+        let now = rt::now();
         for (old, new) in self.nodes.diff(&nodes) {
             let Some(node) = new.or(old) else { continue };
             self.instances.set_node(&node.key.name, new, now);
@@ -53,14 +54,16 @@ impl Observer {
         for (old, new) in self.services.diff(&services) {
             changed |= self.load_balancers.set_service(old.map(AsRef::as_ref), new);
         }
-        (self.nodes, self.services) = (nodes, services);
+        self.nodes = nodes;
+        self.services = services;
         changed
     }
 
     /// Returns the calls and the writes that are needed, in O(nodes + load balancers). They stay
     /// the same until [`Observer::follow`] reports a change or a call ends.
     pub fn plan(&mut self, context: Context<'_>) -> (Vec<Call>, Decision) {
-        let (mut calls, mut writes) = (Vec::new(), Decision::default());
+        let mut calls = Vec::new();
+        let mut writes = Decision::default();
         let kept = self.instances.plan(context, &mut calls, &mut writes);
         let (Some(cloud), Some(settings)) = (&self.cloud, cloud::settings(context.view)) else {
             return (calls, writes);
@@ -109,7 +112,8 @@ impl Observer {
         let Finished { call, began, ended, result } = call;
         match (call, result) {
             (_, Ok(Answer::Cloud(cloud))) => {
-                (self.cloud, self.described) = (Some(cloud), Some(ended))
+                self.cloud = Some(cloud);
+                self.described = Some(ended);
             }
             (_, Ok(Answer::Instances(list))) => {
                 self.instances.listed(list, began, ended);

@@ -154,7 +154,8 @@ impl Scaler {
     pub fn follow(&mut self, view: &View, now: rt::Instant) -> bool {
         let settings = cloud::settings(view);
         if let Some(settings) = settings.filter(|settings| settings.revision != self.settings) {
-            (self.settings, self.groups) = (settings.revision, description::groups(&settings));
+            self.settings = settings.revision;
+            self.groups = description::groups(&settings);
             self.has_changed = true;
         }
 
@@ -195,7 +196,8 @@ impl Scaler {
     /// Decides on the view of the last [`Scaler::follow`].
     pub fn decide(&mut self, context: Context<'_>, now: rt::Instant) -> Decision {
         if self.is_trial_due(now) {
-            (self.tried, self.has_changed) = (Some(now), false);
+            self.tried = Some(now);
+            self.has_changed = false;
             let decision = self.add_nodes(context);
             if !decision.commands.is_empty() {
                 return decision;
@@ -230,7 +232,8 @@ impl Scaler {
     /// Adds one node at a time to a preview, as long as more pods then get a node.
     fn add_nodes(&mut self, context: Context<'_>) -> Decision {
         let Context { view, now, .. } = context;
-        let (groups, mut sizes) = (self.groups.clone(), self.open_groups());
+        let groups = self.groups.clone();
+        let mut sizes = self.open_groups();
         let coming = self.nodes.values().filter(|node| node.is_coming(view)).filter_map(|node| {
             let ready = ready_node(&node.object.key.name, &node.group, groups.get(&node.group)?);
             replace(&node.object, &ready).ok().flatten()
@@ -238,7 +241,8 @@ impl Scaler {
         let mut future = preview(view, coming.collect());
         let mut placed = self.placeable(context, &future);
 
-        let (mut writes, mut names) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut names = Vec::new();
         while names.len() < SCALING_STEP_MAX {
             // Nodes spread over the groups, and so over the zones.
             let is_below_limit = |(name, size): &(&String, &u32)| {
@@ -257,7 +261,8 @@ impl Scaler {
                 Some((group.clone(), name, pod.clone(), with_node, pods))
             });
             let Some((group, name, pod, with_node, pods)) = found else { break };
-            (future, placed) = (with_node, pods);
+            future = with_node;
+            placed = pods;
             *sizes.entry(group.clone()).or_default() += 1;
 
             writes.extend(create(Node::RESOURCE, &requested_node(&name, &group, &groups[&group])));
@@ -329,7 +334,8 @@ impl Scaler {
     /// Starts to drain either some empty nodes or one with pods. While pods move, no other node
     /// goes, because they may need it.
     fn remove_nodes(&mut self, context: Context<'_>, now: rt::Instant) -> Decision {
-        let (view, mut decision) = (context.view, Decision::default());
+        let view = context.view;
+        let mut decision = Decision::default();
         if self.nodes.values().any(|node| node.stage == Stage::Draining && !node.is_empty) {
             return decision;
         }
@@ -346,7 +352,8 @@ impl Scaler {
             let (writes, is_started) = self.start_removal(context, &object);
             // A node that must stay is checked again when it has been idle for another period.
             if let Some(node) = self.nodes.get_mut(&object.key.name) {
-                (node.idle_since, node.is_kept) = (Some(now), !is_started);
+                node.idle_since = Some(now);
+                node.is_kept = !is_started;
             }
             decision.push(writes, "the node is idle");
             has_started |= is_started;

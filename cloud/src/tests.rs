@@ -120,7 +120,8 @@ impl Leader {
 
     /// A leader with the static node n1, and the added node a-1 with one small pod.
     fn with_added_node() -> Self {
-        let (mut leader, mut added) = (Self::new(), node("a-1", "True"));
+        let mut leader = Self::new();
+        let mut added = node("a-1", "True");
         added["metadata"]["labels"] = json!({GROUP_LABEL: "a"});
         leader.put("nodes", added);
         leader.put("nodes", node("n1", "True"));
@@ -180,7 +181,8 @@ impl Leader {
     /// Runs the observer and the cloud's controllers until they rest, and returns the wanted calls.
     fn settle(&mut self) -> Vec<Call> {
         loop {
-            let (before, mut calls) = (self.model.view().revision(), Vec::new());
+            let before = self.model.view().revision();
+            let mut calls = Vec::new();
             self.decide(|leader, context| {
                 leader.observer.follow(context.view);
                 let decision;
@@ -211,7 +213,8 @@ impl Leader {
 
     fn answer(&mut self, call: Call, result: Result<Answer, CallError>) -> Vec<Call> {
         self.decide(|leader, context| {
-            let (now, mut events) = (leader.now(), Decision::default());
+            let now = leader.now();
+            let mut events = Decision::default();
             leader.observer.follow(context.view);
             leader.observer.record(
                 context,
@@ -242,7 +245,8 @@ impl Leader {
 
 #[test]
 fn a_node_gets_its_zone_and_follows_a_replaced_machine_but_not_a_stale_list() {
-    let (mut leader, mut new) = (Leader::new(), node("n1", "True"));
+    let mut leader = Leader::new();
+    let mut new = node("n1", "True");
     cloud::taint_new_node(leader.model.view(), &mut new);
     leader.put("nodes", new);
     leader.list(Vec::new());
@@ -281,7 +285,8 @@ fn only_an_unready_node_is_deleted_after_its_machine_was_missing_for_a_minute() 
 
 #[test]
 fn an_invalid_machine_delays_only_its_own_node() {
-    let (mut leader, mut bad) = (Leader::new(), machine("n1", 1, ""));
+    let mut leader = Leader::new();
+    let mut bad = machine("n1", 1, "");
     bad.external_addresses.push("no address".into());
     for name in ["n1", "n2"] {
         leader.put("nodes", node(name, "True"));
@@ -334,7 +339,8 @@ fn nodes_are_added_for_the_pods_that_need_them_up_to_the_limit() {
 
 #[test]
 fn a_pod_gets_a_node_in_its_zone_and_a_refused_group_is_passed_over() {
-    let (mut leader, mut zoned) = (Leader::new(), pod("zoned", "", "1"));
+    let mut leader = Leader::new();
+    let mut zoned = pod("zoned", "", "1");
     zoned["spec"]["nodeSelector"] = json!({"topology.kubernetes.io/zone": "zone-b"});
     leader.put("pods", zoned);
     leader.scale(1);
@@ -354,7 +360,8 @@ fn a_pod_gets_a_node_in_its_zone_and_a_refused_group_is_passed_over() {
 #[test]
 fn a_group_with_an_empty_node_gets_no_other() {
     let mut leader = Leader::with_added_node();
-    let (mut daemon, mut large) = (pod("p", "a-1", "500m"), pod("large", "", "800m"));
+    let mut daemon = pod("p", "a-1", "500m");
+    let mut large = pod("large", "", "800m");
     daemon["metadata"]["ownerReferences"][0]["kind"] = "DaemonSet".into();
     large["spec"]["nodeSelector"] = json!({"topology.kubernetes.io/zone": "zone-a"});
     leader.put("pods", daemon);
@@ -506,7 +513,8 @@ fn a_service_keeps_its_finalizer_until_its_load_balancer_is_deleted() {
     let Call::EnsureLoadBalancer { spec, .. } = call.clone() else { panic!("{call:?}") };
     assert_eq!(service(&leader)["metadata"]["finalizers"], json!([cloud::FINALIZER]));
 
-    let (service_uid, digest) = (spec.service_uid.clone(), spec.digest.clone());
+    let service_uid = spec.service_uid.clone();
+    let digest = spec.digest.clone();
     let found = LoadBalancer { service_uid, digest, addresses: vec!["192.0.2.7".into()] };
     assert!(leader.answer(call, Ok(Answer::LoadBalancer(found))).is_empty());
     let mut value = service(&leader);

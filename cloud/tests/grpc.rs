@@ -47,7 +47,8 @@ fn rust_fields() -> BTreeSet<String> {
 
 #[test]
 fn the_proto_file_has_the_fields_and_calls_of_the_rust_code() {
-    let (mut fields, mut message) = (BTreeSet::new(), "");
+    let mut fields = BTreeSet::new();
+    let mut message = "";
     for line in PROTO.lines().filter(|line| !line.trim().starts_with("//")) {
         message = between(line, "message ", ' ').unwrap_or(message);
         if line.starts_with(' ') && line.contains(" = ") {
@@ -118,7 +119,8 @@ async fn only_a_grpc_status_throttles_or_refuses_and_a_malformed_reply_is_no_lis
     let down = cloud.list_instances("c").await;
     assert!(matches!(&down, Err(CloudError::Failed(text)) if text.contains("connect")), "{down:?}");
 
-    let (one, ok) = (instance_list(1), "grpc-status=0");
+    let one = instance_list(1);
+    let ok = "grpc-status=0";
     let cases: [(u16, &[u8], &str, &str); 16] = [
         (200, &instance_list(5_000), ok, "Ok(5000)"),
         (200, &instance_list(0), ok, "Ok(0)"),
@@ -148,7 +150,8 @@ async fn only_a_grpc_status_throttles_or_refuses_and_a_malformed_reply_is_no_lis
 async fn a_dropped_call_closes_its_connection_and_a_crash_fails_the_call() {
     let dir = tempfile::tempdir().expect("a directory");
     let socket = dir.path().join("socket");
-    let (listener, cloud) = (grpc::listen(&socket).expect("listens"), client(&socket));
+    let listener = grpc::listen(&socket).expect("listens");
+    let cloud = client(&socket);
     let read_request = async || {
         let (mut stream, _) = listener.accept().await.expect("a client");
         let mut request = Vec::new();

@@ -96,7 +96,9 @@ async fn rounds(
         while let Ok(more) = queue.try_recv() {
             asked.push(more);
         }
-        let (shared, raft, peers) = (shared.clone(), raft.clone(), peers.clone());
+        let shared = shared.clone();
+        let raft = raft.clone();
+        let peers = peers.clone();
         let mut answering = Box::pin(async move {
             let index = round(me, &shared, &raft, &peers).await;
             for sender in asked {

@@ -100,7 +100,8 @@ impl RetentionTask {
     /// taken only recently still counts as the log's.
     fn bytes_max(&mut self) -> Option<u64> {
         let Some(disk) = self.log.space().disk else { return self.keep.bytes };
-        let (now, remembered) = (rt::now(), self.keep.every * RETENTION_SHORTAGE_ROUNDS);
+        let now = rt::now();
+        let remembered = self.keep.every * RETENTION_SHORTAGE_ROUNDS;
         self.usable_bytes.retain(|(at, _)| now.since(*at) < remembered);
         self.usable_bytes.push_back((now, self.log.bytes() + disk.free_bytes));
 
@@ -112,14 +113,17 @@ impl RetentionTask {
         let wish = Retention { needed_from: u64::MAX, bytes_max, since };
         let Some((end, _)) = self.log.surplus(&wish) else { return Ok(()) };
         let free = self.log.purged().map_or(0, |purged| purged.index + 1);
-        if let Some(upto) = end.checked_sub(1).filter(|_| end > free) {
+        if let Some(upto) = end.checked_sub(1)
+            && end > free
+        {
             self.release(upto).await?;
         }
         let Some((cut, bytes)) = self.log.surplus(&Retention { needed_from: free, ..wish }) else {
             return Ok(());
         };
-        let (log, history, newest) =
-            (self.log.clone(), self.history.clone(), self.snapshots.newest());
+        let log = self.log.clone();
+        let history = self.history.clone();
+        let newest = self.snapshots.newest();
         let retired = rt::blocking("retire", move || {
             // A base snapshot is as large as the state, so write one only if at least as many bytes
             // are freed.

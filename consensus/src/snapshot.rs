@@ -127,7 +127,8 @@ impl StateSnapshot {
                 "the data is not a snapshot in a format that this binary reads",
             ));
         }
-        let (mut length, mut sum) = ([0; 4], [0; 4]);
+        let mut length = [0; 4];
+        let mut sum = [0; 4];
         input.read_exact(&mut length)?;
         input.read_exact(&mut sum)?;
         let length = u32::from_le_bytes(length);

@@ -398,7 +398,8 @@ impl Batcher {
             return;
         }
         let collecting = async {
-            let (mut writes, mut bytes) = (0, 0);
+            let mut writes = 0;
+            let mut bytes = 0;
             while let Some(last) = self.taken.back().filter(|last| last.epoch.is_some()) {
                 writes += last.commands.iter().map(|command| command.writes.len()).sum::<usize>();
                 bytes += last.bytes;
@@ -415,7 +416,9 @@ impl Batcher {
     /// Collects as many waiting commands as fit into one entry. Refuses those that
     /// cannot be sent under `lead`.
     fn gather(&mut self, lead: Leadership) -> Vec<QueuedCommands> {
-        let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut commands = 0;
         while let Some(group) = self.taken.pop_front().or_else(|| self.queue.try_recv().ok()) {
             // Its caller has given up. On a leader that was cut off, that may have been hours ago.
             if group.result.is_closed() {

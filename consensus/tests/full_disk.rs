@@ -61,7 +61,8 @@ impl Disk for FullDisk {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_on_a_full_disk_takes_the_snapshot_when_there_is_space() {
     for reports_space in [true, false] {
-        let (network, setup) = (Network::default(), small(None));
+        let network = Network::default();
+        let setup = small(None);
         let first = network.try_start(1, MemoryDisk::default(), &setup).await.expect("starts");
         first.bootstrap().await.expect("founds");
         let made = write(&first, 0..200).await;

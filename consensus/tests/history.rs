@@ -12,7 +12,8 @@ use testing::eventually_async;
 /// Raft purges nothing by itself, and no checkpoint is due.
 fn keeping_all() -> Setup {
     let mut setup = small(None);
-    (setup.tuning.checkpoint_entries, setup.tuning.entries_behind) = (100_000, 100_000);
+    setup.tuning.checkpoint_entries = 100_000;
+    setup.tuning.entries_behind = 100_000;
     setup
 }
 
@@ -44,7 +45,9 @@ async fn unreadable(member: &Member, made: &[(Revision, StateHash)]) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_member_starts_with_a_damaged_segment_and_loses_only_that_history() {
-    let (network, setup, disk) = (Network::default(), keeping_all(), MemoryDisk::default());
+    let network = Network::default();
+    let setup = keeping_all();
+    let disk = MemoryDisk::default();
     let member = network.try_start(1, disk.clone(), &setup).await.expect("starts");
     member.bootstrap().await.expect("founds");
     let mut made = write(&member, 0..200).await;
@@ -94,7 +97,9 @@ async fn verification_finds_damage_and_another_member_sends_the_entries_again() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_damaged_entries_sends_a_new_member_a_snapshot() {
-    let (network, setup, disk) = (Network::default(), keeping_all(), MemoryDisk::default());
+    let network = Network::default();
+    let setup = keeping_all();
+    let disk = MemoryDisk::default();
     let first = network.try_start(1, disk.clone(), &setup).await.expect("starts");
     first.bootstrap().await.expect("founds");
     // The only verification of this test must be over.
@@ -111,7 +116,8 @@ async fn a_leader_with_damaged_entries_sends_a_new_member_a_snapshot() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replacement_gets_the_history_that_the_others_retain() {
     for bytes in [None, Some(100 << 10)] {
-        let (network, mut setup) = (Network::default(), small(bytes));
+        let network = Network::default();
+        let mut setup = small(bytes);
         setup.tuning.snapshot_part_bytes = 4_096;
         let (members, _) = network.three_with(&[(); 3].map(|()| setup.clone())).await;
         let made = write(&members[0], 0..400).await;
@@ -120,7 +126,8 @@ async fn a_replacement_gets_the_history_that_the_others_retain() {
         })
         .await;
 
-        let (disk, setup) = (MemoryDisk::default(), small(None));
+        let disk = MemoryDisk::default();
+        let setup = small(None);
         let new = network.try_start(4, disk.clone(), &setup).await.expect("starts");
         members[0].replace(3, Network::info(4)).await.expect("joins");
         new.reached(made[399].0).await;
@@ -139,7 +146,8 @@ async fn a_replacement_gets_the_history_that_the_others_retain() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checkpoint_is_written_regularly_unless_the_member_is_idle() {
-    let (mut setup, disk) = (keeping_all(), MemoryDisk::default());
+    let mut setup = keeping_all();
+    let disk = MemoryDisk::default();
     setup.tuning.checkpoint_every = Duration::from_millis(100);
     let member = Network::default().try_start(1, disk.clone(), &setup).await.expect("starts");
     member.bootstrap().await.expect("founds");

@@ -235,7 +235,8 @@ async fn a_new_member_replaces_a_lost_member_of_the_same_name() -> Test {
     let (members, _) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);
     let lost = leader(&members).await;
-    let (lost_id, other) = (lost as u64 + 1, &members[(lost + 1) % 3]);
+    let lost_id = lost as u64 + 1;
+    let other = &members[(lost + 1) % 3];
     network.kill(lost_id).await;
     let namesake =
         move |id| consensus::MemberInfo { name: format!("m{lost_id}"), ..Network::info(id) };
@@ -264,8 +265,10 @@ async fn a_new_member_replaces_a_lost_member_of_the_same_name() -> Test {
 async fn concurrent_membership_changes_are_serialized() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
-    let (at, id) = (leader(&members).await, |index: usize| index as u64 + 1);
-    let (gone, other) = (id((at + 1) % 3), &members[(at + 2) % 3]);
+    let at = leader(&members).await;
+    let id = |index: usize| index as u64 + 1;
+    let gone = id((at + 1) % 3);
+    let other = &members[(at + 2) % 3];
     network.start_as(Network::info(4), MemoryDisk::default()).await;
     network.start_as(Network::info(5), MemoryDisk::default()).await;
     let added = members[at].add(Network::info(4));
@@ -308,7 +311,8 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let member = &members[leader(&members).await];
-    let (elected, index) = (member.as_leader().expect("it leads"), member.view().index());
+    let elected = member.as_leader().expect("it leads");
+    let index = member.view().index();
     let create = |id, name| put(id, name, "x", Condition::Absent);
     let mut huge = create(4, "c");
     huge.note = "x".repeat(model::limits::ENTRY_BYTES_MAX).into();

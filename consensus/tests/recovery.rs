@@ -64,7 +64,8 @@ async fn start_recovered(recovery: &Recovery) -> Member {
 
 #[tokio::test]
 async fn a_backup_is_recovered_at_any_revision_and_lost_revisions_expire() {
-    let (member, disk) = (alone(&Setup::default()).await, MemoryDisk::default());
+    let member = alone(&Setup::default()).await;
+    let disk = MemoryDisk::default();
     for step in 0..4 {
         write(&member, step * 5..step * 5 + 5).await;
         assert_eq!(back_up(&member, &disk).expect("continues").view().hash(), member.view().hash());
@@ -102,7 +103,8 @@ async fn a_backup_is_recovered_at_any_revision_and_lost_revisions_expire() {
 
 #[tokio::test]
 async fn a_recovery_to_a_time_passes_entries_of_a_clock_that_was_ahead() {
-    let (member, disk) = (alone(&Setup::default()).await, MemoryDisk::default());
+    let member = alone(&Setup::default()).await;
+    let disk = MemoryDisk::default();
     write(&member, 0..1).await;
     let view = back_up(&member, &disk).expect("begins").view();
     let after = |seconds: u64| Millis(view.time().0 + seconds * 1_000);
@@ -117,7 +119,9 @@ async fn a_recovery_to_a_time_passes_entries_of_a_clock_that_was_ahead() {
     let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
     for entry in [creation(86_400, "ahead"), jump, creation(20, "kept"), creation(40, "lost")] {
         let last = log.reader().last().expect("the log has entries");
-        let (index, term, time) = (last.index + 1, last.term, entry.time);
+        let index = last.index + 1;
+        let term = last.term;
+        let time = entry.time;
         let payload = model::record::encode(&entry);
         let frame = Frame { index, term, leader: 0, time, kind: Kind::Normal, flags: 0, payload };
         log.append(&[frame]).expect("appends");
@@ -135,7 +139,8 @@ async fn a_backup_begins_at_a_base_snapshot_and_refuses_a_gap() {
     let tuning = Tuning { checkpoint_entries: 10, entries_behind: 1, keep, ..Tuning::default() };
     let log = Options { segment_bytes: 2 << 10, cache_bytes: 0, ..Options::default() };
     let member = alone(&Setup { tuning, log, checkpoints: None }).await;
-    let (early, late) = (MemoryDisk::default(), MemoryDisk::default());
+    let early = MemoryDisk::default();
+    let late = MemoryDisk::default();
     write(&member, 0..1).await;
     back_up(&member, &early).expect("begins");
     write(&member, 1..40).await;

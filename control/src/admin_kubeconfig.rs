@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_valid_admin_certificate_is_not_reissued() {
-        let (temporary, now) =
-            (tempfile::tempdir().expect("a directory"), Millis(1_800_000_000_000));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let now = Millis(1_800_000_000_000);
         let directory = Directory::open(temporary.path()).expect("opens");
         let authority = Arc::new(Authority::generate("c1", now).expect("founds"));
         let info = |api: &str| MemberInfo {

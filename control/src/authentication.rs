@@ -25,7 +25,8 @@ pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
 /// The client certificate for aggregated API servers, identical on all members.
 pub(crate) fn front_proxy(authority: &Authority) -> Result<FrontProxy, ControlError> {
     let identity = pki::front_proxy::identity(authority, CLIENT_NAME)?;
-    let (certificate, key) = (identity.certificate_pem.into(), identity.key_pem.into());
+    let certificate = identity.certificate_pem.into();
+    let key = identity.key_pem.into();
     let client = ClientCertificate { certificate, key };
     Ok(FrontProxy { client, authority_pem: identity.authority_pem })
 }
@@ -47,7 +48,8 @@ pub(crate) fn cluster_keys(authority: &Authority) -> Result<ClusterKeys, Control
 }
 
 pub(crate) fn of(keys: &ClusterKeys, others: Vec<Arc<dyn Authenticator>>) -> AuthenticationConfig {
-    let (signer, authority_pem) = (keys.signer.clone(), keys.authority_pem.clone());
+    let signer = keys.signer.clone();
+    let authority_pem = keys.authority_pem.clone();
     AuthenticationConfig { signer, authority_pem, others }
 }
 

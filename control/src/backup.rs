@@ -174,14 +174,17 @@ impl Backup {
     /// # Errors
     /// If the directory is no backup, has a gap, or does not fit the passphrase.
     pub fn open(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
-        let (mut description, mut end, mut sealed) = (None, LogEnd::default(), None);
+        let mut description = None;
+        let mut end = LogEnd::default();
+        let mut sealed = None;
         if let Some(stored) = Stored::read(path)? {
             if let Some(disk) = stored.disk {
                 let options = log_options(&stored.description.cluster);
                 let log = Log::open(disk, Options { read_only: true, ..options });
                 end = log.and_then(|log| LogEnd::of(&log)).map_err(RecoveryError::from)?;
             }
-            (description, sealed) = (Some(stored.description), stored.keys);
+            description = Some(stored.description);
+            sealed = stored.keys;
         }
         let (sealing_key, stored_keys) = match (passphrase, sealed) {
             (None, None) => (None, None),
@@ -253,7 +256,8 @@ impl Backup {
     /// If it is malformed, or if neither it nor the backup has the CA.
     pub fn receive_keys(&mut self, response: &[u8]) -> Result<(), BackupError> {
         let files: KeyFiles = serde_json::from_slice(response).map_err(malformed)?;
-        let (digest, none) = (keys::digest(&files), KeyFiles::new());
+        let digest = keys::digest(&files);
+        let none = KeyFiles::new();
         let earlier = self.stored_keys.as_ref().map_or(&none, |(_, files)| files);
         let files = with_authority_of(earlier, files).ok_or(BackupError::Rotating)?;
         self.received_keys = Some((digest, files));
@@ -322,7 +326,8 @@ impl Backup {
         let revision = log.view().revision().0;
         let is_due = self.described_at.is_none_or(|at| rt::now().since(at) >= DESCRIBE_EVERY);
         if is_due && description.revision != revision {
-            (description.revision, self.described_at) = (revision, Some(rt::now()));
+            description.revision = revision;
+            self.described_at = Some(rt::now());
             Directory::at(&self.path).write(DESCRIPTION, &json(description))?;
         }
         Ok(())

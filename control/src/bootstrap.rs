@@ -120,9 +120,10 @@ impl ClusterBootstrap {
             cluster_authority, ensure_cluster_authority, ensure_extension_authentication,
             extension_authentication,
         };
-        let (view, authority) = (self.member.view(), self.authority.get());
-        let (keys, lineage) =
-            ([extension_authentication(), cluster_authority()], authority.lineage());
+        let view = self.member.view();
+        let authority = self.authority.get();
+        let keys = [extension_authentication(), cluster_authority()];
+        let lineage = authority.lineage();
         let revisions = keys.each_ref().map(|key| view.get_key(key).map(|map| map.revision));
         let has_namespace = view.get(Namespace::RESOURCE, "", &keys[0].namespace).is_some();
         let is_checked =

@@ -86,8 +86,10 @@ impl CloudManager {
 
     /// Makes the calls that the log asks for, and records their results.
     async fn observe(&self, leader: &Leader) {
-        let (mut observer, mut calls) = (Observer::default(), Calls::default());
-        let (mut wanted, mut is_outdated) = (Vec::new(), true);
+        let mut observer = Observer::default();
+        let mut calls = Calls::default();
+        let mut wanted = Vec::new();
+        let mut is_outdated = true;
         let errors = leader.monitor().series(&CLOUD_ERRORS, &[]);
         let missing = leader.monitor().series(&MACHINES_MISSING, &[]);
         while Self::is_active(leader) {
@@ -124,9 +126,11 @@ impl CloudManager {
     async fn scale(&self, leader: &Leader) {
         let mut scaler = Scaler::default();
         while Self::is_active(leader) {
-            let (view, now) = (leader.view(), rt::now());
+            let view = leader.view();
+            let now = rt::now();
             if scaler.follow(&view, now) {
-                let (read, mut taken) = (view.clone(), std::mem::take(&mut scaler));
+                let read = view.clone();
+                let mut taken = std::mem::take(&mut scaler);
                 let time = leader.now();
                 let decide = move || (taken.decide(context(&read, time), now), taken);
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
@@ -197,7 +201,8 @@ impl CloudManager {
     }
 
     async fn call_without_limit(&self, call: Call) -> Result<Answer, CallError> {
-        let (provider, cluster) = (&self.provider, &*self.cluster);
+        let provider = &self.provider;
+        let cluster = &*self.cluster;
         Ok(match call {
             Call::Describe => {
                 let cloud = provider.describe(cluster).await?;
@@ -247,7 +252,8 @@ impl CloudManager {
 
     /// Evicts through the API, so that budgets apply exactly as for `kubectl drain`.
     async fn evict(&self, pod: &Object) -> Result<(), CallError> {
-        let (namespace, name) = (&*pod.key.namespace, &*pod.key.name);
+        let namespace = &*pod.key.namespace;
+        let name = &*pod.key.name;
         let eviction = json!({
             "apiVersion": "policy/v1", "kind": "Eviction",
             "metadata": {"namespace": namespace, "name": name},

@@ -182,7 +182,8 @@ async fn run_term(
             return "leadership was lost";
         }
         // Timers that were set at a later time would not fire.
-        let (now, log_time) = (leader.now(), leader.view().time());
+        let now = leader.now();
+        let log_time = leader.view().time();
         if now + CLOCK_TOLERANCE < before.0 || log_time < before.1 {
             return "the time was set back";
         }
@@ -264,7 +265,8 @@ impl Manager<'_> {
 
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
-        let (view, now) = (self.view(), self.leader.now());
+        let view = self.view();
+        let now = self.leader.now();
         for event in batch.events {
             let key = &event.object.key;
             if self.queue.slow.takes_event(key, now) {
@@ -312,7 +314,8 @@ impl Manager<'_> {
     /// Starts turns of slow lanes on other threads.
     fn start_slow_work(&mut self) {
         while let Some(work) = self.queue.slow.next() {
-            let (reconcilers, view) = (self.reconcilers.clone(), self.view());
+            let reconcilers = self.reconcilers.clone();
+            let view = self.view();
             let start = |work: Work| match &work {
                 Work::Decide(item) => {
                     let inputs = self.reviews.inputs(item, &view, self.leader.now());
@@ -411,13 +414,15 @@ impl Manager<'_> {
         if commands.is_empty() {
             return self.finish(&item, wake_at, SubmitResult::Applied, now);
         }
-        let (read, read_index) = (inputs.view.revision(), inputs.view.index());
+        let read = inputs.view.revision();
+        let read_index = inputs.view.index();
         assert!(read_index <= self.leader.view().index(), "a decision reads only applied entries");
         let reconciler = &self.reconcilers[item.0];
         let agent = format!("{} {}", reconciler.name(), item.1).into();
         let origin =
             Command { cause, read, read_index, ..empty_command(reconciler.actor(), agent) };
-        let (leader, completions) = (self.leader.clone(), self.completions.clone());
+        let leader = self.leader.clone();
+        let completions = self.completions.clone();
         let submitting = async move {
             let result = submit_all(&leader, &origin, &item.1, commands).await;
             // The receiving loop may have ended with its term.
@@ -435,8 +440,10 @@ fn run_turn(
     view: &View,
 ) -> Turn {
     let first = work.first().expect("a turn has work").1.key().clone();
-    let (began, mut work) = (rt::now(), work.into_iter());
-    let (mut decisions, mut affected) = (Vec::new(), Vec::new());
+    let began = rt::now();
+    let mut work = work.into_iter();
+    let mut decisions = Vec::new();
+    let mut affected = Vec::new();
     for (start, piece) in work.by_ref() {
         match piece {
             Work::Decide(item) => {
@@ -477,7 +484,8 @@ fn decide(
     cause: Revision,
     inputs: Inputs,
 ) -> Decided {
-    let (name, read) = (reconciler.name(), inputs.view.revision());
+    let name = reconciler.name();
+    let read = inputs.view.revision();
     let span =
         tracing::debug_span!("decision", controller = name, key = %item.1, revision = read.0);
     let began = rt::now();
@@ -528,7 +536,8 @@ async fn submit_all(
     let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| {
         Command { id: CommandId(id), note: note.into(), writes, ..origin.clone() }
     });
-    let (agent, mut result) = (&origin.agent, SubmitResult::Applied);
+    let agent = &origin.agent;
+    let mut result = SubmitResult::Applied;
     let mut no_space = None;
     for outcome in leader.submit_all(commands.collect()).await {
         if let Err(SubmitError::NoSpace(message)) = &outcome {

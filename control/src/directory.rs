@@ -162,7 +162,8 @@ impl Directory {
             }
             return Ok(None);
         };
-        let (format, known) = (self.format()?, Format::MAX);
+        let format = self.format()?;
+        let known = Format::MAX;
         if format > known {
             return Err(ControlError::Outdated(format!(
                 "the cluster has format {format}, but this program reads only format {known}"
@@ -177,8 +178,9 @@ impl Directory {
         if identity.removed {
             return Err(ControlError::Removed { name: identity.name, cluster: identity.cluster });
         }
-        let (certificate, key, joining) =
-            (self.read(AUTHORITY)?, self.read(AUTHORITY_KEY)?, self.joining()?);
+        let certificate = self.read(AUTHORITY)?;
+        let key = self.read(AUTHORITY_KEY)?;
+        let joining = self.joining()?;
         let known = certificate
             .as_deref()
             .or(joining.as_ref().map(|joining| &*joining.authority))
@@ -479,10 +481,8 @@ mod tests {
         let temporary = tempfile::tempdir().expect("a directory");
         let directory = Directory::open(temporary.path()).expect("opens");
         let authority = Authority::generate("c1", rt::wall()).expect("founds");
-        let (authority, entered) = (
-            Credentials::Authority(Arc::new(authority)),
-            MemberIdentity { entered: true, ..identity() },
-        );
+        let authority = Credentials::Authority(Arc::new(authority));
+        let entered = MemberIdentity { entered: true, ..identity() };
         let stored = || directory.identity_json().expect("reads").expect("exists");
         directory.save(&entered, &authority).expect("writes");
         assert_eq!(stored()["entered"], true);

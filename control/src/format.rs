@@ -59,7 +59,9 @@ pub(crate) fn mark(
     member: &Member,
     stop: &Stop,
 ) -> Result<rt::JoinHandle<()>, ControlError> {
-    let (directory, member, stop) = (directory.clone(), member.clone(), stop.clone());
+    let directory = directory.clone();
+    let member = member.clone();
+    let stop = stop.clone();
     let mut marked = member.view().cluster().format;
     directory.require_format(marked)?;
     Ok(rt::spawn("format", async move {
@@ -117,7 +119,8 @@ pub(crate) fn obstacles(answers: &[Answer<'_>], format: Format) -> Vec<String> {
 
 /// Tells the operator whether the format can be raised; `None` if it is the highest.
 pub(crate) fn notice(member: &Member, answers: &[Answer<'_>]) -> Option<String> {
-    let (format, highest) = (member.view().cluster().format, member.format_max());
+    let format = member.view().cluster().format;
+    let highest = member.format_max();
     if format >= highest {
         return None;
     }

@@ -141,8 +141,8 @@ pub(crate) async fn redeem(
     };
     let key = key(&token.id);
     let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
-    let (mut value, fingerprint) =
-        (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
+    let mut value = secret.value();
+    let fingerprint = blake3::hash(public_pem.as_bytes()).to_hex().to_string();
     if let Some(by) = decoded(Secret::new(&value), USED_BY) {
         let same =
             by == name && decoded(Secret::new(&value), USED_KEY).as_deref() == Some(&fingerprint);
@@ -158,7 +158,8 @@ pub(crate) async fn redeem(
         condition: Condition::Revision(secret.revision),
         change: Change::Put(body),
     }];
-    let (actor, role) = (format!("system:bootstrap:{}", token.id), token.role.text());
+    let actor = format!("system:bootstrap:{}", token.id);
+    let role = token.role.text();
     let by = Actor { actor: &actor, agent: "rutter" };
     match command(member, by, view.revision(), &format!("{role} {name} joins"), writes).await {
         Ok(Outcome::Done { .. }) => Ok(()),
@@ -212,12 +213,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_is_stored_without_its_secret_and_verifies() {
-        let (member, now) = (Member::standalone(), rt::wall());
+        let member = Member::standalone();
+        let now = rt::wall();
         let authority = Authority::generate("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
         let replacement =
             create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
-        let (view, secret) = (member.view(), authority.token_key());
+        let view = member.view();
+        let secret = authority.token_key();
         assert_eq!(kept(&view, &replacement.id).expect("kept").replaces, Some(7));
         assert_eq!(
             replacement.check(kept(&view, &replacement.id).as_ref(), &secret, Role::Member, now),

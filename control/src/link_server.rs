@@ -178,8 +178,9 @@ impl LinkServer {
             },
             Peer::Member(name) => {
                 while let Ok((sender, receiver)) = session.accept().await {
-                    let (link_server, name, session) =
-                        (self.clone(), name.clone(), session.clone());
+                    let link_server = self.clone();
+                    let name = name.clone();
+                    let session = session.clone();
                     rt::spawn("member stream", async move {
                         if let Err(error) =
                             link_server.serve_member_stream(&name, &session, sender, receiver).await
@@ -219,7 +220,9 @@ impl LinkServer {
     ) -> Result<(), LinkError> {
         let Some(first) = receiver.frame().await? else { return Ok(()) };
         let [kind @ (CONSENSUS | CONSENSUS_STANDING), ids @ ..] = &*first else {
-            let (server, from, session) = (self.clone(), from.to_owned(), session.clone());
+            let server = self.clone();
+            let from = from.to_owned();
+            let session = session.clone();
             let serving = self.general_tasks.spawn("member request", async move {
                 server.serve_member_request(&from, &session, &first, (sender, receiver)).await
             });

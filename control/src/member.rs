@@ -212,8 +212,8 @@ impl RunningMember {
                             "cannot record this member's removal in its directory; stopping anyway"
                         );
                     }
-                    let (name, cluster) =
-                        (self.identity.name.clone(), self.identity.cluster.clone());
+                    let name = self.identity.name.clone();
+                    let cluster = self.identity.cluster.clone();
                     return ControlError::Removed { name, cluster };
                 }
                 Health::Stopped(why) => {
@@ -278,7 +278,8 @@ fn check_start_mode(
     credentials: &Credentials,
 ) -> Result<(), ControlError> {
     let foreign = |why: String| Err(ControlError::Foreign { path: config.dir.clone(), why });
-    let (name, cluster) = (&identity.name, &identity.cluster);
+    let name = &identity.name;
+    let cluster = &identity.cluster;
     match &config.begin {
         StartMode::Found if !identity.founder => foreign(format!(
             "it holds member {name}, which joined cluster {cluster}: it cannot found another"
@@ -369,12 +370,14 @@ async fn first_start(
                 ));
             };
             let own = joined.identity;
-            let (key, certificate, authority) =
-                (own.key_pem, own.certificate_pem, own.authority_pem);
+            let key = own.key_pem;
+            let certificate = own.certificate_pem;
+            let authority = own.authority_pem;
             let joining = JoinCredentials { key, certificate, authority, reset_secret };
             let members =
                 if joined.members.is_empty() { addresses.clone() } else { joined.members };
-            let (cluster, replaces) = (joined.cluster, joined.replaces);
+            let cluster = joined.cluster;
+            let replaces = joined.replaces;
             (
                 MemberIdentity {
                     cluster,
@@ -442,7 +445,8 @@ async fn serve_api(
     let cluster = &wired.operator.link_server.cluster;
     let administrator = AdminKubeconfig::new(directory, cluster, info, server.address());
     administrator.begin(&wired.member, &authority.get()).await?;
-    let (listener, member) = (server.listener(), wired.member.clone());
+    let listener = server.listener();
+    let member = wired.member.clone();
     let renewal = CertificateRenewal { authority, certificate, listener, administrator, member };
     wired.tasks.push(rt::spawn("certificate renewal", renewal.run(wired.stop.clone())));
     Ok(server)

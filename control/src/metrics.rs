@@ -72,7 +72,9 @@ pub(crate) fn count_event(monitor: &Monitor, event: Event<'_>) {
 
 /// A cordoned node may be switched off on purpose, so it is no problem.
 fn report_nodes(view: &View, report: &mut Report) {
-    let (mut ready, mut failed, mut bad) = (0, Vec::new(), [0; BAD_CONDITIONS.len()]);
+    let mut ready = 0;
+    let mut failed = Vec::new();
+    let mut bad = [0; BAD_CONDITIONS.len()];
     for object in view.list(Node::RESOURCE, None) {
         let conditions = Node::FIELD.status().conditions().decode(object);
         let node = serde_json::json!({"status": {"conditions": conditions}});

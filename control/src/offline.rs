@@ -24,7 +24,8 @@ const NAME: &str = "rutter-reader";
 /// # Errors
 /// If no port can be opened.
 pub async fn serve(member: Member, keys: Keys) -> Result<String, ControlError> {
-    let (now, host) = (rt::wall(), Ipv4Addr::LOCALHOST);
+    let now = rt::wall();
+    let host = Ipv4Addr::LOCALHOST;
     let authority = Arc::new(Authority::generate(NAME, now)?);
     let groups = vec![api::user::MASTERS.to_owned()];
     let reader = authority.issue(&CertificateSubject::Client { user: NAME.into(), groups }, now)?;

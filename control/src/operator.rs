@@ -131,7 +131,8 @@ impl Operator {
         let states = states.await;
         let answers: Vec<_> = membership.iter().zip(&response).collect();
         let leader = health::leader(&answers).map(|leader| leader.name.clone());
-        let (problems, mut notices) = (health::problems(&answers), health::notices(&answers));
+        let problems = health::problems(&answers);
+        let mut notices = health::notices(&answers);
         notices.extend(crate::format::notice(&self.link_server.member, &answers));
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();

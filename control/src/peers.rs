@@ -137,7 +137,8 @@ impl Peers {
         streams.insert(purpose.clone(), None);
         drop(streams);
 
-        let (peers, purpose) = (self.clone(), purpose.clone());
+        let peers = self.clone();
+        let purpose = purpose.clone();
         self.shared.raft_tasks.spawn("standing stream", async move {
             if let Err(error) = peers.run_standing_stream(&purpose).await {
                 tracing::debug!(address = purpose.address, %error, "a stream to a member failed");
@@ -248,8 +249,9 @@ impl SessionPool {
         let Some(link) = self.link.get().cloned() else { return };
         let request = MemberRequest::Announce { id: self.id, link };
         let request = serde_json::to_vec(&request).expect("a request has a JSON form");
-        let (all, address, session) =
-            (self.announcements.clone(), address.to_owned(), session.clone());
+        let all = self.announcements.clone();
+        let address = address.to_owned();
+        let session = session.clone();
         rt::spawn("announce", async move {
             // The next session repeats a lost call.
             if let Ok(response) = session.call(&request).await

@@ -76,7 +76,9 @@ impl Plan {
     /// `survivor` is the id of the member whose log was read, or `None` for a backup.
     #[must_use]
     pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
-        let (view, newest, members) = (recovery.view(), recovery.newest(), recovery.members());
+        let view = recovery.view();
+        let newest = recovery.newest();
+        let members = recovery.members();
         // This machine's clock may be behind, and the log's time must not go back.
         let time = now.max(newest.time());
         // What runs ahead of the clock could be above the values of the next recovery.
@@ -185,7 +187,8 @@ pub struct DamageReport {
 impl Report {
     #[must_use]
     pub fn new(recovery: &Recovery, cluster: &str, name: &str) -> Self {
-        let (view, newest) = (recovery.view(), recovery.newest());
+        let view = recovery.view();
+        let newest = recovery.newest();
         let names = recovery.members().into_iter().map(|member| member.name);
         Self {
             cluster: cluster.to_owned(),

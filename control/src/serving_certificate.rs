@@ -56,7 +56,8 @@ impl CertificateRenewal {
     /// Runs until `stop`.
     pub(crate) async fn run(mut self, stop: Stop) {
         while !stop.stopping() {
-            let (before, authority) = (self.certificate.authority.clone(), self.authority.get());
+            let before = self.certificate.authority.clone();
+            let authority = self.authority.get();
             let members = self.member.members();
             let serving = self.renew_serving(&authority);
             match serving.and(self.renew_administrator(&authority)) {

@@ -14,7 +14,9 @@ pub(crate) struct Actor<'a> {
 impl Actor<'_> {
     /// A new command of this actor, who has read the revision `read`.
     pub(crate) fn command(self, read: Revision, writes: Vec<Write>) -> Command {
-        let (id, actor, agent) = (CommandId(rt::unique()), self.actor.into(), self.agent.into());
+        let id = CommandId(rt::unique());
+        let actor = self.actor.into();
+        let agent = self.agent.into();
         Command { id, actor, agent, read, writes, ..Command::default() }
     }
 }

@@ -147,8 +147,8 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
         let operator = operator(link_server, peers, parts.load_generator);
-        let (node_streams, operations) =
-            (Some(Arc::new(nodes.clone()) as _), Some(Arc::new(operator.clone()) as _));
+        let node_streams = Some(Arc::new(nodes.clone()) as _);
+        let operations = Some(Arc::new(operator.clone()) as _);
         let cluster_keys = authentication::cluster_keys(&authority.get())?;
         let parts = ServerConfig {
             extensions: extensions.unwrap_or_else(|| {
@@ -335,7 +335,8 @@ async fn join_cluster(
         return Ok(authority.clone());
     }
     let MemberInfo { id, name, link, api } = info.clone();
-    let (replaces, format_max) = (identity.replaces, member.format_max());
+    let replaces = identity.replaces;
+    let format_max = member.format_max();
     let network = addresses.network.to_json();
     let request = MemberRequest::Join { id, name, link, api, replaces, format_max, network };
     let began = rt::now();

@@ -107,7 +107,8 @@ async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
 
 #[tokio::test]
 async fn existing_and_new_objects_are_reconciled() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     put(&member, "of-a", json!({"x": "before"})).await;
     let running = rt::spawn(
         "decide",
@@ -140,7 +141,8 @@ async fn existing_and_new_objects_are_reconciled() {
 
 #[tokio::test]
 async fn a_timer_appends_an_entry_and_fires_on_time() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     rt::spawn(
         "decide",
         controller_manager::run(
@@ -162,7 +164,8 @@ async fn a_timer_appends_an_entry_and_fires_on_time() {
 
 #[tokio::test]
 async fn a_controller_converges_despite_conflicting_writes() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     rt::spawn(
         "decide",
         controller_manager::run(
@@ -184,7 +187,8 @@ async fn a_controller_converges_despite_conflicting_writes() {
 
 #[tokio::test]
 async fn a_panic_in_one_decision_does_not_stop_the_others() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     let clumsy = Controller { decide: |context, key| Ok(copy_badly(context, key)), ..COPIER };
     let running = rt::spawn(
         "decide",
@@ -213,10 +217,8 @@ async fn schedule(member: &Member, name: &str) -> Revision {
         "metadata": {"namespace": "ns", "name": name},
         "spec": {"schedulerName": "default-scheduler", "containers": [{"name": "main"}]},
     });
-    let (key, change) = (
-        Key::new("pods", "ns", name),
-        Change::Put(api::kinds::body("pods", &pod).expect("a body")),
-    );
+    let key = Key::new("pods", "ns", name);
+    let change = Change::Put(api::kinds::body("pods", &pod).expect("a body"));
     let created =
         submit(member, vec![Write { key: key.clone(), condition: Condition::Absent, change }])
             .await;
@@ -227,7 +229,8 @@ async fn schedule(member: &Member, name: &str) -> Revision {
 #[tokio::test]
 async fn the_scheduler_does_not_wait_for_the_keys_of_controllers() {
     const BACKLOG: u64 = 2_000;
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     let reconcilers = vec![Reconciler::Controller(COPIER), Reconciler::Scheduler(Box::default())];
     rt::spawn(
         "decide",
@@ -267,7 +270,8 @@ const BLOCKING: Controller = Controller {
     },
     all: |_| vec![Key::new("configmaps", "tenant", "of-slow")],
     decide: |_, _| {
-        let (began, is_first) = (rt::now(), SLOW_DECISIONS.fetch_add(1, SeqCst) == 0);
+        let began = rt::now();
+        let is_first = SLOW_DECISIONS.fetch_add(1, SeqCst) == 0;
         let longest = if is_first { control::limits::SLOW_WORK } else { Duration::from_secs(300) };
         while rt::now().since(began) <= longest && !IS_RELEASED.load(SeqCst) {
             std::thread::park_timeout(Duration::from_millis(5));
@@ -279,7 +283,8 @@ const BLOCKING: Controller = Controller {
 
 #[tokio::test]
 async fn a_long_decision_does_not_delay_other_namespaces_again() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     let reconcilers = [BLOCKING, COPIER].map(Reconciler::Controller).into();
     rt::spawn(
         "decide",

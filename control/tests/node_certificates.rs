@@ -174,7 +174,8 @@ async fn an_expired_certificate_is_renewed_if_it_is_bound_to_its_node() {
     let cluster = Cluster::new();
     let (_, renewed) = cluster.join().await;
     let bound = AgentCertificate::read(&renewed).expect("an agent's");
-    let (subject, now) = (CertificateSubject::Node { name: "n1".into() }, rt::wall());
+    let subject = CertificateSubject::Node { name: "n1".into() };
+    let now = rt::wall();
     let unbound = AgentCertificate::default();
     for (binding, issued, counts) in [
         (&bound, now.0 - 400 * DAY, true),
@@ -200,7 +201,8 @@ async fn an_expired_certificate_is_renewed_if_it_is_bound_to_its_node() {
 async fn a_users_certificate_with_a_nodes_name_opens_no_session() {
     let cluster = Cluster::new();
     cluster.join().await;
-    let (user, groups) = ("system:node:n1".into(), vec!["system:nodes".into()]);
+    let user = "system:node:n1".into();
+    let groups = vec!["system:nodes".into()];
     let subject = CertificateSubject::Client { user, groups };
     let agent = cluster.connect(&cluster.sign(&subject, &Default::default(), rt::wall())).await;
     assert!(agent.closed().await.contains("not issued to a Rutter agent"));

@@ -178,14 +178,18 @@ impl Cluster {
     }
 
     async fn allows_over_link(&self, agent: &mut Agent, attempt: Attempt) -> bool {
-        let (id, namespace) = (1, "default".to_owned());
+        let id = 1;
+        let namespace = "default".to_owned();
         let message = match attempt {
             Attempt::Token(pod, audience, seconds) => {
-                let (uid, pod, audience) = (self.uid(pod), pod.into(), audience.into());
+                let uid = self.uid(pod);
+                let pod = pod.into();
+                let audience = audience.into();
                 FromNode::Token { id, namespace, pod, uid, audience, seconds }
             }
             Attempt::PodAddress(pod, address) => {
-                let (uid, status) = (self.uid(pod), raw(&addresses(address)));
+                let uid = self.uid(pod);
+                let status = raw(&addresses(address));
                 FromNode::Status {
                     id,
                     resource: "pods".into(),
@@ -218,7 +222,8 @@ impl Cluster {
 
 #[tokio::test]
 async fn a_node_has_the_same_rights_over_https_and_link() {
-    let (https, link) = (Cluster::new().await, Cluster::new().await);
+    let https = Cluster::new().await;
+    let link = Cluster::new().await;
     let mut agent =
         Agent::connect(&running(Nodes::new(link.member.clone(), "m1", None)), "n1", 0).await;
     for (attempt, allowed) in TABLE {

@@ -234,7 +234,8 @@ async fn a_node_receives_its_policies_and_their_peers() {
     let mine = put(&member, "pods", pod("mine", "n1")).await;
 
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    let (set, gone) = (format!("set {POLICIES} ns"), format!("gone {POLICIES} ns"));
+    let set = format!("set {POLICIES} ns");
+    let gone = format!("gone {POLICIES} ns");
     let expected = ["welcome full=true", "set peerpods client", &set, "set pods mine", "through"];
     agent.receive_all(&expected).await;
     put(&member, "pods", peer("client", "client", "Succeeded")).await;
@@ -253,7 +254,9 @@ async fn a_remote_node_cannot_report_a_loopback_address() {
     agent.receive_all(&["welcome full=true", "set pods mine", "through"]).await;
     let status =
         raw(&json!({"phase": "Running", "podIP": "127.0.0.1", "podIPs": [{"ip": "127.0.0.1"}]}));
-    let (resource, namespace, name) = ("pods".into(), "ns".into(), "mine".into());
+    let resource = "pods".into();
+    let namespace = "ns".into();
+    let name = "mine".into();
     agent.send(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
     let reply = agent.receive().await;
     assert!(reply.starts_with("reported 1 \"127.0.0.1\" is not a valid address"), "{reply}");
@@ -419,8 +422,8 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
     let nodes = running(Nodes::new(Member::standalone(), "m1", None));
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.receive_all(&["welcome full=true", "through"]).await;
-    let (session, (accepted, mut at_node)) =
-        (agent.session.clone(), tokio::sync::mpsc::unbounded_channel());
+    let session = agent.session.clone();
+    let (accepted, mut at_node) = tokio::sync::mpsc::unbounded_channel();
     rt::spawn("agent", async move {
         while let Ok((mut sender, receiver)) = session.accept().await {
             sender.json(&StreamReply::Ready).await.expect("sends");
@@ -428,7 +431,8 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
         }
     });
     let open = |namespace: &str| {
-        let (namespace, what) = (namespace.into(), StreamKind::Forward { port: 80 });
+        let namespace = namespace.into();
+        let what = StreamKind::Forward { port: 80 };
         nodes.open("n1", PodStream { namespace, pod: "p".into(), uid: String::new(), what })
     };
     let mut first = Vec::new();
@@ -446,12 +450,13 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
 
 #[tokio::test]
 async fn a_node_becomes_unknown_without_its_session_or_when_its_lease_expires() {
-    let (member, stop) = (Member::standalone(), Stop::default());
+    let member = Member::standalone();
+    let stop = Stop::default();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let watching = rt::spawn("nodes", nodes.clone().run(stop.clone()));
     let node = |name| serde_json::from_str(node_object(name).get()).expect("JSON");
-    let (kubelet, dead) =
-        (put(&member, "nodes", node("k1")).await, put(&member, "nodes", node("k2")).await);
+    let kubelet = put(&member, "nodes", node("k1")).await;
+    let dead = put(&member, "nodes", node("k2")).await;
     for (name, seconds) in [("k1", 600), ("k2", 0)] {
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
@@ -500,7 +505,8 @@ async fn a_node_reports_the_usage_of_its_own_pods_only() {
     let nodes = running(Nodes::new(member.clone(), "m1", None));
     put(&member, "nodes", json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}))
         .await;
-    let (mut report, mut subjects) = (UsageReport::default(), Vec::new());
+    let mut report = UsageReport::default();
+    let mut subjects = Vec::new();
     for (name, node, containers) in
         [("mine", "n1", 1), ("theirs", "n2", 1), ("oversized", "n1", 1_000)]
     {

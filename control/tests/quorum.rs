@@ -152,7 +152,8 @@ async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     })
     .await;
     let made = token(&second, "node").await;
-    let (made, key) = (Token::parse(&made).expect("reads"), Key::generate().expect("a key"));
+    let made = Token::parse(&made).expect("reads");
+    let key = Key::generate().expect("a key");
     let joined = link::join::join(&[third.link().to_string()], &made, Role::Node, "n1", &key).await;
     let identity = joined.expect("a node joins through any member").identity;
     let session =
@@ -206,7 +207,8 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     let third = join("m3", dir.path(), &first).await;
     let asked = async |force: bool, name: &str| {
         let body = json!({"name": name, "force": force});
-        let (actor, verb) = ("ann".into(), "member/replace".into());
+        let actor = "ann".into();
+        let verb = "member/replace".into();
         let operation = Operation { actor, verb, change: true, body, ..Operation::default() };
         match second.operator().call(operation).await {
             Ok(OperationOutput::Value(value)) => {
@@ -352,7 +354,8 @@ async fn a_member_resumes_from_its_directory() {
         first.member().view().get("namespaces", "", "default").cloned()
     })
     .await;
-    let (cluster, revision) = (first.cluster().to_owned(), first.member().view().revision());
+    let cluster = first.cluster().to_owned();
+    let revision = first.member().view().revision();
     // Two processes on one directory would be two members with one vote.
     let twice = start(&config("m1", dir.path(), StartMode::Resume))
         .await

@@ -71,12 +71,15 @@ struct Cluster {
 impl Cluster {
     /// The webhook sees `rule` in the namespaces with the label `inject`, of which `shop` is one.
     async fn new(rule: Value) -> Self {
-        let (member, webhook) = (Member::standalone(), Arc::new(Webhook::default()));
+        let member = Member::standalone();
+        let webhook = Arc::new(Webhook::default());
         let config =
             ServerConfig { extensions: webhook.clone(), ..ServerConfig::new(member.clone()) };
         let cluster = Self { api: ApiServer::new(config), member, webhook };
-        let (member, api) = (cluster.member.clone(), cluster.api.clone());
-        let (controllers, stop) = (Reconciler::builtin(), Stop::default());
+        let member = cluster.member.clone();
+        let api = cluster.api.clone();
+        let controllers = Reconciler::builtin();
+        let stop = Stop::default();
         rt::spawn(
             "decide",
             controller_manager::run(member, api, controllers, Default::default(), stop),
@@ -245,7 +248,8 @@ async fn a_node_that_registers_passes_the_webhooks() {
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
     let change = Change::Put(api::kinds::body("nodes", &node).expect("a body"));
     let write = Write { key: Key::new("nodes", "", "n1"), condition: Condition::Absent, change };
-    let (access, view) = (NodeAccess::new(&cluster.api), cluster.member.view());
+    let access = NodeAccess::new(&cluster.api);
+    let view = cluster.member.view();
 
     let admitted = access.admit(&view, "n1", write.clone()).await.expect("it is admitted");
     assert!(matches!(admitted.change, Change::Put(body) if body.facet.label("a") == Some("b")));

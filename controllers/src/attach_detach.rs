@@ -76,7 +76,9 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
             None => decision.push(detach(context, attachment)?, "detach"),
         }
     }
-    if let Some((volume, storage)) = wanted.filter(|_| !waiting.is_empty()) {
+    if let Some((volume, storage)) = wanted
+        && !waiting.is_empty()
+    {
         attach(context, volume, storage, waiting, &mut decision)?;
     }
     Ok(decision)
@@ -126,7 +128,8 @@ fn attach(
     waiting: Consumers<'_>,
     decision: &mut Decision,
 ) -> Result<(), EncodeError> {
-    let (view, name) = (context.view, &*volume.object.key.name);
+    let view = context.view;
+    let name = &*volume.object.key.name;
     let label = &sha256_hex(&[&storage.unique_name])[..32];
     let exclusive = is_for_one_node(&volume.value);
     let mut waiting: Vec<_> = waiting.into_iter().collect();
@@ -164,7 +167,8 @@ fn attach(
         });
         let mut writes = vec![create(VolumeAttachment::RESOURCE, &attachment)?];
         if exclusive {
-            let (mut value, mark) = (volume.value.clone(), format!("{node}@{}", view.revision()));
+            let mut value = volume.value.clone();
+            let mark = format!("{node}@{}", view.revision());
             let annotations = PersistentVolume::FIELD.metadata().annotations();
             annotations.insert(&mut value, LAST_ATTACHED, mark);
             writes.extend(replace(&volume.object, &value)?);
@@ -214,7 +218,8 @@ fn report(
     let Some(node) = context.view.get(Node::RESOURCE, "", node_of(attachment)) else {
         return Ok(Vec::new());
     };
-    let (mut new, attached) = (node.value(), Node::FIELD.status().volumes_attached());
+    let mut new = node.value();
+    let attached = Node::FIELD.status().volumes_attached();
     if attached.get(&new).iter().any(|listed| listed.name() == unique_name) {
         return Ok(Vec::new());
     }
@@ -233,7 +238,8 @@ fn detach(context: Context<'_>, attachment: &Object) -> Result<Vec<Write>, Encod
     if let Some(node) = context.view.get(Node::RESOURCE, "", node_of(attachment)) {
         let annotations = VolumeAttachment::FIELD.metadata().annotations().decode(attachment);
         let unique_name = annotations[STORAGE].as_str().unwrap_or_default();
-        let (mut new, status) = (node.value(), Node::FIELD.status());
+        let mut new = node.value();
+        let status = Node::FIELD.status();
         if status.volumes_in_use().get(&new).contains(unique_name)
             && !out_of_service(node)
             && !injected(Bug::VolumeDetachedInUse)

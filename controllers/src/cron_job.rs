@@ -95,7 +95,8 @@ impl CronJobSync<'_> {
             self.cron_job.status().active().iter().map(|job| job.uid()).collect();
         let mut active = self.without_unexpected(active, &listed);
         self.report_ended_jobs(&done, &listed);
-        let (spec, others) = (self.cron_job.spec(), self.writes.len());
+        let spec = self.cron_job.spec();
+        let others = self.writes.len();
         self.prune_history(
             spec.successful_jobs_history_limit().unwrap_or(3),
             done.iter().filter(|(_, job)| is_true(job, "Complete")),

@@ -98,7 +98,8 @@ fn accept_names(
         return Ok(Decision::idle());
     }
     let before = definition.value();
-    let (mut after, taken) = (before.clone(), AcceptedNames::of_others(view, &before));
+    let mut after = before.clone();
+    let taken = AcceptedNames::of_others(view, &before);
     names::update_status(&mut after, &taken, now);
     if before == after {
         return Ok(Decision::idle());

@@ -303,8 +303,8 @@ impl DaemonSetSync<'_> {
                 continue;
             }
             names.push(pod.object.key.name.to_string());
-            let (name, node) =
-                (format!("{}/{}", pod.object.key.namespace, pod.object.key.name), &pod.node);
+            let name = format!("{}/{}", pod.object.key.namespace, pod.object.key.name);
+            let node = &pod.node;
             match pod.phase {
                 PodPhase::Failed => {
                     let message = format!(
@@ -330,10 +330,12 @@ impl DaemonSetSync<'_> {
 
     /// Creates as many of the planned pods as the quotas and the size of a command allow.
     fn create_pods(&mut self, plan: &PodChanges, template: PodTemplateSpec<'_>) {
-        let (context, namespace) = (self.context, &*self.object.key.namespace);
+        let context = self.context;
+        let namespace = &*self.object.key.namespace;
         let prefix = format!("{}-", self.object.key.name);
         let mut names: Vec<String> = Vec::new();
-        let (mut number, mut count) = (0, plan.create.len().min(pods_max(context, BURST_DAEMONS)));
+        let mut number = 0;
+        let mut count = plan.create.len().min(pods_max(context, BURST_DAEMONS));
         for (node, failures) in &plan.create {
             if names.len() >= count || self.bytes >= COMMAND_BYTES {
                 break;

@@ -197,7 +197,9 @@ impl DeploymentSync<'_> {
         } else {
             created = self.roll(new)?;
         }
-        if let Some(new) = new.filter(|_| !paused) {
+        if let Some(new) = new
+            && !paused
+        {
             self.mark_newest(new);
         }
         let wake_at = self.write_all(new, created, rescaled || paused)?;
@@ -396,7 +398,8 @@ impl DeploymentSync<'_> {
         let surplus = old.len().saturating_sub(limit.unwrap_or(REVISION_HISTORY));
         let written: BTreeSet<Key> = self.writes.iter().map(|write| write.key.clone()).collect();
         for set in old.into_iter().take(surplus) {
-            let (spec, status) = (set.replica_set().spec(), set.replica_set().status());
+            let spec = set.replica_set().spec();
+            let status = set.replica_set().status();
             let empty = spec.replicas().unwrap_or(0) == 0 && status.replicas().unwrap_or(0) == 0;
             let generation = set.replica_set().metadata().generation().unwrap_or(0);
             let observed = generation <= status.observed_generation().unwrap_or(0);

@@ -198,7 +198,8 @@ impl BudgetSync<'_> {
                 left.until = Some(left.until.map_or(until, |first| first.min(until)));
                 continue;
             }
-            let (namespace, budget) = (&self.object.key.namespace, &self.object.key.name);
+            let namespace = &self.object.key.namespace;
+            let budget = &self.object.key.name;
             let message =
                 format!("Pod was expected by PDB {namespace}/{budget} to be deleted but it wasn't");
             let report = KubernetesEvent {

@@ -209,7 +209,8 @@ impl<'a> SliceSync<'a> {
         endpoints: &[Cow<'_, [u8]>],
         old: Option<&OldSlice<'_>>,
     ) -> Result<Option<Write>, EncodeError> {
-        let (object, service) = (self.object, self.service);
+        let object = self.object;
+        let service = self.service;
         let mut labels =
             service.metadata().labels().json().as_object().cloned().unwrap_or_default();
         labels.insert(SERVICE_LABEL.into(), (*object.key.name).into());
@@ -246,7 +247,8 @@ impl<'a> SliceSync<'a> {
     /// Returns the canonical JSON of a pod's endpoint.
     fn endpoint(&self, pod: &PodEndpoint<'_>) -> Vec<u8> {
         let publish = self.service.spec().publish_not_ready_addresses();
-        let (serving, terminating) = (pod.ready.is_true(), pod.is_terminating());
+        let serving = pod.ready.is_true();
+        let terminating = pod.is_terminating();
         let mut out = Vec::with_capacity(ENDPOINT_BYTES);
         push_json(&mut out, r#"{"addresses":"#, [pod.ip]);
         push_json(&mut out, r#","conditions":{"ready":"#, publish || (serving && !terminating));

@@ -72,7 +72,8 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
             spare.entry((family, ports_json(slice).to_vec())).or_default().push_back(slice);
         }
     }
-    let (mut writes, mut count) = (Writes::default(), 0);
+    let mut writes = Writes::default();
+    let mut count = 0;
     let wanted = if is_mirrored(object, source) { groups(source) } else { BTreeMap::new() };
     for (group, (ports, endpoints)) in wanted {
         if writes.is_full() {
@@ -121,7 +122,8 @@ fn groups(source: Endpoints<'_>) -> Groups {
     let mut groups = Groups::new();
     for subset in source.subsets() {
         let ports: Vec<Value> = subset.ports().iter().map(port).collect();
-        let (mut v4, mut v6) = (Vec::new(), Vec::new());
+        let mut v4 = Vec::new();
+        let mut v6 = Vec::new();
         let ready = subset.addresses().iter().map(|address| (address, true));
         let not_ready = subset.not_ready_addresses().iter().map(|address| (address, false));
         let valid = ready.chain(not_ready).filter_map(|(address, ready)| {

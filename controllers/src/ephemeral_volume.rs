@@ -54,7 +54,9 @@ fn decide(context: Context<'_>, key: &Key) -> Decision {
     let Some(pod) = view.get_key(key).filter(|pod| active && pod.facet.deleting.is_none()) else {
         return Decision::idle();
     };
-    let (value, mut decision, mut writes) = (pod.value(), Decision::idle(), Vec::new());
+    let value = pod.value();
+    let mut decision = Decision::idle();
+    let mut writes = Vec::new();
     for volume in Pod::new(&value).spec().volumes() {
         let Some(template) = volume.ephemeral().volume_claim_template().present() else { continue };
         match ensure_claim(context, pod, &format!("{}-{}", key.name, volume.name()), template) {

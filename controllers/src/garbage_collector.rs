@@ -131,7 +131,9 @@ fn collect_dependent(
     now: Millis,
 ) -> Result<Decision, EncodeError> {
     let references = AnyObject::FIELD.metadata().owner_references().decode(object);
-    let (mut live, mut deleted, mut waiting) = (0, BTreeSet::new(), BTreeSet::new());
+    let mut live = 0;
+    let mut deleted = BTreeSet::new();
+    let mut waiting = BTreeSet::new();
     let mut events = None;
     for reference in List::<OwnerReference<'_>>::from_json(&references) {
         let uid = reference.uid();

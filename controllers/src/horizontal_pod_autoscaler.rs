@@ -29,7 +29,8 @@ pub(crate) const CONTROLLER: Controller =
     Controller { name: "horizontal_pod_autoscaler", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    let (object, key) = (&event.object, &event.object.key);
+    let object = &event.object;
+    let key = &event.object.key;
     if view.count(RESOURCE, None) == 0 {
         return Vec::new();
     }

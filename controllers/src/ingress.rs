@@ -83,7 +83,8 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
         return decision;
     }
 
-    let (needed, addresses) = (!table.ingresses.is_empty(), proxy::addresses(view));
+    let needed = !table.ingresses.is_empty();
+    let addresses = proxy::addresses(view);
     let cleared = clear_addresses(view, stored, &mut table, &addresses);
     if !needed && !cleared.is_empty() {
         // The table and the Service must stay until this has succeeded.
@@ -216,7 +217,8 @@ fn beyond_share(mut oldest_first: Vec<&Object>) -> Vec<Uid> {
         return Vec::new();
     }
     oldest_first.sort_by_cached_key(|object| {
-        let (mut value, annotations) = (json!({}), Ingress::FIELD.metadata().annotations());
+        let mut value = json!({});
+        let annotations = Ingress::FIELD.metadata().annotations();
         annotations.set(&mut value, annotations.decode(object));
         !Guards::of(Ingress::new(&value)).restricts()
     });

@@ -140,9 +140,13 @@ fn set_failures(Context { now, answers, .. }: Context<'_>, namespace: &mut Value
     }
 
     let refusal = answers.refused.iter().find(|((_, action), _)| *action == Action::Delete);
-    if let Some((_, error)) = refusal.filter(|_| waits.deletions && !waits.aggregated) {
+    if let Some((_, error)) = refusal
+        && waits.deletions
+        && !waits.aggregated
+    {
         let message = &format!("Failed to delete all resource types: {error}");
-        let (kind, reason) = (CONTENT_FAILURE, "ContentDeletionFailed");
+        let kind = CONTENT_FAILURE;
+        let reason = "ContentDeletionFailed";
         put(namespace, StatusCondition { kind, status: "True", reason, message }, now, false);
     }
 }

@@ -38,7 +38,8 @@ fn exhausted(view: &View) -> Option<&Object> {
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    let (object, key) = (&event.object, &event.object.key);
+    let object = &event.object;
+    let key = &event.object.key;
     // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
     match (&*key.resource, event.event_type) {
         (Node::RESOURCE, EventType::Added) if waits(object) => {
@@ -87,7 +88,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 }
 
 fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
-    let (mut taken, mut waiting) = (Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let mut waiting = Vec::new();
     for node in view.list(Node::RESOURCE, None) {
         let known = taken.len();
         taken.extend(pod_cidrs(node));

@@ -41,7 +41,8 @@ pub(crate) const CONTROLLER: Controller =
     Controller { name: "persistent_volume", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    let (object, own) = (&event.object, || event.object.key.clone());
+    let object = &event.object;
+    let own = || event.object.key.clone();
     let changed = |path| {
         event.before.as_ref().and_then(|old| old.facet.field(path)) != object.facet.field(path)
     };

@@ -46,7 +46,8 @@ fn is_kept(pod: &Object) -> bool {
 
 /// Whether no agent will ever terminate this pod.
 fn stranded(view: &View, pod: &Object) -> bool {
-    let (node, ending) = (node(pod), pod.facet.deleting.is_some());
+    let node = node(pod);
+    let ending = pod.facet.deleting.is_some();
     if node.is_empty() {
         return ending;
     }

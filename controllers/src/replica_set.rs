@@ -268,7 +268,9 @@ impl ReplicaSetSync<'_> {
         let mut template = self.set().spec().template().json().clone();
         failure_backoff::record(&mut template, failures);
         let template = PodTemplateSpec::new(&template);
-        let (context, owner, mut number) = (self.context, self.sets.owner(self.object), 0);
+        let context = self.context;
+        let owner = self.sets.owner(self.object);
+        let mut number = 0;
         let uid = self.object.uid;
         let generated = std::iter::repeat_with(|| {
             generate_name(context, Pod::RESOURCE, namespace, &prefix, uid, &mut number)
@@ -278,7 +280,9 @@ impl ReplicaSetSync<'_> {
 
         // The pods differ only in generated names, so admission, the quota check and encoding run
         // once, unless each pod becomes a question.
-        let (mut prototype, mut count, mut names) = (None::<Prototype>, count, Vec::new());
+        let mut prototype = None::<Prototype>;
+        let mut count = count;
+        let mut names = Vec::new();
         for name in unique {
             if names.len() >= count || self.writes.is_full() {
                 break;

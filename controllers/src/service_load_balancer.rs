@@ -43,8 +43,10 @@ fn is_load_balancer(service: &Object) -> bool {
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    let (object, key) = (&event.object, &event.object.key);
-    let (before, deleted) = (event.before.as_deref(), event.event_type == EventType::Deleted);
+    let object = &event.object;
+    let key = &event.object.key;
+    let before = event.before.as_deref();
+    let deleted = event.event_type == EventType::Deleted;
     match &*key.resource {
         Service::RESOURCE if is_load_balancer(object) || before.is_some_and(is_load_balancer) => {
             vec![key.clone()]

@@ -73,7 +73,8 @@ fn a_secret_with_a_token_is_deleted_with_its_account() {
 #[test]
 fn all_containers_of_a_replica_mount_its_token_volume_and_the_templates_volumes_keep_their_names() {
     for (own, volumes) in [("scratch", 2), ("kube-api-access-given", 1)] {
-        let (mut cluster, mut set) = (Cluster::new(1), replica_set("web", 3));
+        let mut cluster = Cluster::new(1);
+        let mut set = replica_set("web", 3);
         set["spec"]["template"]["spec"]["volumes"] = json!([{"name": own, "emptyDir": {}}]);
         set["spec"]["template"]["spec"]["initContainers"] = json!([{"name": "i", "image": "one"}]);
         cluster.create("replicasets.apps", set);

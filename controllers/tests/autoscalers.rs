@@ -44,7 +44,8 @@ struct Scaled(Cluster);
 
 impl Scaled {
     fn new(replicas: u64, spec: Value) -> Self {
-        let (mut cluster, mut web) = (Cluster::new(1), deployment("web", replicas));
+        let mut cluster = Cluster::new(1);
+        let mut web = deployment("web", replicas);
         web["spec"]["template"]["spec"]["containers"][0]["resources"] =
             json!({"requests": {"cpu": "100m"}});
         cluster.create(DEPLOYMENTS, web);
@@ -58,7 +59,8 @@ impl Scaled {
     /// sample.
     fn measure(&mut self, amounts: &[u64]) -> bool {
         self.0.advance(15);
-        let (view, time) = (self.0.view(), self.0.now());
+        let view = self.0.view();
+        let time = self.0.now();
         let Some(query) = Query::new(&view, &key()) else { return false };
         let usage = |amount: u64| Usage { cpu: amount * 1_000_000, memory: amount << 20 };
         let sample = |&amount: &u64| Sample {
@@ -171,10 +173,8 @@ fn replicas_follow_usage_beyond_the_tolerance_and_missing_pods_count_against_a_c
 fn the_cpu_usage_of_a_starting_pod_does_not_count() {
     for (ready, changed_after, expected) in [("True", 0, 4), ("False", 0, 2), ("True", 5_000, 2)] {
         let mut web = Scaled::new(2, json!({}));
-        let (pod, changed) = (
-            web.0.active("default").remove(0),
-            model::revision::Millis(web.0.now().0 + changed_after),
-        );
+        let pod = web.0.active("default").remove(0);
+        let changed = model::revision::Millis(web.0.now().0 + changed_after);
         web.0.update("pods", "default", pod["metadata"]["name"].as_str().expect("a name"), |pod| {
             pod["status"]["conditions"] = json!([{
                 "type": "Ready", "status": ready, "lastTransitionTime": changed.rfc3339(),
@@ -242,8 +242,8 @@ fn pods_object_and_external_metrics_scale_as_in_kubernetes() {
         ("External", none, &total, &["10500m"], &external, 2, "10500m"),
         ("External", none, &average, &["40", "-7"], &external, 4, "20"),
     ] {
-        let (field, mut source) =
-            (kind.to_lowercase(), json!({"metric": metric, "target": target}));
+        let field = kind.to_lowercase();
+        let mut source = json!({"metric": metric, "target": target});
         if described.is_object() {
             source["describedObject"] = described.clone();
         }
@@ -379,7 +379,8 @@ fn any_kind_with_a_scale_is_a_target_as_soon_as_it_exists() {
         "status": {"pods": "app=web"},
     });
     let mut legacy = replica_set("t", 1);
-    (legacy["apiVersion"], legacy["kind"]) = ("v1".into(), "ReplicationController".into());
+    legacy["apiVersion"] = "v1".into();
+    legacy["kind"] = "ReplicationController".into();
     legacy["spec"]["selector"] = json!({"app": "t"});
     for (resource, target, field, pods) in [
         ("statefulsets.apps", stateful_set("t", 1), "replicas", 2),
@@ -451,8 +452,8 @@ fn many_autoscalers_of_one_target_name_only_two_and_a_further_one_rewrites_none(
 #[test]
 fn edited_annotations_cannot_break_the_bounds() {
     let mut web = Scaled::new(2, json!({"maxReplicas": 3}));
-    let (huge, one) =
-        (json!({"pods": u32::MAX, "requests": 0}), json!({"pods": 0, "requests": u64::MAX}));
+    let huge = json!({"pods": u32::MAX, "requests": 0});
+    let one = json!({"pods": 0, "requests": u64::MAX});
     let totals = json!({"usage": u64::MAX, "measured": huge, "missing": huge, "unready": one});
     let forged = json!({
         "time": web.0.now(), "since": 0, "generation": 1, "replicas": 2,

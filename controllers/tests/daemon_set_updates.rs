@@ -122,7 +122,8 @@ fn max_surge_creates_the_new_pod_before_deleting_the_old_one() {
     for turn in &turns {
         let available =
             |image: &str| ["n1", "n2"].map(|node| turn.matches(&format!("{node}:{image}")).count());
-        let ([a, b], [c, d]) = (available("one"), available("two"));
+        let [a, b] = available("one");
+        let [c, d] = available("two");
         assert!(a + c >= 1 && b + d >= 1 && turn.matches('?').count() <= 1, "{turns:?}");
     }
     assert_eq!((pods(&cluster), rolled_out(&cluster)), ("n1:two n2:two".into(), true));
@@ -183,7 +184,8 @@ fn an_update_waits_for_min_ready_seconds() {
 #[test]
 fn orphans_are_adopted_with_their_revision_and_not_restarted() {
     let mut cluster = converged(2, |_| {});
-    let (before, hash) = (uids(&cluster), hashes(&cluster));
+    let before = uids(&cluster);
+    let hash = hashes(&cluster);
     cluster.delete(SETS, "default", "d", "orphan");
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:one n2:one");

@@ -322,7 +322,8 @@ fn node_heartbeats_queue_no_daemon_set() {
     let mut woken = |change: &dyn Fn(&mut Value)| {
         let before = cluster.view().get("nodes", "", "n1").cloned();
         cluster.update("nodes", "", "n1", change);
-        let (view, time) = (cluster.view(), cluster.now());
+        let view = cluster.view();
+        let time = cluster.now();
         let object = view.get("nodes", "", "n1").cloned().expect("the node");
         let revision = object.revision;
         let event = model::watch_event::WatchEvent {

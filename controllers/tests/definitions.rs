@@ -32,7 +32,8 @@ fn definition(cluster: &Cluster, plural: &str, kind: &str, schema_bytes: usize) 
 fn with_large_definitions() -> Cluster {
     let mut cluster = Cluster::new(0);
     for number in 0..3 {
-        let (plural, kind) = (format!("boats{number}"), format!("Boat{number}"));
+        let plural = format!("boats{number}");
+        let kind = format!("Boat{number}");
         cluster.create(DEFINITIONS, definition(&cluster, &plural, &kind, SCHEMA_BYTES));
     }
     let metadata = json!({"name": "b", "namespace": "default"});

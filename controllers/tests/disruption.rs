@@ -129,7 +129,8 @@ fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_is_deleted() {
         .map(|pod| pod["metadata"]["name"].as_str().unwrap_or_default().to_owned())
         .collect();
     let note = |cluster: &mut Cluster, name: &str| {
-        let (name, now) = (name.to_owned(), cluster.now().rfc3339().to_string());
+        let name = name.to_owned();
+        let now = cluster.now().rfc3339().to_string();
         cluster.update(BUDGETS, "default", "b", |value| {
             value["status"]["disruptedPods"][&name] = now.into()
         });

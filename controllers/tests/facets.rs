@@ -82,16 +82,19 @@ fn labeled(label: &Value, list: &Value) -> Vec<String> {
 
 /// Returns the endpoints of the slices and the addresses of the Endpoints, from the decoded pods.
 fn expected_endpoints(pods: &[&Value]) -> [BTreeSet<String>; 2] {
-    let (mut endpoints, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut endpoints = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for pod in pods {
-        let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);
+        let metadata = &pod["metadata"];
+        let spec = &pod["spec"];
+        let status = &pod["status"];
         if status["podIP"].is_null() || status["phase"] == "Failed" {
             continue;
         }
         let port = &spec["containers"][0]["ports"][0];
         let port = if port["protocol"] == "TCP" { &port["containerPort"] } else { &Value::Null };
-        let (serving, terminating) =
-            (is_true(pod, "Ready"), !metadata["deletionTimestamp"].is_null());
+        let serving = is_true(pod, "Ready");
+        let terminating = !metadata["deletionTimestamp"].is_null();
         let target = json!({
             "kind": "Pod", "namespace": "default", "name": metadata["name"], "uid": metadata["uid"],
         });
@@ -117,7 +120,8 @@ fn expected_endpoints(pods: &[&Value]) -> [BTreeSet<String>; 2] {
 }
 
 fn stored_endpoints(cluster: &Cluster) -> [BTreeSet<String>; 2] {
-    let (mut endpoints, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut endpoints = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for slice in cluster.list(SLICES, "default") {
         endpoints.extend(labeled(&slice["ports"][0]["port"], &slice["endpoints"]));
     }

@@ -155,9 +155,11 @@ proptest! {
         let mut cluster = cluster();
         // This keeps the table in existence.
         create(&mut cluster, "default", "other", spec("other.example", "/"));
-        let (mut named, mut owners) = (BTreeMap::new(), BTreeMap::new());
+        let mut named = BTreeMap::new();
+        let mut owners = BTreeMap::new();
         for (namespace, name, host, path) in steps {
-            let (namespace, name) = (["a", "b", "c"][namespace], format!("i{name}"));
+            let namespace = ["a", "b", "c"][namespace];
+            let name = format!("i{name}");
             let existed = named.remove(&(namespace, name.clone())).is_some();
             let wanted = HOSTS.get(host).map(|host| spec(host, PATHS[path]));
             match wanted {

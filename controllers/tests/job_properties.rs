@@ -130,7 +130,8 @@ proptest! {
             failed += take(&mut cluster, &Step::Exit(0, 0), rules);
         }
         let job = current_job(&cluster);
-        let (complete, lost) = (has(&cluster, "Complete"), has(&cluster, "Failed"));
+        let complete = has(&cluster, "Complete");
+        let lost = has(&cluster, "Failed");
         prop_assert!(complete != lost, "{job}");
         prop_assert_eq!(
             (counts(&cluster)[0], counts(&cluster)[2], tracked_pods(&cluster)),

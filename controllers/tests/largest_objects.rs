@@ -20,7 +20,8 @@ const CLAIMS: &str = "persistentvolumeclaims";
 /// Makes and applies one decision of `controller` about an object in `default`.
 fn decide(cluster: &mut Cluster, controller: &str, resource: &str, name: &str) {
     let controller = all().iter().find(|one| one.name == controller).expect("the controller");
-    let (view, key) = (cluster.view(), Key::new(resource, "default", name));
+    let view = cluster.view();
+    let key = Key::new(resource, "default", name);
     let context = Context::at(&view, cluster.now());
     let (decision, _) = measure(WORK_BYTES_MAX, || controller.decision(context, &key));
     for command in decision.commands {
@@ -82,7 +83,8 @@ fn a_stateful_set_stops_at_the_first_pod_that_it_cannot_create() {
     let mut rejected = parallel_set();
     rejected["spec"]["template"]["spec"]["priorityClassName"] = "missing".into();
     cluster.create(SETS, rejected);
-    let (mut misnamed, long_name) = (parallel_set(), "a".repeat(60));
+    let mut misnamed = parallel_set();
+    let long_name = "a".repeat(60);
     misnamed["metadata"]["name"] = long_name.as_str().into();
     cluster.create(SETS, misnamed);
     for name in ["web", "web", &long_name, &long_name] {

@@ -79,7 +79,8 @@ fn one_command_writes_the_addresses_and_claims_the_ports() {
         .iter()
         .find(|one| one.name == "service_load_balancer")
         .expect("it exists");
-    let (view, key) = (cluster.view(), Key::new("services", "default", "web"));
+    let view = cluster.view();
+    let key = Key::new("services", "default", "web");
     let Decision { commands, .. } = controller.decision(Context::at(&view, cluster.now()), &key);
     let [command] = &commands[..] else { panic!("{commands:?}") };
     assert_eq!(

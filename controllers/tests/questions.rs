@@ -173,7 +173,8 @@ fn a_change_that_hides_a_pod_from_its_controller_is_refused() {
         ("the finalizer example.com/count", |pod| pod["metadata"]["finalizers"] = json!([])),
     ];
     for (part, change) in cases {
-        let (mut cluster, mut set) = (cluster(&["CREATE"]), replica_set("web", 2));
+        let mut cluster = cluster(&["CREATE"]);
+        let mut set = replica_set("web", 2);
         set["spec"]["template"]["metadata"]["finalizers"] = json!(["example.com/count"]);
         cluster.create(SETS, set);
         let mut sync = Reconciliation::new("replica_set", SETS, "default", "web");
@@ -188,7 +189,8 @@ fn a_change_that_hides_a_pod_from_its_controller_is_refused() {
 
 #[test]
 fn a_webhook_may_change_a_label_that_only_the_template_has() {
-    let (mut cluster, mut set) = (cluster(&["CREATE"]), replica_set("web", 1));
+    let mut cluster = cluster(&["CREATE"]);
+    let mut set = replica_set("web", 1);
     set["spec"]["template"]["metadata"]["labels"]["team"] = "a".into();
     cluster.create(SETS, set);
     let mut sync = Reconciliation::new("replica_set", SETS, "default", "web");
@@ -304,7 +306,8 @@ fn a_replica_set_is_scaled_although_a_webhook_changes_its_template() {
 
 #[test]
 fn a_rollout_ends_although_its_history_may_not_be_deleted() {
-    let (mut cluster, mut web) = (cluster(&["DELETE"]), deployment("web", 0));
+    let mut cluster = cluster(&["DELETE"]);
+    let mut web = deployment("web", 0);
     web["spec"]["revisionHistoryLimit"] = 0.into();
     cluster.create("deployments.apps", web);
     cluster.settle();

@@ -332,8 +332,8 @@ fn a_name_collision_gives_the_revision_another_name() {
 fn a_pod_is_recreated_only_after_the_old_one_is_removed() {
     let mut cluster = converged(|_| {});
     cluster.settle();
-    let (old, node) =
-        (uid(&cluster, "db-1"), cluster.get("pods", "default", "db-1").expect("the pod"));
+    let old = uid(&cluster, "db-1");
+    let node = cluster.get("pods", "default", "db-1").expect("the pod");
     let node = node["spec"]["nodeName"].as_str().unwrap_or("").to_owned();
     cluster.lost.insert(node.clone());
     let ready = |cluster: &mut Cluster, status: &str| {

@@ -133,10 +133,8 @@ impl Storage {
     /// Takes the scheduler's steps for one pod and one node.
     fn schedule(&self, pod: &str, node: &str, taken: &mut Taken) -> Result<Binding, String> {
         let view = self.0.view();
-        let (pod, node) = (
-            view.get("pods", "default", pod).expect("a pod"),
-            view.get("nodes", "", node).expect("a node"),
-        );
+        let pod = view.get("pods", "default", pod).expect("a pod");
+        let node = view.get("nodes", "", node).expect("a node");
         let volumes =
             PodVolumes::prepare(&view, pod, &pod.value(), taken).map_err(
                 |blocked| match blocked {
@@ -320,7 +318,9 @@ fn an_immediate_class_needs_no_pod_and_a_pod_with_a_node_needs_no_scheduler() {
 
 #[test]
 fn the_scheduler_binds_volume_and_claim_and_later_pods_follow_the_volume() {
-    let (mut storage, mut taken, none) = (Storage::new(), Taken::default(), Taken::default());
+    let mut storage = Storage::new();
+    let mut taken = Taken::default();
+    let none = Taken::default();
     storage.pod("a", "c", json!({}));
     storage.pod("b", "c", json!({}));
     assert_eq!(storage.refusal("a", "n1", &none), "persistentvolumeclaim \"c\" not found");
@@ -346,7 +346,9 @@ fn the_scheduler_binds_volume_and_claim_and_later_pods_follow_the_volume() {
 
 #[test]
 fn one_decision_gives_a_static_volume_to_one_pod_and_respects_its_zone() {
-    let (mut storage, mut taken, none) = (Storage::new(), Taken::default(), Taken::default());
+    let mut storage = Storage::new();
+    let mut taken = Taken::default();
+    let none = Taken::default();
     storage.class("static", "kubernetes.io/no-provisioner");
     storage.volume("disk", "2Gi", json!({"nodeAffinity": on_node("n2")}));
     for name in ["a", "b"] {
@@ -367,7 +369,8 @@ fn one_decision_gives_a_static_volume_to_one_pod_and_respects_its_zone() {
 
 #[test]
 fn an_external_provisioner_creates_and_deletes_its_volumes() {
-    let (mut storage, mut taken) = (Storage::new(), Taken::default());
+    let mut storage = Storage::new();
+    let mut taken = Taken::default();
     storage.class("csi", "csi.example");
     storage.claim("a", json!({"storageClassName": "csi"}));
     storage.pod("a", "a", json!({}));

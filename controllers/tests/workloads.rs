@@ -246,7 +246,8 @@ fn a_replication_controller_manages_pods_by_its_label_map() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("early", json!({"app": "web"})));
     let mut made = replica_set("web", 2);
-    (made["apiVersion"], made["kind"]) = ("v1".into(), "ReplicationController".into());
+    made["apiVersion"] = "v1".into();
+    made["kind"] = "ReplicationController".into();
     made["spec"]["selector"] = json!({"app": "web"});
     cluster.create(RC, made);
     cluster.settle();
@@ -348,7 +349,8 @@ fn no_command_exceeds_the_size_of_a_log_entry() {
         writes.iter().map(body).sum()
     };
     // The pods are running, so deleting one rewrites it with a `deletionTimestamp`.
-    let (view, now) = (cluster.view(), cluster.now());
+    let view = cluster.view();
+    let now = cluster.now();
     let decide = |name: &str, key: &model::object::key::Key, view: &store::view::View| {
         let controller =
             cluster::all().iter().find(|controller| controller.name == name).expect("a controller");

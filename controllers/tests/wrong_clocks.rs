@@ -54,7 +54,8 @@ fn the_deadline_the_backoff_and_the_ttl_of_a_job_end() {
 
 #[test]
 fn a_ready_pod_becomes_available() {
-    let (mut cluster, mut set) = (Cluster::new(1), replica_set("web", 1));
+    let mut cluster = Cluster::new(1);
+    let mut set = replica_set("web", 1);
     set["spec"]["minReadySeconds"] = 20.into();
     cluster.create(SETS, set);
     cluster.settle();

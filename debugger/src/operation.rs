@@ -38,7 +38,8 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>,
     let command = origin.command.clone();
     let is_noise = NOISE.contains(&&*origin.event.object.key.resource);
     let mut operation = Operation { past, origin, changes: BTreeMap::new(), bytes: 0 };
-    let (mut after, mut through) = (Revision(command.first.0 - 1), command.last);
+    let mut after = Revision(command.first.0 - 1);
+    let mut through = command.last;
     operation.add(ChangeQuery::revisions(command.first, command.last))?;
     if !command.is_of_client() || is_noise {
         return Ok(operation.changes.into_values().collect());
@@ -62,7 +63,8 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>,
         if operation.changes.len() == count {
             return Ok(operation.changes.into_values().collect());
         }
-        (after, through) = (earlier, later);
+        after = earlier;
+        through = later;
     }
     Err(operation.too_large())
 }
@@ -88,7 +90,8 @@ impl Operation<'_> {
         if query.after >= query.through {
             return Ok(());
         }
-        let ((earliest, latest), own) = (self.times(), program(&self.origin.command));
+        let (earliest, latest) = self.times();
+        let own = program(&self.origin.command);
         let belongs = |change: &RecordedChange| {
             let time = change.event.time;
             earliest.since(time).max(time.since(latest)) < OPERATION_PAUSE

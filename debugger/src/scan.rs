@@ -33,7 +33,8 @@ impl<'a> Scan<'a> {
         query: ChangeQuery,
         wanted: &'a dyn Fn(&RecordedChange) -> bool,
     ) -> Self {
-        let (page, unexamined) = (VecDeque::new(), Some(query.through));
+        let page = VecDeque::new();
+        let unexamined = Some(query.through);
         Self { past, query, wanted, page, unexamined, pages: 0, short_pages: 0, bytes: 0 }
     }
 

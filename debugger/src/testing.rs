@@ -91,7 +91,8 @@ impl TestCluster {
 
     #[must_use]
     pub fn past_for<'a>(&'a self, access: &'a dyn ReadAccess) -> Past<'a> {
-        let (history, kinds) = (&self.history, &self.kinds);
+        let history = &self.history;
+        let kinds = &self.kinds;
         Past { history, present: self.view(), kinds, now: self.now(), access }
     }
 
@@ -144,7 +145,9 @@ impl TestCluster {
 
     /// Submits one command.
     pub fn write(&mut self, user: &str, agent: &str, writes: Vec<Write>) -> Revision {
-        let (actor, agent, read) = (user.into(), agent.into(), self.view().revision());
+        let actor = user.into();
+        let agent = agent.into();
+        let read = self.view().revision();
         self.submit(Command { actor, agent, read, writes, ..Command::default() })
     }
 
@@ -189,7 +192,8 @@ impl TestCluster {
 
     /// The pod's node reports that each container has exited once more, and waits for its restart.
     pub fn crash_pod(&mut self, key: &Key, exit_code: i32) -> Revision {
-        let (pod, now) = (self.object(key), self.now());
+        let pod = self.object(key);
+        let now = self.now();
         let restarts = pod.value()["status"]["containerStatuses"][0]["restartCount"].as_u64();
         let status = json!({
             "ready": false, "started": false, "restartCount": restarts.unwrap_or(0) + 1,
@@ -282,7 +286,8 @@ mod tests {
             store::state::State::default(),
             cluster.view().index(),
         );
-        let (mut views, mut repeated) = (vec![View::default()], 0);
+        let mut views = vec![View::default()];
+        let mut repeated = 0;
         while let Some(mut entry) = replay.step().expect("the log replays") {
             let Some(command) = entry.commands.first_mut() else { continue };
             command.expand_splices(&entry.outcomes[0]);

@@ -108,7 +108,8 @@ fn verify_with(
     let mut result = Verification::default();
 
     while let Some(entry) = replay.step().map_err(unreadable)? {
-        let (index, time) = (entry.frame.index, replay.state().view().time());
+        let index = entry.frame.index;
+        let time = replay.state().view().time();
         for (mut command, outcome) in entry.commands.into_iter().zip(&entry.outcomes) {
             let Outcome::Done { first, objects, .. } = outcome else { continue };
             // The outcome of a retry has no objects.

@@ -108,7 +108,8 @@ fn of_all(inquiry: Inquiry<'_>, namespace: Option<&str>, output: &str) -> Explan
         return of_diagnosis(Diagnosis::new(inquiry), namespace, output);
     };
     let summary = |other: Diagnosis<'_>| {
-        let (first, last) = (other.findings.first()?, other.findings.last()?);
+        let first = other.findings.first()?;
+        let last = other.findings.last()?;
         Some(Finding { text: shorten(&last.text, WHY_SUMMARY_BYTES_MAX), ..first.clone() })
     };
     Explanation {
@@ -135,7 +136,8 @@ fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
     if diagnosis.problem == Some(Problem::Eviction) {
         chain::extend_to_person(inquiry, &mut chain, object);
     }
-    let (findings, causes) = (diagnosis.findings, causes(inquiry, &chain));
+    let findings = diagnosis.findings;
+    let causes = causes(inquiry, &chain);
     Explanation { findings, causes, repair: Some(repair), ..Explanation::default() }
 }
 
@@ -205,7 +207,8 @@ fn search<'a>(
     namespace: Option<&'a str>,
     root: Option<RecordedChange>,
 ) -> Search<'a> {
-    let (inquiry, path) = (diagnosis.inquiry, &diagnosis.path);
+    let inquiry = diagnosis.inquiry;
+    let path = &diagnosis.path;
     let is_application = |object: &&Arc<Object>| {
         let resource = &*object.key.resource;
         matches!(resource, Pod::RESOURCE | Service::RESOURCE) || WORKLOADS.contains(&resource)
@@ -230,7 +233,8 @@ fn search<'a>(
 
 /// The change that has brought the last examined object into its state, if one change has.
 fn first_cause(diagnosis: &Diagnosis<'_>) -> Option<RecordedChange> {
-    let (inquiry, last) = (diagnosis.inquiry, diagnosis.path.last()?);
+    let inquiry = diagnosis.inquiry;
+    let last = diagnosis.path.last()?;
     let newest = inquiry.past.present.revision();
     if let Some(deletion) =
         diagnosis.missing.as_ref().and_then(|key| chain::deletion(inquiry, key, newest))
@@ -283,7 +287,8 @@ fn causes(inquiry: Inquiry<'_>, chain: &Chain) -> Vec<Cause> {
 }
 
 fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
-    let (key, revision) = (&root.event.object.key, root.event.revision.to_string());
+    let key = &root.event.object.key;
+    let revision = root.event.revision.to_string();
     if Effect::of(&root.event) == Effect::Deletion {
         let owner = inquiry.top_owner(&root.event.object);
         if owner.uid != root.event.object.uid {

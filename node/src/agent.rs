@@ -292,7 +292,8 @@ impl Agent {
     }
 
     fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
-        let (runtime, ip) = (self.interfaces.runtime.clone(), self.address.for_session(&session));
+        let runtime = self.interfaces.runtime.clone();
+        let ip = self.address.for_session(&session);
         rt::spawn("streams", crate::streams::serve(session, runtime, ip, self.kubelet_port.clone()))
     }
 
@@ -304,7 +305,8 @@ impl Agent {
         events: &UnboundedSender<LoopEvent>,
     ) {
         let Some(renewal) = self.renewal.clone() else { return };
-        let (port, events) = (self.kubelet_port.clone(), events.clone());
+        let port = self.kubelet_port.clone();
+        let events = events.clone();
         let on_trust = move |trust: session::renewal::ClusterTrust| {
             if let Some(port) = &port {
                 port.set_authority(trust.authority);
@@ -328,7 +330,9 @@ impl Agent {
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
         // Since the last session with a leader: rounds over all members, and redirects.
-        let (mut rounds, mut redirects, mut is_redirected) = (0_u32, 0_u32, false);
+        let mut rounds = 0_u32;
+        let mut redirects = 0_u32;
+        let mut is_redirected = false;
         loop {
             // The last session's final membership may arrive here after that session has ended.
             self.members.add_to(&mut addresses);

@@ -80,14 +80,16 @@ fn runtime_info(node: Node<'_>) -> RuntimeInfo {
 }
 
 fn machine(node: Node<'_>) -> Machine {
-    let (status, info) = (node.status(), node.status().node_info());
+    let status = node.status();
+    let info = node.status().node_info();
     let thousandths = |amounts: &Value, resource: &str| {
         let amount = api::quantity::thousandths(amounts[resource].as_str().unwrap_or_default());
         u64::try_from(amount).unwrap_or(0)
     };
     let capacity = |resource| thousandths(status.capacity().json(), resource);
     let allocatable = |resource| thousandths(status.allocatable().json(), resource);
-    let (cores, memory_bytes) = (capacity("cpu").div_ceil(1_000), capacity("memory") / 1_000);
+    let cores = capacity("cpu").div_ceil(1_000);
+    let memory_bytes = capacity("memory") / 1_000;
     let resources = ResourceSettings {
         hard: BTreeMap::new(),
         reserved_memory_bytes: Some(memory_bytes.saturating_sub(allocatable("memory") / 1_000)),

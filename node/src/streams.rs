@@ -34,8 +34,10 @@ pub async fn serve(
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Ok((mut sender, receiver)) = session.accept().await {
         let permit = permits.clone().try_acquire_owned();
-        let (runtime, session) = (runtime.clone(), session.clone());
-        let (host_ip, port) = (host_ip.clone(), port.clone());
+        let runtime = runtime.clone();
+        let session = session.clone();
+        let host_ip = host_ip.clone();
+        let port = port.clone();
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
                 let message = format!(

@@ -238,8 +238,9 @@ impl Summary {
         for claim in &pod.claims {
             add_population(&mut self.claim_users, claim.clone(), sign);
         }
-        if let Some(group) =
-            pod.group.as_ref().filter(|_| pod.node.is_some() && !pod.is_terminating())
+        if let Some(group) = pod.group.as_ref()
+            && pod.node.is_some()
+            && !pod.is_terminating()
         {
             add_population(&mut self.group_members, group.clone(), sign);
         }

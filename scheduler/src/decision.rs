@@ -142,7 +142,8 @@ impl<'a> Pass<'a> {
 
     fn run(&mut self) {
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
-        let (mut counted, mut visits): (BTreeSet<Id>, usize) = (BTreeSet::new(), 0);
+        let mut counted: BTreeSet<Id> = BTreeSet::new();
+        let mut visits: usize = 0;
         // The priority of the first pod that was left for the next decision. No lower priority may
         // overtake it.
         let mut postponed = None;
@@ -184,7 +185,8 @@ impl<'a> Pass<'a> {
 
     fn schedule(&mut self, pod: &'a Arc<PodInfo>) -> Progress {
         let Some(key) = &pod.group else { return self.schedule_alone(pod) };
-        let (context, binds) = (self.commands.context, self.commands.binds);
+        let context = self.commands.context;
+        let binds = self.commands.binds;
         let group = context.view.get_key(key);
         match self.groups.get(key) {
             Some(GroupState::Gang) => return Progress::Idle,
@@ -273,7 +275,8 @@ impl<'a> Pass<'a> {
 
     fn preempt(&mut self, pod: &Arc<PodInfo>, plan: Plan, message: &str) -> Progress {
         self.planner.budgets.charge(&plan);
-        let (node, note) = (plan.node.id, writes::note("nominated", Some(plan.node.name())));
+        let node = plan.node.id;
+        let note = writes::note("nominated", Some(plan.node.name()));
         let placement = Placement { pod: pod.clone(), node: plan.node, victims: plan.victims };
         if placement.is_in_progress() {
             return self.commands.refuse(pod, message, true);

@@ -255,7 +255,8 @@ fn shortfall<'a>(cycle: Cycle<'a>, reason: Reason, node: NodeRef<'_>) -> Vec<(&'
 
 fn amount((resource, thousandths): (&Resource, i128)) -> String {
     const MEBIBYTE: u128 = 1 << 20;
-    let (name, units) = (resource.name(), thousandths.unsigned_abs().div_ceil(1_000));
+    let name = resource.name();
+    let units = thousandths.unsigned_abs().div_ceil(1_000);
     match resource {
         Resource::Cpu => format!("{thousandths}m {name}"),
         Resource::Pods => format!("capacity for {units} pod(s)"),

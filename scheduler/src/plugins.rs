@@ -35,7 +35,8 @@ pub(crate) fn filter(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> 
 
 /// Returns the error of `filter`, followed by those of the later plug-ins.
 pub(crate) fn obstacles(cycle: Cycle<'_>, node: NodeRef<'_>) -> BTreeSet<Reason> {
-    let (class, unchanged) = (cycle.class, Overlay::default());
+    let class = cycle.class;
+    let unchanged = Overlay::default();
     let overlay = add_nominated(cycle, node, &unchanged);
     let results = [
         filter(cycle, node, &unchanged),

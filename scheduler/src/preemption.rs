@@ -146,7 +146,9 @@ pub(crate) fn search(
     let enough = profile
         .candidates_min
         .max(diagnosis.refusals.resolvable() * profile.candidates_percent / 100);
-    let (mut plans, mut refusals, mut within_budgets) = (Vec::new(), Refusals::default(), false);
+    let mut plans = Vec::new();
+    let mut refusals = Refusals::default();
+    let mut within_budgets = false;
     for node in cycle.nodes(pod.seed()).filter(|node| is_resolvable(cycle, *node)) {
         match plan(cycle, node, scope.gang, budgets) {
             Ok(plan) if scope.any_plan => return Ok(plan),

@@ -39,7 +39,8 @@ pub(crate) fn feasible<'a>(
     nodes: impl Iterator<Item = NodeRef<'a>>,
     mut refuse: impl FnMut(NodeRef<'a>, Reason),
 ) -> Vec<Candidate<'a>> {
-    let (mut candidates, unchanged) = (Vec::new(), Overlay::default());
+    let mut candidates = Vec::new();
+    let unchanged = Overlay::default();
     for node in nodes {
         match plugins::filter(cycle, node, &unchanged) {
             Ok(()) => candidates.push(Candidate {

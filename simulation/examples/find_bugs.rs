@@ -19,7 +19,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let mut missed = 0;
     for detection in &mut detections {
-        let (name, began) = (detection.bug.name(), rt::now());
+        let name = detection.bug.name();
+        let began = rt::now();
         if !names.is_empty() && names.iter().all(|wanted| wanted != name) {
             continue;
         }

@@ -152,7 +152,8 @@ impl PlannedFault {
         };
         let names = || ALL.map(|fault| fault.name).join(", ");
         let fault = find(name).ok_or_else(|| format!("there is no fault `{name}`: {}", names()))?;
-        let (mut targets, mut amount) = (Vec::new(), 0);
+        let mut targets = Vec::new();
+        let mut amount = 0;
         for word in rest {
             match (Process::read(word), word.parse()) {
                 (Some(one), _) => targets.push(one),
@@ -172,7 +173,8 @@ impl PlannedFault {
     /// Checks the targets and the amount against the kind.
     fn validate(self) -> Result<Self, String> {
         let wanted = self.fault.target_count(Size::default()).unwrap_or(0);
-        let (name, amount_max) = (self.fault.name, self.fault.amount_max);
+        let name = self.fault.name;
+        let amount_max = self.fault.amount_max;
         if self.is_permanent && !self.is(&permanent::KINDS) {
             let kinds = permanent::KINDS.map(|kind| kind.name).join(", ");
             return Err(format!(

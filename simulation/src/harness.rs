@@ -161,17 +161,37 @@ struct RunningProcess {
     registrations: Vec<rt::monitor::Registration>,
 }
 
+impl NodeHost {
+    fn new(machine: Machine, plugin: SimulatedPlugin) -> Self {
+        Self {
+            state_file: SimulatedStateFile::default(),
+            cluster_file: SimulatedStateFile::default(),
+            generation_file: SimulatedStateFile::default(),
+            machine,
+            network: SimulatedPodNetwork::default(),
+            services: SimulatedServices::default(),
+            routes: Applied::default(),
+            names: Applied::default(),
+            policies: Applied::default(),
+            volumes: SimulatedVolumes::default(),
+            plugin,
+        }
+    }
+}
+
 impl Harness {
     /// Creates the disks and machines. Starts no process.
     pub(crate) fn new(world: &World, scenario: &Scenario) -> Self {
         let network = Network::new(world, scenario.network_micros * 1_000);
-        let (mut devices, mut hosts) = (BTreeMap::new(), BTreeMap::new());
+        let mut devices = BTreeMap::new();
+        let mut hosts = BTreeMap::new();
         let mut clocks = scenario.clocks.iter().copied();
         let mut set_clock = |nodes: &[Node]| {
             let (drift, wall) = clocks.next().unwrap_or_default();
             for node in nodes {
                 world.set_clock(*node, |clock| {
-                    (clock.drift_ppm, clock.wall_offset_millis) = (drift, wall)
+                    clock.drift_ppm = drift;
+                    clock.wall_offset_millis = wall;
                 });
             }
         };
@@ -189,27 +209,18 @@ impl Harness {
                 devices.insert(node, Device::new(world, node, scenario.disk_micros * 1_000));
             }
         }
-        let (load, mounts) = (Load::default(), MountLog::default());
+        let load = Load::default();
+        let mounts = MountLog::default();
         let names = (1..=scenario.size.nodes).map(|number| scenario.node(number));
         let cloud = scenario
             .has_cloud()
             .then(|| SimulatedCloud::new(CLUSTER, names, world.stream("cloud")));
         for number in 1..=scenario.size.nodes + if cloud.is_some() { SPARE_MACHINES } else { 0 } {
-            let (agent, machine) = (Node(AGENTS + number), Node(MACHINES + number));
+            let agent = Node(AGENTS + number);
+            let machine = Node(MACHINES + number);
             set_clock(&[agent, machine]);
-            let host = NodeHost {
-                state_file: SimulatedStateFile::default(),
-                cluster_file: SimulatedStateFile::default(),
-                generation_file: SimulatedStateFile::default(),
-                machine: Machine::new(world, machine, scenario.failure_rates).sharing(&load),
-                network: SimulatedPodNetwork::default(),
-                services: SimulatedServices::default(),
-                routes: Applied::default(),
-                names: Applied::default(),
-                policies: Applied::default(),
-                volumes: SimulatedVolumes::default(),
-                plugin: SimulatedPlugin::new(scenario.node(number), &mounts),
-            };
+            let machine = Machine::new(world, machine, scenario.failure_rates).sharing(&load);
+            let host = NodeHost::new(machine, SimulatedPlugin::new(scenario.node(number), &mounts));
             hosts.insert(agent, host);
         }
         if let (Some(backup), Some(device)) = (&scenario.from, devices.get(&FOUNDER)) {
@@ -367,12 +378,7 @@ impl Harness {
             Ok(log) => log,
             Err(error) if error.lost() => {
                 let error = error.to_string();
-                return self.handle_damage(
-                    node,
-                    life,
-                    "damage found at a start",
-                    error.to_string(),
-                );
+                return self.handle_damage(node, life, "damage found at a start", error);
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
@@ -415,12 +421,8 @@ impl Harness {
         let mut wired = match wire(parts).await {
             Ok(wired) => wired,
             Err(ControlError::Lost(error)) => {
-                return self.handle_damage(
-                    node,
-                    life,
-                    "damage found at a start",
-                    error.to_string(),
-                );
+                let error = error.to_string();
+                return self.handle_damage(node, life, "damage found at a start", error);
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
@@ -447,7 +449,8 @@ impl Harness {
     }
 
     fn member_identity(&self, node: Node, founder: bool) -> MemberIdentity {
-        let (id, members) = (self.member_id(node), self.links());
+        let id = self.member_id(node);
+        let members = self.links();
         MemberIdentity {
             cluster: CLUSTER.into(),
             name: name(node),
@@ -520,7 +523,8 @@ impl Harness {
         let port = FIRST_EPHEMERAL_PORT
             + u16::try_from(self.world.incarnation(node) % u32::from(FIRST_EPHEMERAL_PORT))
                 .unwrap_or_default();
-        let (peer, address) = (Peer::Node(self.node_name(node)), format!("{ip}:{port}"));
+        let peer = Peer::Node(self.node_name(node));
+        let address = format!("{ip}:{port}");
         let sessions =
             self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
         let renewal = self.renewal(node, &sessions);
@@ -565,7 +569,8 @@ impl Harness {
             pull_records: node::agent::PullRecords::default(),
             logs: "logs".into(),
         };
-        let (file, cluster) = (Arc::new(host.generation_file.clone()), CLUSTER.into());
+        let file = Arc::new(host.generation_file.clone());
+        let cluster = CLUSTER.into();
         let generation = node::agent::GenerationFile { file, cluster };
         let agent = node::agent::Agent::new(parts).with_renewal(renewal).with_moves(moves);
         self.run_until_shutdown(node, agent.with_generation_file(generation)).await;

@@ -47,9 +47,11 @@ pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equiv
     let body = move || {
         let world = World::new(scenario.seed, scenario.order);
         let harness = Harness::new(&world, &scenario);
-        let (over, found) =
-            (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Equivalence::default())));
-        let (flag, result, here) = (over.clone(), found.clone(), harness.clone());
+        let over = Arc::new(AtomicBool::new(false));
+        let found = Arc::new(Mutex::new(Equivalence::default()));
+        let flag = over.clone();
+        let result = found.clone();
+        let here = harness.clone();
         world.spawn_on(Node::default(), "comparison", async move {
             let mut all = Comparison::new(&here, &scenario);
             if let Err(error) = all.run(&here, &scenario, requests, writes).await {
@@ -157,7 +159,8 @@ impl Comparison {
 
     /// Writes through one member, then reads the object through every member.
     async fn check_read_after_write(&mut self, number: u64) -> Result<(), String> {
-        let (one, value) = (format!("{MAPS}/written"), number.to_string());
+        let one = format!("{MAPS}/written");
+        let value = number.to_string();
         let body = json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "written"},

@@ -175,7 +175,8 @@ fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Ve
     if all.is_empty() || fails(&[]) {
         return Vec::new();
     }
-    let (mut best, mut parts) = (all, 2);
+    let mut best = all;
+    let mut parts = 2;
     while best.len() > 1 {
         let size = best.len().div_ceil(parts);
         let without = |part: usize| -> Vec<T> {
@@ -188,7 +189,10 @@ fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Ve
         };
         let found = (0..best.len().div_ceil(size)).map(without).find(|less| fails(less));
         match found {
-            Some(less) => (best, parts) = (less, (parts - 1).max(2)),
+            Some(less) => {
+                best = less;
+                parts = (parts - 1).max(2);
+            }
             None if size == 1 => break,
             None => parts = (parts * 2).min(best.len()),
         }

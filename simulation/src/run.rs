@@ -125,7 +125,8 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     }
     evidence.commands = commands::read(&evidence.members);
     let mut violations = invariants::check(&evidence);
-    let (trace, time) = (world.with_trace(|trace| trace.clone()), world.time());
+    let trace = world.with_trace(|trace| trace.clone());
+    let time = world.time();
     // The tasks and the world refer to each other. Dropping the tasks breaks the reference cycle.
     world.enter(|| world.clear());
     let mut coverage = counters::count(scenario, &evidence, time);
@@ -136,13 +137,17 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
 }
 
 fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
-    let (watches, counts) = (ApiWatches::default(), Counts::default());
-    let (over, found) =
-        (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(RecoveryResult::default())));
+    let watches = ApiWatches::default();
+    let counts = Counts::default();
+    let over = Arc::new(AtomicBool::new(false));
+    let found = Arc::new(Mutex::new(RecoveryResult::default()));
     {
-        let (harness, scenario, watches, counts) =
-            (harness.clone(), scenario.clone(), watches.clone(), counts.clone());
-        let (over, found) = (over.clone(), found.clone());
+        let harness = harness.clone();
+        let scenario = scenario.clone();
+        let watches = watches.clone();
+        let counts = counts.clone();
+        let over = over.clone();
+        let found = found.clone();
         world.spawn_on(Node::default(), "scenario", async move {
             let what = run_phases(&harness, &scenario, &watches, &counts).await;
             *found.lock() = what;
@@ -460,11 +465,9 @@ pub(crate) fn start_clients(
         let Ok(work) = workloads::find(work) else { continue };
         let node = Node(CLIENTS + number);
         let worker = WorkloadClient::new(node, harness, scenario, counts, watches);
-        let (working, span, pause) = (
-            working.clone(),
-            Duration::from_millis(scenario.size.fault_phase_millis),
-            scenario.pause,
-        );
+        let working = working.clone();
+        let span = Duration::from_millis(scenario.size.fault_phase_millis);
+        let pause = scenario.pause;
         harness.world.spawn_on(node, "client", async move {
             worker.work(work, rt::now().after(span), pause).await;
             working.fetch_sub(1, Ordering::Relaxed);
@@ -500,7 +503,8 @@ pub(crate) fn start_clients(
 pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
     let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
     for (number, step) in permanent::with_durations(&scenario.plan).into_iter().enumerate() {
-        let (here, active) = (harness.clone(), active.clone());
+        let here = harness.clone();
+        let active = active.clone();
         harness.world.spawn_on(Node::default(), "fault", async move {
             rt::sleep(Duration::from_millis(step.at)).await;
             (step.fault.begin)(&here, &step);

@@ -158,7 +158,8 @@ impl fmt::Display for Scenario {
         let timeouts: Vec<String> = self.election_millis.iter().map(|one| span(*one)).collect();
         writeln!(f, "election-timeouts {}", timeouts.join(" "))?;
         let FailureRates { pull_millis, call_millis, failing, crashing } = self.failure_rates;
-        let (pull, call) = (span(pull_millis), span(call_millis));
+        let pull = span(pull_millis);
+        let call = span(call_millis);
         writeln!(f, "runtime pull {pull} call {call} failing {failing} crashing {crashing}")?;
         writeln!(f, "clocks exact")?;
         for (at, (drift, offset)) in

@@ -28,7 +28,8 @@ pub fn first_match(
     let scenario = scenario.clone();
     let run = move || {
         let world = World::new(scenario.seed, scenario.order);
-        let (harness, result) = (Harness::new(&world, &scenario), Arc::new(Mutex::new(None)));
+        let harness = Harness::new(&world, &scenario);
+        let result = Arc::new(Mutex::new(None));
         let shared = result.clone();
         world.spawn_on(Node::default(), "scrape", async move {
             let found = search(&harness, &scenario, is_found).await;

@@ -162,7 +162,8 @@ impl fmt::Display for Report {
         } else {
             format!("failed: {}", failed.join(", "))
         };
-        let (seeds, virtual_seconds) = (self.seeds, self.virtual_millis / 1_000);
+        let seeds = self.seeds;
+        let virtual_seconds = self.virtual_millis / 1_000;
         let runs = if self.seeds == 1 { "run" } else { "runs" };
         write!(
             f,
@@ -186,10 +187,12 @@ pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
 
 /// Like `in_fresh_thread`, with periodic status messages.
 fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) -> Run {
-    let (seed, scenario, checks) = (scenario.seed, scenario.clone(), Cell::new(0));
+    let seed = scenario.seed;
+    let scenario = scenario.clone();
+    let checks = Cell::new(0);
     let report_status = |time: Nanos| {
         checks.set(checks.get() + 1);
-        if checks.get() % CHECKS_PER_STATUS == 0 {
+        if checks.get().is_multiple_of(CHECKS_PER_STATUS) {
             progress(Progress::Status(&format!(
                 "seed {seed}: {} virtual s so far",
                 time / 1_000_000_000
@@ -236,7 +239,8 @@ fn keep_artifacts(
     run: &Run,
     progress: OnProgress,
 ) {
-    let (seed, failed) = (scenario.seed, !run.violations.is_empty());
+    let seed = scenario.seed;
+    let failed = !run.violations.is_empty();
     let mut kept = kept.lock();
     if kept.as_ref().is_some_and(|other| {
         !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))
@@ -250,7 +254,8 @@ fn keep_artifacts(
 }
 
 fn format_summary(seed: u64, run: &Run) -> String {
-    let (seconds, millis) = (run.time / 1_000_000_000, run.time / 1_000_000 % 1_000);
+    let seconds = run.time / 1_000_000_000;
+    let millis = run.time / 1_000_000 % 1_000;
     format!(
         "seed={seed} virtual={seconds}.{millis:03}s steps={} faults={} violations={} trace={}",
         run.steps,
@@ -295,7 +300,8 @@ fn analyze_failure(
             first_difference(Capture::default(), parting, trace),
         ));
     }
-    let (first, failed_seed) = (violations.first()?.invariant.clone(), scenario.seed);
+    let first = violations.first()?.invariant.clone();
+    let failed_seed = scenario.seed;
     let mut text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
     let mut minimal = None;
     if options.minimize && !run.violations.is_empty() {
@@ -336,7 +342,8 @@ pub(crate) fn for_each_seed(
     threads: usize,
     work: &(dyn Fn(u64) -> bool + Sync),
 ) {
-    let (taken, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let taken = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let take = || {
         while !stop.load(Ordering::Relaxed) {
             let number = taken.fetch_add(1, Ordering::Relaxed);
@@ -357,7 +364,8 @@ pub(crate) fn for_each_seed(
 /// runs diverged.
 fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Trace) -> String {
     let capture = Capture { window: Some(parting), ..capture };
-    let (one, two) = (run(capture), run(capture));
+    let one = run(capture);
+    let two = run(capture);
     let mut pairs = one.windowed().iter().zip(two.windowed());
     match pairs.find(|(a, b)| a != b) {
         Some((a, b)) => format!("the runs diverge at: {a} | {b}"),
@@ -394,7 +402,7 @@ mod tests {
                 all.lock().push(seed);
                 true
             });
-            let all = all.into_inner().expect("no panic");
+            let all = all.into_inner();
             let once: BTreeSet<u64> = all.iter().copied().collect();
             assert_eq!(once.len(), all.len());
             once.into_iter().collect::<Vec<_>>()

@@ -229,7 +229,8 @@ impl World {
         let state = core.node_state(node);
         let incarnation = state.incarnation;
         state.incarnation += 1;
-        (state.paused, state.dying) = (false, false);
+        state.paused = false;
+        state.dying = false;
         state.parked.clear();
         let asleep = std::mem::take(&mut state.asleep);
         if std::mem::take(&mut state.suspended) {
@@ -289,7 +290,8 @@ impl World {
         let mut core = lock(&self.0);
         let now = core.now;
         let state = core.node_state(node);
-        (state.paused, state.suspended) = (true, true);
+        state.paused = true;
+        state.suspended = true;
         state.clock.suspend(now);
     }
 
@@ -302,8 +304,8 @@ impl World {
         if std::mem::take(&mut state.suspended) {
             state.clock.resume(now);
         }
-        let (parked, asleep) =
-            (std::mem::take(&mut state.parked), std::mem::take(&mut state.asleep));
+        let parked = std::mem::take(&mut state.parked);
+        let asleep = std::mem::take(&mut state.asleep);
         let clock = state.clock.clone();
         core.timers.extend(
             asleep
@@ -365,11 +367,14 @@ impl World {
         let mut core = lock(&self.0);
         let Some(id) = core.pick() else { return core.wait() };
         let Some(task) = core.tasks.get_mut(&id) else { return Step::Waited };
-        let (node, name, task_waker) = (task.node, task.name, task.task_waker.clone());
+        let node = task.node;
+        let name = task.name;
+        let task_waker = task.task_waker.clone();
         let Some(mut body) = task.body.take() else { return Step::Waited };
         task_waker.queued.store(false, Ordering::Relaxed);
         let incarnation = core.node_state(node).incarnation;
-        (core.current, core.task) = (Some((node, incarnation)), name);
+        core.current = Some((node, incarnation));
+        core.task = name;
         core.now += POLL_NANOS;
         let second = core.now / SECOND;
         core.polls = if core.polls.0 == second { (second, core.polls.1 + 1) } else { (second, 1) };
@@ -546,7 +551,8 @@ impl rt::World for World {
         if core.node_state(node).incarnation != incarnation && node != Node::default() {
             return;
         }
-        let (now, number) = (core.now, core.timers_made);
+        let now = core.now;
+        let number = core.timers_made;
         core.timers_made += 1;
         let at = core.node_state(node).clock.when(when.0).max(now);
         core.timers.insert((at, number), Timer { node, local: when.0, waker });

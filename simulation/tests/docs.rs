@@ -12,7 +12,9 @@ fn page() -> String {
 fn fault_row(fault: &faults::Fault) -> String {
     let span = simulation::scenario::units::span;
     let most = if fault.amount_max == 0 { "-".to_owned() } else { fault.amount_max.to_string() };
-    let (name, description, (least, longest)) = (fault.name, fault.description, fault.lasts);
+    let name = fault.name;
+    let description = fault.description;
+    let (least, longest) = fault.lasts;
     format!(
         "| {name} | {description} | {} % | {} to {} | {most} |",
         fault.rate / 10,

@@ -62,7 +62,8 @@ impl ClusterApi for NoMembers {
 
 #[tokio::test]
 async fn a_restarted_proxy_serves_its_saved_configuration_without_members() {
-    let (pod, mut config) = (SimulatedIngress::default(), ProxyConfig::default());
+    let pod = SimulatedIngress::default();
+    let mut config = ProxyConfig::default();
     let certificate = TlsCertificate::self_signed("web.test").expect("a certificate");
     contracts::ingress::add_route(&mut config, "web.test", "", false, &endpoints()[..1]);
     contracts::ingress::add_certificate(&mut config, "web.test", &certificate);

@@ -179,9 +179,10 @@ impl Checkpoint {
             }
             writer.write_if_full()?;
         }
-        let (old, new) = (&self.saved.outcomes, &state.outcomes);
-        let (old_end, new_end) =
-            (old.dropped + old.order.len() as u64, new.dropped + new.order.len() as u64);
+        let old = &self.saved.outcomes;
+        let new = &state.outcomes;
+        let old_end = old.dropped + old.order.len() as u64;
+        let new_end = new.dropped + new.order.len() as u64;
         for number in old.dropped..new.dropped.min(old_end) {
             writer.batch.delete(outcome_key(number));
         }

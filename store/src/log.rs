@@ -438,7 +438,8 @@ struct Expired {
 impl Retention {
     /// Lists the files that exceed the limits, oldest first and never the active segment.
     fn expired(&self, log_index: &LogIndex) -> Vec<Expired> {
-        let (last_gap, first) = (log_index.last_gap(), log_index.first());
+        let last_gap = log_index.last_gap();
+        let first = log_index.first();
         let file = |file: &Segment, end: u64, time: u64| {
             (Expired { name: file.name.clone(), end, bytes: file.bytes }, time)
         };
@@ -455,7 +456,8 @@ impl Retention {
         let mut files: Vec<_> = before_gap.chain(fetched_before(log_index.start)).collect();
         for pair in log_index.segments[last_gap..].windows(2) {
             // Entries of the first segment end where any later one begins, or lower.
-            let (end, time) = (pair[1].header.next, pair[1].header.time);
+            let end = pair[1].header.next;
+            let time = pair[1].header.time;
             files.push(file(&pair[0], end, time));
             files.extend(fetched_before(end));
         }
@@ -478,7 +480,8 @@ impl Retention {
             let large = self.bytes_max.is_some_and(|max| left > max);
             let old = self.since.is_some_and(|since| time < since.0);
             let is_useless = file.end == 0 || start > first && file.end <= start;
-            (left, start) = (left - file.bytes, start.max(file.end));
+            left -= file.bytes;
+            start = start.max(file.end);
             (file.end <= self.needed_from && (large || old || is_useless)).then_some(file)
         });
         expired.collect()

@@ -141,7 +141,8 @@ impl LogReplay {
 
     /// Goes on after `state`, which must not be earlier than the next entry.
     pub(crate) fn skip_to(&mut self, state: State) {
-        (self.next, self.state) = (state.view.index + 1, state);
+        self.next = state.view.index + 1;
+        self.state = state;
         self.ahead.clear();
     }
 

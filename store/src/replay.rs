@@ -63,7 +63,8 @@ pub fn replay(
         }
     };
     let mut replay = LogReplay::new(reader.clone(), state, u64::MAX);
-    let (mut entries, mut skipped) = (0, Vec::new());
+    let mut entries = 0;
+    let mut skipped = Vec::new();
     while !done(replay.state()) {
         if let Err(error) = replay.peek() {
             let base = History::open(reader.clone())?.base_after_damage(&replay, error)?;

@@ -21,7 +21,8 @@ pub fn as_stored<'a>(commands: impl IntoIterator<Item = &'a Command>, view: &Vie
 
 /// Returns the splice of an update, if the view has the old object and half of the text is saved.
 fn splice(write: &Write, view: &View) -> Option<Splice> {
-    let (new, old) = (write.change.body()?, view.get_key(&write.key)?);
+    let new = write.change.body()?;
+    let old = view.get_key(&write.key)?;
     // A splice's checksum would hide the injected bug.
     if write.condition != Condition::Revision(old.revision)
         || old.hash.is_multiple_of(SPLICE_CHAIN_LENGTH)

@@ -204,10 +204,14 @@ fn index_owners(view: &mut View, key: &Key, old: &[Owner], new: &[Owner]) {
 fn index_fields(kind: &mut ResourceObjects, at: &str, old: Option<&Object>, new: Option<&Object>) {
     for (path, index) in INDEXED_FIELDS.into_iter().zip(&mut kind.fields) {
         let [old, new] = [old, new].map(|object| object?.facet.field(path));
-        if let Some(value) = old.filter(|_| old != new) {
+        if let Some(value) = old
+            && old != new
+        {
             index.remove(map_key(value, at).as_str());
         }
-        if let Some(value) = new.filter(|_| old != new) {
+        if let Some(value) = new
+            && old != new
+        {
             index.insert(map_key(value, at).into(), ());
         }
     }
@@ -261,7 +265,8 @@ mod tests {
     #[test]
     fn outcomes_expire_by_age_and_count() {
         let mut outcomes = Outcomes::default();
-        let (few, age) = (OUTCOMES_KEPT, OUTCOMES_KEPT_MS);
+        let few = OUTCOMES_KEPT;
+        let age = OUTCOMES_KEPT_MS;
         fill(&mut outcomes, 0..few, 0);
         fill(&mut outcomes, few..few + 10, 10 * age);
         assert!(

@@ -16,7 +16,8 @@ const MINUTE_MS: u64 = 60_000;
 impl Timeline {
     /// Called with each new state.
     pub(crate) fn note(&mut self, state: &State) {
-        let (minute, revision) = (state.view.time.0 / MINUTE_MS, state.view.revision);
+        let minute = state.view.time.0 / MINUTE_MS;
+        let revision = state.view.revision;
         if self.minutes.back().is_some_and(|(last, _)| *last > minute) {
             // The log's time was set back.
             self.minutes.clear();
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn the_timeline_maps_minutes_to_revisions_across_a_restart() {
-        let (mut state, mut timeline) = (State::default(), Timeline::default());
+        let mut state = State::default();
+        let mut timeline = Timeline::default();
         for (minute, revision) in [(1_000, 5), (1_000, 7), (1_010, 8), (1_050, 20)] {
             enter(&mut state, minute, revision);
             timeline.note(&state);
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_time_before_the_stored_outcomes_gives_the_first_known_revision() {
-        let (mut state, mut timeline) = (State::default(), Timeline::default());
+        let mut state = State::default();
+        let mut timeline = Timeline::default();
         state.outcomes.dropped = 3;
         enter(&mut state, 1_000, 50);
         timeline.note(&state);

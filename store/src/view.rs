@@ -305,10 +305,12 @@ impl View {
     ) -> impl Iterator<Item = (Option<&'a Arc<Object>>, Option<&'a Arc<Object>>)> {
         let resources: BTreeSet<&Arc<str>> = self.kinds.keys().chain(newer.kinds.keys()).collect();
         resources.into_iter().flat_map(move |resource| {
-            let (old, new) = (self.kinds.get(resource), newer.kinds.get(resource));
+            let old = self.kinds.get(resource);
+            let new = newer.kinds.get(resource);
             let objects =
                 |kind: Option<&'a ResourceObjects>| kind.map_or(&*EMPTY, |kind| &kind.objects);
-            let (old, new) = (objects(old), objects(new));
+            let old = objects(old);
+            let new = objects(new);
             old.diff(new).map(|item| match item {
                 DiffItem::Add(_, after) => (None, Some(after)),
                 DiffItem::Update { old: (_, before), new: (_, after) } => {
@@ -342,7 +344,9 @@ impl View {
 
     /// Sets the position of a restored view.
     pub(crate) fn restored(&mut self, index: u64, revision: Revision, time: Millis) {
-        (self.index, self.revision, self.time) = (index, revision, time);
+        self.index = index;
+        self.revision = revision;
+        self.time = time;
     }
 
     /// All objects, ordered by key.

@@ -59,7 +59,8 @@ proptest! {
                     (chain, note.as_slice()),
                     (ChainHash([index as u8; 16]), &b"note"[..])
                 );
-                (checkpoint, state) = (reopened, restored);
+                checkpoint = reopened;
+                state = restored;
             }
         }
         checkpoint.save(&state, ChainHash::default(), b"note").expect("saves");

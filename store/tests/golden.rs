@@ -216,7 +216,8 @@ fn every_golden_log_replays_to_its_recorded_state() {
 fn this_binary_writes_each_format_as_it_is_kept() {
     assert_eq!(GOLDEN.last().map(|(format, ..)| *format), Some(Format::MAX));
     for (format, ..) in GOLDEN {
-        let (path, bytes) = (path_of(&format!("v{format}.log")), written(*format));
+        let path = path_of(&format!("v{format}.log"));
+        let bytes = written(*format);
         if !path.exists() {
             std::fs::write(&path, &bytes).expect("writes");
             panic!("{} has been written: fill in what it replays to, and keep it", path.display());

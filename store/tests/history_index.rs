@@ -192,7 +192,8 @@ impl Member {
 
     /// Compares the two histories. Returns how many of the views the index has answered.
     fn compare(&self) -> u64 {
-        let (indexed, folded) = (&self.indexed, self.folded());
+        let indexed = &self.indexed;
+        let folded = self.folded();
         // Cached states would take the place of the index.
         indexed.forget();
         let all =
@@ -209,7 +210,8 @@ impl Member {
             .chain((0..=self.state.view().index() + 1).rev().map(Point::Index))
             .chain(times.map(Point::Time));
 
-        let (scopes, before) = (scopes(), indexed.index_status().answers);
+        let scopes = scopes();
+        let before = indexed.index_status().answers;
         for (number, point) in points.enumerate() {
             let whole = folded.scoped_view(point, &[Scope::default()]);
             for scopes in [&scopes[..1], &scopes[1 + number % (scopes.len() - 2)..][..2]] {
@@ -225,7 +227,8 @@ impl Member {
 
         for (number, scope) in scopes.into_iter().enumerate() {
             let bound = |part: usize| Revision(revisions[revisions.len() * part / 8]);
-            let (after, through) = (bound(number % 3), bound(7 - number % 2));
+            let after = bound(number % 3);
+            let through = bound(7 - number % 2);
             let namespace = scope.namespace.as_deref();
             let [found, wanted] = [indexed, &folded]
                 .map(|history| history.counts_by_minute(namespace, after, through).expect("reads"));
@@ -576,7 +579,8 @@ proptest! {
         use store::history::index::RocksDbIndex;
         let directory = tempfile::tempdir().expect("a directory");
         let new = || RocksDbIndex::new(directory.path().join("index"));
-        let (mut rocks_db, memory) = (new(), MemoryIndex::default());
+        let mut rocks_db = new();
+        let memory = MemoryIndex::default();
         for (batch, reopens) in batches {
             if reopens {
                 rocks_db = new();

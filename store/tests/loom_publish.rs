@@ -44,10 +44,12 @@ fn no_reader_sees_a_value_before_it_is_published() {
         let latest = Arc::new(Latest::new(Value(Arc::new(0))));
         let begun = Arc::new(AtomicUsize::new(0));
         let reader = {
-            let (latest, begun) = (latest.clone(), begun.clone());
+            let latest = latest.clone();
+            let begun = begun.clone();
             thread::spawn(move || {
                 let first = *latest.get().0;
-                let (second, third) = (*latest.get().0, *latest.get().0);
+                let second = *latest.get().0;
+                let third = *latest.get().0;
                 assert!(first <= second && second <= third, "{first}, {second}, {third}");
                 assert!(third <= begun.load(Ordering::SeqCst));
             })
@@ -88,7 +90,8 @@ fn a_value_published_before_a_signal_is_visible_after_it() {
         let latest = Arc::new(Latest::new(Value(Arc::new(0))));
         let signal = Arc::new(AtomicUsize::new(0));
         let reader = {
-            let (latest, signal) = (latest.clone(), signal.clone());
+            let latest = latest.clone();
+            let signal = signal.clone();
             thread::spawn(move || {
                 let signalled = signal.load(Ordering::Acquire);
                 assert!(*latest.get().0 >= signalled, "an acknowledged write is in the view");

@@ -41,7 +41,8 @@ fn a_watcher_receives_all_events_up_to_the_reported_revision() {
         let interest = WatchFilter { resource: Some("pods".into()), ..WatchFilter::default() };
         let mut watcher = hub.watch(interest, Revision(0)).expect("it begins with nothing");
         let publisher = {
-            let (hub, events) = (hub.clone(), events.clone());
+            let hub = hub.clone();
+            let events = events.clone();
             thread::spawn(move || {
                 hub.publish(&events[..2], Revision(2));
                 hub.publish(&events[2..], Revision(3));

@@ -152,7 +152,8 @@ proptest! {
             net.entry(object.key.clone()).or_insert_with(|| (before.clone(), None)).1 = after;
         }
         let net: Vec<_> = net.into_values().filter(|(before, after)| before != after).collect();
-        let (old, new) = (before.view(), after.view());
+        let old = before.view();
+        let new = after.view();
         let diff: Vec<_> =
             old.diff(&new).map(|(before, after)| (before.cloned(), after.cloned())).collect();
         prop_assert_eq!(diff, net);
@@ -187,7 +188,8 @@ proptest! {
         let (_disk, log) = log_of(&entries, 4_096);
         let history = History::open(log.reader().clone()).expect("opens");
         let mut state = State::default();
-        let (mut views, mut events) = (vec![state.view()], Vec::new());
+        let mut views = vec![state.view()];
+        let mut events = Vec::new();
         history.note(&state, &[]);
         for (index, entry) in (1..).zip(&entries) {
             let applied = apply(&mut state, index, entry);
@@ -324,7 +326,8 @@ fn a_changed_entry_breaks_the_chain_of_replay() {
     let forged = Log::open(Arc::new(other.clone()), Options::default()).expect("opens");
     forged.append(&[frame(0, b"x"), frame(1, b"b")]).expect("appends");
     forged.flush().expect("flushes");
-    let (mut files, forged) = (disk.contents(), other.contents());
+    let mut files = disk.contents();
+    let forged = other.contents();
     let (name, bytes) = files.pop_first().expect("a segment");
     let first = bytes.windows(8).position(|w| w == [1, 0, 0, 0, 0, 0, 0, 0]).expect("some frame");
     assert!(first < bytes.len());
@@ -353,8 +356,8 @@ fn history_before_the_retained_log_is_reported_as_not_retained() {
             });
             let body = model::object::Body::new(&value, model::object::facet::Facet::default())
                 .expect("a body");
-            let (key, change) =
-                (model::object::key::Key::new("xs", "", "x"), model::command::Change::Put(body));
+            let key = model::object::key::Key::new("xs", "", "x");
+            let change = model::command::Change::Put(body);
             let condition = if n == 0 {
                 model::command::Condition::Absent
             } else {
@@ -403,7 +406,8 @@ fn a_repeated_read_inside_an_entry_does_not_read_the_log_again() {
         let object =
             serde_json::json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": name}});
         let body = model::object::Body::new(&object, Default::default()).expect("a body");
-        let (key, change) = (model::object::key::Key::new("k", "", name), Change::Put(body));
+        let key = model::object::key::Key::new("k", "", name);
+        let change = Change::Put(body);
         Write { key, condition: Condition::Absent, change }
     };
     let commands = vec![store::testing::command(1, vec![put("a"), put("b")])];
@@ -442,7 +446,8 @@ fn the_index_of_selectors_follows_their_changes() {
         found.iter().map(|one| &*one.key.name).collect::<Vec<_>>().join(" ")
     };
 
-    let (web, db) = (|| json!({"app": "web"}), || json!({"app": "db"}));
+    let web = || json!({"app": "web"});
+    let db = || json!({"app": "db"});
     put("pods", "p", json!({"app": "web", "matchLabels": "x"}), Value::Null);
     assert_eq!(put("services", "b", db(), web()), "b");
     assert_eq!(put("services", "a", web(), db()), "b");

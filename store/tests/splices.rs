@@ -60,7 +60,8 @@ proptest! {
 
     #[test]
     fn a_splice_yields_the_new_body(old in value(), new in value()) {
-        let (old, new) = (body("a", &old), body("a", &new));
+        let old = body("a", &old);
+        let new = body("a", &new);
         prop_assert_eq!(Splice::between(&old, &new).apply(&old), Ok(new));
     }
 
@@ -69,8 +70,10 @@ proptest! {
     fn spliced_and_whole_records_fold_to_equal_states(
         updates in prop::collection::vec((0..4_usize, value(), 0..3_usize), 12..24),
     ) {
-        let (mut whole, mut spliced) = (with_boat(), with_boat());
-        let (mut views, mut splices) = (vec![whole.view()], 0);
+        let mut whole = with_boat();
+        let mut spliced = with_boat();
+        let mut views = vec![whole.view()];
+        let mut splices = 0;
         let mut spec = json!([0, 0, 0, 0, "ballast ".repeat(300)]);
         for (index, (field, value, lag)) in (3..).zip(updates) {
             let read = &views[(views.len() - 1).saturating_sub(lag * usize::from(index % 3 == 0))];

@@ -61,7 +61,9 @@ fn a_segment_from_a_time_that_was_ahead_expires_with_the_next() {
     let options = Options { segment_bytes: 4_096, ..Options::default() };
     let log = Log::open(Arc::new(MemoryDisk::default()), options).expect("opens");
     for (index, time) in (0..).zip([10, 900, 910, 20, 30, 40, 50, 60]) {
-        let (kind, time, payload) = (Kind::Normal, Millis(time), vec![0; 5_000].into());
+        let kind = Kind::Normal;
+        let time = Millis(time);
+        let payload = vec![0; 5_000].into();
         let frame = Frame { index, term: 1, leader: 1, time, kind, flags: 0, payload };
         log.append(&[frame]).and_then(|()| log.flush()).expect("appends");
     }

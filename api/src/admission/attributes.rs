@@ -61,7 +61,9 @@ impl Attributes {
     #[must_use]
     pub fn request(&self) -> Value {
         let resource = |Kind { group, version, plural, .. }: &Kind| {
-            let (group, version, plural) = (&**group, &**version, &**plural);
+            let group = &**group;
+            let version = &**version;
+            let plural = &**plural;
             json!({"group": group, "version": version, "resource": plural})
         };
         let mut request = json!({

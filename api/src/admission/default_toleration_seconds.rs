@@ -22,7 +22,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
         let Some(list) = pod["spec"]["tolerations"].as_array_mut() else { return Ok(()) };
         let covers = |toleration: &Value| {
-            let (own, effect) = (text(toleration, "key"), text(toleration, "effect"));
+            let own = text(toleration, "key");
+            let effect = text(toleration, "effect");
             (own == key || own.is_empty()) && (effect == "NoExecute" || effect.is_empty())
         };
         if !list.iter().any(covers) {

@@ -58,7 +58,8 @@ impl FakeCluster {
     ) -> Result<AdmissionResponse, Status> {
         let kind = kind(resource);
         let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let (namespace, name) = (text("namespace"), text("name"));
+        let namespace = text("namespace");
+        let name = text("name");
         let request = AdmissionRequest {
             operation: if old.is_some() { Operation::Update } else { Operation::Create },
             kind,

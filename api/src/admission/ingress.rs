@@ -144,7 +144,8 @@ mod tests {
         let write = |cluster: &FakeCluster, old: Option<Value>, mut new: Value| {
             cluster.admit_and_validate(&[&PLUGIN], Ingress::RESOURCE, "", old.as_ref(), &mut new)
         };
-        let (cluster, large) = (cluster(), ingress("own", PATHS_MAX + 1));
+        let cluster = cluster();
+        let large = ingress("own", PATHS_MAX + 1);
         let refusal = write(&cluster, None, large.clone()).expect_err("it is too large");
         assert!(refusal.message.contains(INGRESS_PATHS_MAX));
         assert!(write(&cluster, Some(ingress("other", PATHS_MAX + 1)), large.clone()).is_err());

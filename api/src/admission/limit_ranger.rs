@@ -161,8 +161,9 @@ fn check_item(item: &Value, object: &Value, pods: bool) -> Vec<String> {
 }
 
 fn check_bounds(item: &Value, kind: &str, resources: &ResourceRequirements) -> Vec<String> {
-    let (min, max, ratio) =
-        (amounts(&item["min"]), amounts(&item["max"]), amounts(&item["maxLimitRequestRatio"]));
+    let min = amounts(&item["min"]);
+    let max = amounts(&item["max"]);
+    let ratio = amounts(&item["maxLimitRequestRatio"]);
     let mut errors: Vec<String> =
         min.iter().filter_map(|(name, least)| check_min(kind, name, least, resources)).collect();
     errors.extend(max.iter().filter_map(|(name, most)| check_max(kind, name, most, resources)));

@@ -57,7 +57,8 @@ pub struct Target<'a> {
 impl<'a> Target<'a> {
     #[must_use]
     pub fn of(request: &'a Attributes) -> Self {
-        let (operation, kind) = (request.operation, &*request.request_kind);
+        let operation = request.operation;
+        let kind = &*request.request_kind;
         Self {
             action: Action { operation, kind, subresource: &request.subresource },
             namespace: &request.namespace,

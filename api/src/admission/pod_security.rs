@@ -130,7 +130,9 @@ fn evaluate(
     if let Some(message) = against(policies.audit) {
         response.audit.insert(format!("{PREFIX}audit-violations"), format!("would {message}"));
     }
-    if let Some(message) = against(policies.enforce).filter(|_| enforced) {
+    if let Some(message) = against(policies.enforce)
+        && enforced
+    {
         return Err(request.forbidden(object, &message.replacen("violate", "violates", 1)));
     }
     response.warnings.extend(against(policies.warn).map(|message| format!("would {message}")));
@@ -167,7 +169,8 @@ fn namespace(
         return Err(status.about("", "Namespace", name));
     }
     let Some((old, _)) = old else { return Ok(()) };
-    let (new, old) = (new.enforce, old.enforce);
+    let new = new.enforce;
+    let old = old.enforce;
     let laxer = new.version == old.version && new.level <= old.level;
     if new != old && new.level != SecurityLevel::Privileged && !laxer {
         response.warnings.extend(warn_about_existing_pods(
@@ -198,7 +201,8 @@ fn warn_about_existing_pods(
     }
     let mut warnings = Vec::new();
     if pods.len() > PODS_CHECKED_MAX {
-        let (all, some) = (pods.len(), PODS_CHECKED_MAX);
+        let all = pods.len();
+        let some = PODS_CHECKED_MAX;
         warnings.push(format!(
             "new PodSecurity enforce level only checked against the first {some} of {all} existing \
              pods"

@@ -23,7 +23,9 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
             for field in ["priority", "preemptionPolicy"] {
                 let had =
                     request.old.and_then(|old| old["spec"].get(field)).filter(|had| !had.is_null());
-                if let Some(had) = had.filter(|_| pod["spec"][field].is_null()) {
+                if let Some(had) = had
+                    && pod["spec"][field].is_null()
+                {
                     pod["spec"][field] = had.clone();
                 }
             }
@@ -65,7 +67,9 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
         );
         return Err(request.forbidden(pod, &detail));
     }
-    if let Some(class) = class.as_ref().filter(|_| name.is_empty()) {
+    if let Some(class) = class.as_ref()
+        && name.is_empty()
+    {
         pod["spec"]["priorityClassName"] = class["metadata"]["name"].clone();
     }
     pod["spec"]["priority"] = computed.into();

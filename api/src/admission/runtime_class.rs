@@ -53,8 +53,8 @@ fn apply_scheduling(
     for (key, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
         let own = &pod["spec"]["nodeSelector"][key];
         if own.as_str().is_some_and(|own| Some(own) != value.as_str()) {
-            let (theirs, own) =
-                (value.as_str().unwrap_or_default(), own.as_str().unwrap_or_default());
+            let theirs = value.as_str().unwrap_or_default();
+            let own = own.as_str().unwrap_or_default();
             let detail = format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {theirs}; \
                  pod.spec.nodeSelector[{key}] = {own}"
@@ -135,7 +135,8 @@ fn validate(
 fn equal_resources(a: &Value, b: &Value) -> bool {
     let amount = |value: &Value| Quantity::parse(value.as_str().unwrap_or_default()).ok();
     let empty = serde_json::Map::new();
-    let (a, b) = (a.as_object().unwrap_or(&empty), b.as_object().unwrap_or(&empty));
+    let a = a.as_object().unwrap_or(&empty);
+    let b = b.as_object().unwrap_or(&empty);
     a.len() == b.len()
         && a.iter().all(|(name, value)| {
             let other = b.get(name).and_then(amount);

@@ -152,7 +152,8 @@ fn a_claim_gets_the_newest_default_class_and_a_finalizer() {
 
 #[test]
 fn a_pod_gets_the_topology_labels_of_its_node() {
-    let (zone, region) = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region");
+    let zone = "topology.kubernetes.io/zone";
+    let region = "topology.kubernetes.io/region";
     let node = json!({"metadata": {"name": "n", "labels": {zone: "z", region: "r", "other": "o"}}});
     let cluster = FakeCluster::default().with("nodes", &node);
     let plugins = [&pod_topology_labels::PLUGIN];

@@ -142,7 +142,8 @@ mod positions {
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-            let (length, mut at) = (self.path.len(), 0_usize);
+            let length = self.path.len();
+            let mut at = 0_usize;
             loop {
                 // Writing to a String cannot fail.
                 let _ = write!(self.path, "[{at}]");

@@ -54,7 +54,9 @@ struct Unknown<'a> {
 fn decode_envelope(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
     let envelope =
         bytes.strip_prefix(MAGIC).ok_or_else(|| malformed("it does not begin with k8s"))?;
-    let (mut api_version, mut kind, mut raw) = (String::new(), String::new(), &[][..]);
+    let mut api_version = String::new();
+    let mut kind = String::new();
+    let mut raw = &[][..];
     for item in items(envelope) {
         match item.map_err(|error| malformed(error.text()))? {
             WireField { number: 1, payload: Payload::Bytes(inner) } => {
@@ -172,7 +174,8 @@ impl Decoder {
         left: usize,
     ) -> Result<(), DecodeError> {
         let Payload::Bytes(bytes) = payload else { return Err(DecodeError::Type) };
-        let (mut key, mut value) = (String::new(), None);
+        let mut key = String::new();
+        let mut value = None;
         for item in items(bytes) {
             match item? {
                 WireField { number: 1, payload: Payload::Bytes(text) } => key = text_of(text)?,
@@ -243,7 +246,9 @@ impl Decoder {
     /// schema, 2 strings}.
     fn schema_or(&mut self, other: &str, bytes: &[u8], left: usize) -> Result<Value, DecodeError> {
         let schema = message(SCHEMA).ok_or(DecodeError::Type)?;
-        let (mut one, mut list, mut allows) = (None, Vec::new(), false);
+        let mut one = None;
+        let mut list = Vec::new();
+        let mut allows = false;
         for item in items(bytes) {
             match (other, item?) {
                 ("bool", WireField { number: 1, payload: Payload::Number(flag) }) => {
@@ -302,7 +307,9 @@ fn first_text(bytes: &[u8]) -> Result<String, DecodeError> {
 }
 
 fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
-    let (mut is_text, mut number, mut text) = (false, 0, String::new());
+    let mut is_text = false;
+    let mut number = 0;
+    let mut text = String::new();
     for item in items(bytes) {
         match item? {
             WireField { number: 1, payload: Payload::Number(kind) } => is_text = kind == 1,
@@ -318,7 +325,8 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
 
 /// Decodes {1 seconds, 2 nanos}. An empty message means unset.
 fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, DecodeError> {
-    let (mut seconds, mut nanos) = (0, 0);
+    let mut seconds = 0;
+    let mut nanos = 0;
     for item in items(bytes) {
         match item? {
             WireField { number: 1, payload: Payload::Number(value) } => {

@@ -59,7 +59,8 @@ fn first_document(text: &str) -> &str {
     let mark = |line: &str, mark: &str| {
         line.strip_prefix(mark).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t']))
     };
-    let (mut begun, mut at) = (false, 0);
+    let mut begun = false;
+    let mut at = 0;
     for line in text.split_inclusive('\n') {
         let bare = line.trim_end();
         if begun && (mark(bare, "---") || mark(bare, "...")) {

@@ -61,7 +61,8 @@ impl FlowSchema {
     /// Parses a FlowSchema object.
     #[must_use]
     pub fn of(schema: &Value) -> Self {
-        let (meta, spec) = (&schema["metadata"], &schema["spec"]);
+        let meta = &schema["metadata"];
+        let spec = &schema["spec"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         Self {
             name: text(&meta["name"]),

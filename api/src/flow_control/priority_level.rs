@@ -20,7 +20,8 @@ impl Limits {
     /// The limits of `level` on a server with `seats` seats, whose levels have `all_shares`.
     #[must_use]
     pub fn of(level: PriorityLevelConfiguration<'_>, seats: usize, all_shares: usize) -> Self {
-        let (limited, exempt) = (level.spec().limited(), level.spec().exempt());
+        let limited = level.spec().limited();
+        let exempt = level.spec().exempt();
         let nominal = (seats * shares(level)).div_ceil(all_shares.max(1));
         let percent = |percent| (nominal * count(percent) + 50) / 100;
         let borrowable = limited.borrowing_limit_percent().map(|limit| percent(Some(limit)));
@@ -46,7 +47,8 @@ impl Limits {
 /// The `nominalConcurrencyShares` of a limited or an exempt level.
 #[must_use]
 pub fn shares(level: PriorityLevelConfiguration<'_>) -> usize {
-    let (limited, exempt) = (level.spec().limited(), level.spec().exempt());
+    let limited = level.spec().limited();
+    let exempt = level.spec().exempt();
     count(limited.nominal_concurrency_shares().or(exempt.nominal_concurrency_shares()))
 }
 

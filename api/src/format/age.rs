@@ -14,7 +14,8 @@ pub fn since(then: Millis, now: Millis) -> String {
 #[must_use]
 pub fn between(milliseconds: u64) -> String {
     let seconds = milliseconds / 1_000;
-    let (minutes, hours) = (seconds / 60, seconds / 3_600);
+    let minutes = seconds / 60;
+    let hours = seconds / 3_600;
     let pair = |large: u64, large_unit: &str, small: u64, small_unit: &str| {
         if small == 0 {
             format!("{large}{large_unit}")

@@ -48,8 +48,9 @@ fn value() -> impl Strategy<Value = Value> {
 }
 
 fn stored(resource: &str, kind: &str, mut value: Value) -> Object {
-    (value["apiVersion"], value["kind"], value["metadata"]["name"]) =
-        ("v1".into(), kind.into(), "x".into());
+    value["apiVersion"] = "v1".into();
+    value["kind"] = kind.into();
+    value["metadata"]["name"] = "x".into();
     let body = crate::kinds::body(resource, &value).expect("an object");
     body.join(Key::new(resource, "", "x"), Uid(1), Millis(1), Revision(2))
 }

@@ -89,8 +89,8 @@ fn build(object: &Value, wanted: StatusCondition<'_>, since: &str) -> Value {
         }
     }
     // A pod's conditions record the generation that they describe (KEP-5067).
-    if let Some(generation) =
-        object["metadata"]["generation"].as_u64().filter(|_| object["kind"] == "Pod")
+    if let Some(generation) = object["metadata"]["generation"].as_u64()
+        && object["kind"] == "Pod"
     {
         condition["observedGeneration"] = generation.into();
     }

@@ -44,8 +44,10 @@ impl ConversionReview<'_> {
     /// The JSON of the review. `objects` are JSON too.
     #[must_use]
     pub fn encode(&self, objects: &[String]) -> String {
-        let (api_version, uid) = (json!(self.api_version), json!(self.uid));
-        let (desired, objects) = (json!(self.desired_api_version), objects.join(","));
+        let api_version = json!(self.api_version);
+        let uid = json!(self.uid);
+        let desired = json!(self.desired_api_version);
+        let objects = objects.join(",");
         format!(
             "{{\"kind\":\"{KIND}\",\"apiVersion\":{api_version},\"request\":{{\"uid\":{uid},\
              \"desiredAPIVersion\":{desired},\"objects\":[{objects}]}}}}"
@@ -60,8 +62,8 @@ impl ConversionReview<'_> {
         let answer: Answer<'b> = serde_json::from_slice(body).map_err(|error| error.to_string())?;
         // Kubernetes checks neither the type nor the uid in v1beta1.
         let is_strict = self.api_version == V1;
-        let (version, kind) =
-            (answer.api_version.unwrap_or_default(), answer.kind.unwrap_or_default());
+        let version = answer.api_version.unwrap_or_default();
+        let kind = answer.kind.unwrap_or_default();
         if is_strict && (version != V1 || kind != KIND) {
             return Err(format!(
                 "expected webhook response of {V1}, Kind={KIND}, got {version}, Kind={kind}"
@@ -98,7 +100,8 @@ impl ConversionReview<'_> {
         }
         let returned = &object["metadata"];
         for (name, field) in [("name", "name"), ("namespace", "namespace"), ("UID", "uid")] {
-            let (expected, received) = (text(&metadata, field), text(returned, field));
+            let expected = text(&metadata, field);
+            let received = text(returned, field);
             if received != expected {
                 return Err(format!("must have the same {name}: {expected} != {received}"));
             }
@@ -122,7 +125,8 @@ impl ConversionReview<'_> {
 
 /// Checks the labels or the annotations that a webhook has changed.
 fn check_map(metadata: &Value, field: &str) -> Result<(), String> {
-    let (map, path) = (&metadata[field], format!("metadata.{field}"));
+    let map = &metadata[field];
+    let path = format!("metadata.{field}");
     if !map.is_null() && !map.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
         return Err(format!("{path} must be a map of strings"));
     }

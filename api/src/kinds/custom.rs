@@ -68,10 +68,11 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
 /// reads no schema, and does not check that the definition is established.
 #[must_use]
 pub fn from_object(definition: &Object) -> Vec<Kind> {
-    let (spec, accepted) =
-        (outline::field(definition, &["spec"]), outline::accepted_names(definition));
+    let spec = outline::field(definition, &["spec"]);
+    let accepted = outline::accepted_names(definition);
     let kinds = read_kinds(&spec, &accepted, &definition.bytes);
-    let (defined, generation) = (definition.revision.0, definition.facet.generation);
+    let defined = definition.revision.0;
+    let generation = definition.facet.generation;
     kinds.map(|kind| Kind { defined, generation, ..kind }).collect()
 }
 
@@ -127,7 +128,9 @@ fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
 
 fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Arc<Structural>) -> Kind {
     let group = text(spec, "group");
-    let (name, plural, kind) = (text(version, "name"), text(names, "plural"), text(names, "kind"));
+    let name = text(version, "name");
+    let plural = text(names, "plural");
+    let kind = text(names, "kind");
     let strings = |list: &Value| {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
     };
@@ -175,8 +178,9 @@ fn deprecation_warning(spec: &Value, version: &Value) -> Option<Box<str>> {
     if let Some(warning) = version["deprecationWarning"].as_str() {
         return Some(warning.into());
     }
-    let (group, kind, name) =
-        (text(spec, "group"), text(&spec["names"], "kind"), text(version, "name"));
+    let group = text(spec, "group");
+    let kind = text(&spec["names"], "kind");
+    let name = text(version, "name");
     let better = |other: &&Value| {
         other["served"] == true
             && other["deprecated"] != true

@@ -18,10 +18,18 @@ pub(super) fn builtin() -> &'static [Kind] {
 fn parse_row(line: &str) -> Option<Kind> {
     let mut cells = line.split('\t');
     let mut next = || cells.next();
-    let (group, version, kind, plural, singular) = (next()?, next()?, next()?, next()?, next()?);
-    let (short_names, categories, scope, verbs, subresources) =
-        (next()?, next()?, next()?, next()?, next()?);
-    let (returns, message) = (next()?, next()?);
+    let group = next()?;
+    let version = next()?;
+    let kind = next()?;
+    let plural = next()?;
+    let singular = next()?;
+    let short_names = next()?;
+    let categories = next()?;
+    let scope = next()?;
+    let verbs = next()?;
+    let subresources = next()?;
+    let returns = next()?;
+    let message = next()?;
     // The last column is optional: a deprecation warning.
     let deprecated = next().map(Into::into);
     Some(Kind {
@@ -74,7 +82,9 @@ fn parse_verbs(text: &str) -> Vec<Box<str>> {
 /// `status:get+patch+update:` (body of the kind itself) or `scale:get+update:autoscaling/v1/Scale`.
 fn parse_subresource(text: &str, group: &str, version: &str, kind: &str) -> Option<Subresource> {
     let mut parts = text.split(':');
-    let (name, verbs, body) = (parts.next()?, parts.next()?, parts.next()?);
+    let name = parts.next()?;
+    let verbs = parts.next()?;
+    let body = parts.next()?;
     let (group, version, kind) = match body.split('/').collect::<Vec<_>>()[..] {
         [group, version, kind] => (group, version, kind),
         [version, kind] => ("", version, kind),

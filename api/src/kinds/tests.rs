@@ -7,7 +7,8 @@ use crate::schema::structure;
 fn missing_parts(kinds: &[Kind], strategies: &[&Strategy]) -> Vec<String> {
     let mut missing = Vec::new();
     for kind in kinds {
-        let (resource, message) = (&*kind.resource, kind.message().unwrap_or_default());
+        let resource = &*kind.resource;
+        let message = kind.message().unwrap_or_default();
         if structure::message(message).is_none() {
             missing.push(format!("{resource}: add the message {message} to data/fields.txt"));
         }

@@ -21,7 +21,8 @@ impl Excerpt {
     #[must_use]
     pub fn of(document: &Value, group: &str, version: &str) -> Self {
         let mut reader = Reader { document, group, referenced: Vec::new() };
-        let (mut part, prefix) = (Self::default(), format!("/apis/{group}/{version}/"));
+        let mut part = Self::default();
+        let prefix = format!("/apis/{group}/{version}/");
         for (path, item) in entries(&document["paths"]) {
             if path.starts_with(&prefix) {
                 part.paths.insert(path.clone(), reader.path(item));

@@ -219,7 +219,8 @@ fn operation_id(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail
         "deletecollection" => ("delete", "Collection"),
         other => (other, ""),
     };
-    let (group, version) = (group_name(&kind.group, true), capitalised(&kind.version));
+    let group = group_name(&kind.group, true);
+    let version = capitalised(&kind.version);
     let method = match verb {
         "create" => "Post",
         "update" => "Put",

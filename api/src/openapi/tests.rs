@@ -175,7 +175,8 @@ fn v2_is_one_document_without_v3_keywords() {
 /// Returns number and bytes of each length-delimited field in a protobuf message.
 fn parts(mut bytes: &[u8]) -> Vec<(u64, &[u8])> {
     fn varint(bytes: &mut &[u8]) -> u64 {
-        let (mut number, mut shift) = (0_u64, 0);
+        let mut number = 0_u64;
+        let mut shift = 0;
         loop {
             let (byte, rest) = bytes.split_first().expect("more");
             *bytes = rest;

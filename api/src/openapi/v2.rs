@@ -26,7 +26,8 @@ const DROPPED_KEYWORDS: [&str; 16] = [
 
 /// Converts and merges the v3 documents.
 pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -> Value {
-    let (mut paths, mut definitions) = (Map::new(), Map::new());
+    let mut paths = Map::new();
+    let mut definitions = Map::new();
     for mut document in documents {
         for (path, item) in into_map(document["paths"].take()) {
             paths.insert(path, path_item(item));
@@ -109,7 +110,8 @@ fn parameter(mut parameter: Value) -> Value {
 fn operation(mut operation: Value) -> Value {
     let mut parameters: Vec<Value> =
         list(operation["parameters"].take()).into_iter().map(parameter).collect();
-    let (mut consumes, mut produces) = (vec![Value::from("*/*")], Vec::new());
+    let mut consumes = vec![Value::from("*/*")];
+    let mut produces = Vec::new();
     let body = operation["requestBody"].take();
     if let Some((_, content)) =
         body["content"].as_object().and_then(|content| content.iter().next())
@@ -198,7 +200,8 @@ fn custom(source: &Value, mut known: Value) -> Value {
 
 fn structural(source: &Value) -> Value {
     let flag = |name: &str| source[name] == true;
-    let (nullable, open) = (flag("nullable"), flag("x-kubernetes-preserve-unknown-fields"));
+    let nullable = flag("nullable");
+    let open = flag("x-kubernetes-preserve-unknown-fields");
     let mut converted = Map::new();
     for (name, field) in source.as_object().into_iter().flatten() {
         let field = match (name.as_str(), field) {

@@ -33,7 +33,8 @@ pub(crate) fn apply_with<E: From<Status>>(
         return Err(Status::new(413, "RequestEntityTooLarge", message).into());
     }
     let mut new = old.clone();
-    let (mut copied, mut brought) = (0, 0);
+    let mut copied = 0;
+    let mut brought = 0;
     for operation in list {
         if !operation.is_object() {
             let message =
@@ -90,7 +91,8 @@ fn normalize(document: &Value, operation: &Value) -> Value {
 
 /// Replaces negative indices with absolute ones. An index that cannot be resolved is kept.
 fn resolve_negative_indices(document: &Value, path: &str, after: usize) -> String {
-    let (mut counted, mut at) = (String::with_capacity(path.len()), Some(document));
+    let mut counted = String::with_capacity(path.len());
+    let mut at = Some(document);
     let mut parts = path.split('/').skip(1).peekable();
     while let Some(part) = parts.next() {
         let back = part.strip_prefix('-').and_then(|number| number.parse::<usize>().ok());

@@ -244,7 +244,9 @@ fn apply_item_directives(
     patch: Vec<Value>,
     key: &str,
 ) -> Result<(Vec<Value>, Vec<Value>), Status> {
-    let (mut rest, mut deleted, mut replace) = (Vec::new(), BTreeSet::new(), false);
+    let mut rest = Vec::new();
+    let mut deleted = BTreeSet::new();
+    let mut replace = false;
     for item in patch {
         match item.get(PATCH).map(|directive| directive.as_str().unwrap_or_default()) {
             None => rest.push(item),
@@ -274,7 +276,8 @@ fn sort_items(
     order: &MergeKeyIndex<'_>,
     live: &MergeKeyIndex<'_>,
 ) -> Vec<Value> {
-    let (mut named, mut others) = (Vec::new(), Vec::new());
+    let mut named = Vec::new();
+    let mut others = Vec::new();
     for item in items {
         let at = live.position(&item);
         match order.position(&item) {
@@ -285,7 +288,8 @@ fn sort_items(
     named.sort_by_key(|(schema, ..)| *schema);
     others.sort_by_key(|(at, _)| *at);
     let mut out = Vec::with_capacity(named.len() + others.len());
-    let (mut named, mut others) = (named.into_iter().peekable(), others.into_iter().peekable());
+    let mut named = named.into_iter().peekable();
+    let mut others = others.into_iter().peekable();
     while let (Some((_, own, _)), Some((other, _))) = (named.peek(), others.peek()) {
         let before = matches!((other, own), (Some(other), Some(own)) if other < own);
         if before {

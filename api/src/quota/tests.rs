@@ -213,7 +213,8 @@ fn a_charge_is_conditional_on_the_quota_revision_or_forbidden() {
 #[test]
 fn an_update_is_charged_for_its_increase() {
     let service = |kind: &str| json!({"spec": {"type": kind, "ports": [{"port": 1}]}});
-    let (old, new) = (service("ClusterIP"), service("NodePort"));
+    let old = service("ClusterIP");
+    let new = service("NodePort");
     let quota = || {
         kept(
             json!({"services.nodeports": "0", "services": "1"}),

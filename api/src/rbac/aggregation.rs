@@ -17,7 +17,8 @@ pub fn selectors(role: &Value) -> Option<Vec<LabelSelector>> {
 /// Returns the rules of `roles` without duplicates. The caller orders `roles` by selector, then by
 /// name.
 pub fn union(roles: impl Iterator<Item = Value>) -> Vec<Value> {
-    let (mut rules, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut rules = Vec::new();
+    let mut seen = BTreeSet::new();
     for mut role in roles {
         let Some(Value::Array(more)) = role.get_mut("rules").map(Value::take) else { continue };
         for rule in more {

@@ -274,7 +274,9 @@ mod tests {
             crate::kinds::default(kind, &mut defaulted);
             assert_eq!(defaulted, *value, "it has its defaults");
             assert_eq!(crate::validation::create(kind, value), Ok(()), "{value}");
-            if let Some(role) = value.get("roleRef").filter(|_| value["metadata"]["name"] != "x") {
+            if let Some(role) = value.get("roleRef")
+                && value["metadata"]["name"] != "x"
+            {
                 let roles = if role["kind"] == "Role" { ROLES } else { CLUSTER_ROLES };
                 named(roles, role["name"].as_str().expect("a name"));
             }

@@ -204,14 +204,19 @@ fn field(
     names: &BTreeMap<&str, &'static str>,
 ) -> Option<MessageField> {
     let mut cells = line.split('\t').skip(1);
-    let (number, name, text) = (cells.next()?.parse().ok()?, cells.next()?, cells.next()?);
+    let number = cells.next()?.parse().ok()?;
+    let name = cells.next()?;
+    let text = cells.next()?;
     let (shape, text) = match (text.strip_prefix("[]"), text.strip_prefix("{}")) {
         (Some(rest), _) => (Shape::List, rest),
         (_, Some(rest)) => (Shape::Map, rest),
         _ => (Shape::One, text),
     };
     let (text, keeps_zero) = text.strip_suffix('!').map_or((text, false), |rest| (rest, true));
-    let (mut patch, mut list, mut list_keys, mut map) = (Patch::default(), "", "", "");
+    let mut patch = Patch::default();
+    let mut list = "";
+    let mut list_keys = "";
+    let mut map = "";
     let mut always = false;
     for cell in cells {
         let (what, value) = cell.split_once('=')?;
@@ -226,7 +231,10 @@ fn field(
                     key: keys,
                 };
             }
-            "l" => (list, list_keys) = (value, keys),
+            "l" => {
+                list = value;
+                list_keys = keys;
+            }
             "e" => always = true,
             _ => map = value,
         }

@@ -83,7 +83,8 @@ fn pairs<'v>(
     if old.zip(new).is_some_and(|(old, new)| old.is_array() != new.is_array()) {
         return None;
     }
-    let (old_parts, new_parts) = (parts_of(old)?, parts_of(new)?);
+    let old_parts = parts_of(old)?;
+    let new_parts = parts_of(new)?;
     let before: BTreeMap<_, _> = old_parts.iter().cloned().collect();
     let after: BTreeMap<_, _> = new_parts.iter().cloned().collect();
 

@@ -18,7 +18,8 @@ pub(super) fn merge_order<T: Ord>(left: &[T], right: &[T]) -> Vec<Origin> {
     // The shared items in the order of `right`. The left cursor stops at the next one.
     let mut shared = right.iter().filter(|name| of_left.contains_key(name)).peekable();
     let mut order = Vec::with_capacity(left.len() + right.len());
-    let (mut l, mut r) = (0, 0);
+    let mut l = 0;
+    let mut r = 0;
     while l < left.len() || r < right.len() {
         match left.get(l) {
             Some(name) if !in_right.contains(name) => {

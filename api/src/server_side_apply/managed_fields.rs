@@ -77,7 +77,8 @@ impl Manager {
             "Update" => false,
             _ => return None,
         };
-        let (name, api_version) = (text("manager"), text("apiVersion"));
+        let name = text("manager");
+        let api_version = text("apiVersion");
         Some(Self {
             name,
             applies,

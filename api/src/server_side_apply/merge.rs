@@ -195,7 +195,8 @@ fn compare_optional<'v>(
     match (old.map(|old| form(schema, old)), new.map(|new| form(schema, new))) {
         _ if empty(old) && empty(new) => {}
         (None | Some(TypedValue::Members(_)), None | Some(TypedValue::Members(_))) => {
-            let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
+            let old = old.and_then(Value::as_object);
+            let new = new.and_then(Value::as_object);
             let added = new
                 .into_iter()
                 .flat_map(Map::keys)
@@ -209,7 +210,8 @@ fn compare_optional<'v>(
             }
         }
         (old @ (None | Some(TypedValue::Items(_))), new @ (None | Some(TypedValue::Items(_)))) => {
-            let (old, new) = (items(old), items(new));
+            let old = items(old);
+            let new = items(new);
             let steps = old.keys().chain(new.keys().filter(|step| !old.contains_key(*step)));
             for step in steps {
                 let inner = if matches!(step, PathElement::Key(_)) {

@@ -34,7 +34,8 @@ pub fn revert_managers(schema: SchemaPath<'_>, earlier: &Value, present: &Value,
 fn reordered_list(path: &FieldPath, earlier: &Value, object: &Value) -> Option<(FieldPath, Value)> {
     let (step, parents) = path.0.split_last()?;
     let list_path = FieldPath(parents.to_vec());
-    let (earlier, mut list) = (list_path.get(earlier)?, list_path.get(object)?.clone());
+    let earlier = list_path.get(earlier)?;
+    let mut list = list_path.get(object)?.clone();
     let earlier_index = step.position(earlier)?;
 
     let predecessor = earlier_index.checked_sub(1).and_then(|index| {

@@ -152,8 +152,8 @@ fn items_of_lists_are_owned_one_by_one() {
             "spec": {"ports": ports},
         })
     };
-    let (web, dns) =
-        (json!({"name": "web", "port": 80}), json!({"name": "dns", "port": 53, "protocol": "UDP"}));
+    let web = json!({"name": "web", "port": 80});
+    let dns = json!({"name": "dns", "port": 53, "protocol": "UDP"});
     let one = apply(schema, None, &ports(json!([web])), writer("one", "v1")).expect("applies");
     let two =
         apply(schema, Some(&one), &ports(json!([dns])), writer("two", "v1")).expect("applies");
@@ -225,7 +225,8 @@ fn the_oldest_update_managers_are_merged() {
         FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") },
     );
     for turn in 1..14 {
-        let (name, time) = (format!("u{turn}"), format!("2026-11-25T00:00:{turn:02}Z"));
+        let name = format!("u{turn}");
+        let time = format!("2026-11-25T00:00:{turn:02}Z");
         let mut new = object.clone();
         new["data"][&name] = "1".into();
         record_update(

@@ -49,7 +49,8 @@ where
         if content(old).eq(content(&new)) {
             return Ok(new);
         }
-        let (written, own) = (new.clone(), Manager::applier(writer));
+        let written = new.clone();
+        let own = Manager::applier(writer);
         let mut managers = ManagedFields::of(&written);
         for version in self.other_versions(&managers, writer) {
             let both = (self.convert)(vec![old.clone(), written.clone()], version.clone()).await?;
@@ -70,7 +71,8 @@ where
         config: &Value,
         writer: FieldManager<'_>,
     ) -> Result<Translation, Status> {
-        let (mut managers, own) = (ManagedFields::of(live), Manager::applier(writer));
+        let mut managers = ManagedFields::of(live);
+        let own = Manager::applier(writer);
         let mut translation = Translation::default();
         let Some((version, mut last)) = managers.remove(&own) else { return Ok(translation) };
         if version != writer.api_version && self.webhook.schemas.contains_key(&version) {

@@ -106,7 +106,8 @@ pub(crate) fn go_selector(selector: &Value) -> String {
         None => "[]v1.LabelSelectorRequirement(nil)".into(),
         Some(list) => {
             let one = |item: &Value| {
-                let (key, operator) = (text(item, "key"), text(item, "operator"));
+                let key = text(item, "key");
+                let operator = text(item, "operator");
                 let values = go_texts(&item["values"]);
                 format!(
                     "v1.LabelSelectorRequirement{{Key:{key:?}, Operator:{operator:?}, \

@@ -34,7 +34,8 @@ pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut Field
     validate(selector, "matchLabels", &format!("{path}.matchLabels"), errors);
     for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
         let path = format!("{path}.matchExpressions[{index}]");
-        let (key, values) = (text(expression, "key"), items(expression, "values"));
+        let key = text(expression, "key");
+        let values = items(expression, "values");
         match text(expression, "operator") {
             "In" | "NotIn" if values.is_empty() => {
                 errors.required(
@@ -73,7 +74,8 @@ pub(crate) fn validate_workload_selector(
     of: &str,
     errors: &mut FieldErrors,
 ) -> Option<LabelSelector> {
-    let (label_selector, path) = (&spec["selector"], "spec.selector");
+    let label_selector = &spec["selector"];
+    let path = "spec.selector";
     if label_selector.is_null() {
         errors.required(path, "");
         return LabelSelector::of(label_selector).ok();

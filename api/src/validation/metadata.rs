@@ -40,7 +40,8 @@ pub(crate) fn validate_create(
 }
 
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (old, new) = (&old["metadata"], &new["metadata"]);
+    let old = &old["metadata"];
+    let new = &new["metadata"];
     for field in ["name", "namespace", "uid", "creationTimestamp"] {
         immutable(&old[field], &new[field], &format!("metadata.{field}"), errors);
     }
@@ -82,7 +83,8 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
             other => errors.invalid(at, other, "must be a string"),
         }
     }
-    let (meta, path) = (&value["metadata"], format!("{path}.metadata"));
+    let meta = &value["metadata"];
+    let path = format!("{path}.metadata");
     match meta {
         Value::Null => return,
         Value::Object(_) => {}
@@ -104,7 +106,8 @@ fn validate_owner_references(meta: &Value, errors: &mut FieldErrors) {
     let path = "metadata.ownerReferences";
     let mut first: Option<String> = None;
     for owner in items(meta, "ownerReferences") {
-        let (version, kind) = (text(owner, "apiVersion"), text(owner, "kind"));
+        let version = text(owner, "apiVersion");
+        let kind = text(owner, "kind");
         if version.is_empty() || version.ends_with('/') {
             errors.invalid_text(format!("{path}.apiVersion"), version, "version must not be empty");
         }

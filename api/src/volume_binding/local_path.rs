@@ -68,7 +68,8 @@ pub fn volume_name(claim: &Claim) -> String {
 /// Builds a volume for `claim` on `node`. It is not bound yet.
 #[must_use]
 pub fn new_volume(claim: &Claim, class: &Class, node: &Object) -> Value {
-    let (name, node_value) = (volume_name(claim), node.value());
+    let name = volume_name(claim);
+    let node_value = node.value();
     let valid = |path: &&str| path.starts_with('/') && !path.split('/').any(|part| part == "..");
     let directory =
         Some(annotation(&node_value, STORAGE_DIRECTORY)).filter(valid).unwrap_or(DEFAULT_DIRECTORY);

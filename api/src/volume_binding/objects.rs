@@ -308,7 +308,8 @@ impl Claim {
     /// are none if both are bound already. The result is `None` if an object would be too large.
     #[must_use]
     pub fn bind(&self, old: Option<&Object>, mut volume: Value, now: Millis) -> Option<Vec<Write>> {
-        let (key, uid) = (&self.object.key, self.object.uid.to_string());
+        let key = &self.object.key;
+        let uid = self.object.uid.to_string();
         if old.is_some() && at(&volume, "/spec/claimRef").is_null() {
             set(&mut volume, &["metadata", "annotations", BOUND_BY_CONTROLLER], "yes");
         }

@@ -146,7 +146,8 @@ impl<'a> DynamicAdmission<'a> {
     ) -> Result<Option<Value>, Status> {
         let Webhook { name, configuration, .. } = &*caller.webhook;
         let context = self.context();
-        let (record, mut changed) = (context.record, None);
+        let record = context.record;
+        let mut changed = None;
         match self.request.seat.wait_for(caller.call(&context, shown)).await?? {
             Verdict::Allowed { patch: None } => {}
             Verdict::Allowed { patch: Some(patch) } => {

@@ -37,7 +37,8 @@ fn of_deletion(request: &ResourceRequest) -> Result<Value, Status> {
     if let Some(body) = decode::message(&request.http, DELETE_OPTIONS, FieldValidation::Ignore)? {
         return Ok(body.value);
     }
-    let (query, mut options) = (&request.query, json!({}));
+    let query = &request.query;
+    let mut options = json!({});
     if let Some(seconds) = delete_options(query, None)?.grace_seconds {
         options["gracePeriodSeconds"] = seconds.into();
     }

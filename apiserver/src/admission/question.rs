@@ -43,7 +43,8 @@ async fn review_secret(
     question: &Question,
     old: &Arc<Object>,
 ) -> Result<Review, Status> {
-    let (keys, key) = (&state.config.keys, &question.key);
+    let keys = &state.config.keys;
+    let key = &question.key;
     let open = |new: &Body| {
         keys.open(&Arc::new(new.join(key.clone(), old.uid, old.created, old.revision)))
     };
@@ -114,7 +115,9 @@ pub(crate) async fn admit_create(
     let (Condition::Absent, Change::Put(body)) = (write.condition, &write.change) else {
         return Ok(write);
     };
-    let (action, key, new) = (Action::Create, write.key.clone(), Some(body.clone()));
+    let action = Action::Create;
+    let key = write.key.clone();
+    let new = Some(body.clone());
     let question = Question { action, key, user, old: None, new, is_unfinished: false };
     let Some(object) = review(state, view, &question).await?.object else { return Ok(write) };
     let body = kinds::body(&write.key.resource, &object)
@@ -187,7 +190,8 @@ fn request(
     Question { action, key, user, .. }: &Question,
     object: &Value,
 ) -> Option<ResourceRequest> {
-    let (kinds, object) = (state.kinds(view), AnyObject::new(object));
+    let kinds = state.kinds(view);
+    let object = AnyObject::new(object);
     let stored = kinds.by_api_version(object.api_version(), object.kind());
     let stored = stored.filter(|kind| *kind.resource == *key.resource);
     let kind = stored.or_else(|| kinds.by_resource(&key.resource))?.clone();
@@ -201,8 +205,13 @@ fn request(
         subresource: if *action == Action::Scale { "scale".into() } else { String::new() },
         ..RequestInfo::default()
     };
-    let (method, uri, headers, body) = Default::default();
-    let (audit_id, rule, admission) = ("".into(), "".into(), Default::default());
+    let method = Default::default();
+    let uri = Default::default();
+    let headers = Default::default();
+    let body = Default::default();
+    let audit_id = "".into();
+    let rule = "".into();
+    let admission = Default::default();
     Some(ResourceRequest {
         state: state.clone(),
         http: Request { method, uri, headers, body, user: None, from: None },

@@ -189,7 +189,8 @@ pub(super) fn shortened(text: &str) -> &str {
 }
 
 fn check_type(api_version: Option<String>, kind: Option<String>) -> Result<(), ReviewError> {
-    let (api_version, kind) = (api_version.unwrap_or_default(), kind.unwrap_or_default());
+    let api_version = api_version.unwrap_or_default();
+    let kind = kind.unwrap_or_default();
     if api_version == V1 && kind == KIND {
         return Ok(());
     }

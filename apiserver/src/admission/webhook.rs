@@ -150,7 +150,8 @@ impl WebhookCaller {
             .flatten()
             .ok_or(ReviewError::Overloaded)?;
 
-        let (question, remaining) = (review.encode(attributes), deadline.since(rt::now()));
+        let question = review.encode(attributes);
+        let remaining = deadline.since(rt::now());
         let body = client.post(context.client, question, remaining, WEBHOOK_RESPONSE_BYTES_MAX);
         review.decode(&body.await?, name, self.phase)
     }

@@ -162,7 +162,8 @@ impl Agent {
     /// Ends a streaming response or an upgraded connection when the certificate no longer counts.
     pub(crate) fn limit(self, member: Member, response: Response) -> Response {
         let refused = async move {
-            let (resource, name) = (Some(Node::RESOURCE.into()), Some(self.node.as_str().into()));
+            let resource = Some(Node::RESOURCE.into());
+            let name = Some(self.node.as_str().into());
             let filter = WatchFilter { resource, name, ..WatchFilter::default() };
             let Ok(mut watch) = member.watch(filter, member.view().revision()) else { return };
             while self.check_in(&member, &member.view()).is_ok() && watch.next().await.is_ok() {}

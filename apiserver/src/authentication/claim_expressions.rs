@@ -58,7 +58,8 @@ impl ClaimExpressions {
             user_rules: rules(jwt, "userValidationRules", "user")?,
         };
         for (index, extra) in items(jwt, "/claimMappings/extra").iter().enumerate() {
-            let (path, key) = (format!("claimMappings.extra[{index}]"), text(extra, "/key"));
+            let path = format!("claimMappings.extra[{index}]");
+            let key = text(extra, "/key");
             if let Some(defect) = defect_of_extra_key(key) {
                 return Err(Invalid(format!("{path}.key: {key:?} {defect}")));
             }
@@ -168,7 +169,8 @@ pub fn check_rules(
 }
 
 fn mapping(jwt: &Value, field: &str) -> Result<Option<ClaimExpression>, AuthenticatorError> {
-    let (mapping, path) = (&jwt["claimMappings"][field], format!("claimMappings.{field}"));
+    let mapping = &jwt["claimMappings"][field];
+    let path = format!("claimMappings.{field}");
     match text(mapping, "/expression") {
         "" => Ok(None),
         _ if !text(mapping, "/claim").is_empty() => {
@@ -189,7 +191,8 @@ fn rules(
 ) -> Result<Vec<(ClaimExpression, String)>, AuthenticatorError> {
     let mut all = Vec::new();
     for (index, rule) in items(jwt, &format!("/{field}")).iter().enumerate() {
-        let (path, source) = (format!("{field}[{index}]"), text(rule, "/expression"));
+        let path = format!("{field}[{index}]");
+        let source = text(rule, "/expression");
         match (text(rule, "/claim"), source) {
             ("", _) => {
                 let expression =

@@ -116,7 +116,8 @@ impl Claims {
     /// # Errors
     /// Kubernetes' message.
     pub(crate) fn check_validity_period(&self, now: Millis) -> Result<(), TokenError> {
-        let (now, leeway) = (now.0 / 1_000, crate::limits::TOKEN_LEEWAY.as_secs());
+        let now = now.0 / 1_000;
+        let leeway = crate::limits::TOKEN_LEEWAY.as_secs();
         if self.expires.is_some_and(|expires| now > expires.saturating_add(leeway)) {
             return Err(Invalid("service account token has expired".into()));
         }

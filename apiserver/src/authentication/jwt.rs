@@ -28,7 +28,8 @@ impl<'a> Jwt<'a> {
             let value: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
             value.is_object().then_some(value)
         };
-        let (header, claims) = (decoded(header)?, decoded(claims)?);
+        let header = decoded(header)?;
+        let claims = decoded(claims)?;
         let word = |field: &str| header[field].as_str().unwrap_or_default().to_owned();
         Some(Self {
             algorithm: word("alg"),
@@ -76,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_signature_is_accepted() {
-        let (ours, other) = (Signer::from_seed(&[1; 32]), Signer::from_seed(&[2; 32]));
+        let ours = Signer::from_seed(&[1; 32]);
+        let other = Signer::from_seed(&[2; 32]);
         let token = ours.sign(&json!({"iss": "me", "sub": "x"}));
         let read = Jwt::read(&token).expect("a token");
         assert_eq!((read.issuer(), read.verify([ours.key()]).is_some()), ("me", true));

@@ -52,7 +52,8 @@ impl PublicKey {
         let material = match key["kty"].as_str()? {
             "EC" if key["crv"] == "P-256" => {
                 let mut point = [4; 65];
-                let (x, y) = (bytes("x")?, bytes("y")?);
+                let x = bytes("x")?;
+                let y = bytes("y")?;
                 if x.len() != 32 || y.len() != 32 {
                     return None;
                 }

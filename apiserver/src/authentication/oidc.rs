@@ -138,7 +138,8 @@ impl Oidc {
             }
         };
 
-        let (issuer, now) = (self.issuer.clone(), rt::wall().0 / 1_000);
+        let issuer = self.issuer.clone();
+        let now = rt::wall().0 / 1_000;
         let map = move |effort: Effort| (issuer.user(&claims, now, &effort), effort.is_exhausted());
         let user = match map(Effort::inline()) {
             (user, false) => user?,

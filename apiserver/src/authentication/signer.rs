@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_key_and_signature() {
-        let (one, again) = (Signer::from_seed(&[7; 32]), Signer::from_seed(&[7; 32]));
+        let one = Signer::from_seed(&[7; 32]);
+        let again = Signer::from_seed(&[7; 32]);
         let claims = json!({"a": 1});
         assert_eq!((one.key(), one.sign(&claims)), (again.key(), again.sign(&claims)));
         assert_ne!(one.key(), Signer::from_seed(&[8; 32]).key());

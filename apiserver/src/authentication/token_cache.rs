@@ -30,7 +30,8 @@ impl<T: Clone> TokenCache<T> {
 
     /// Stores a result. A full cache evicts expired entries, or else an arbitrary one.
     pub fn insert(&self, token: &str, value: T, lifetime: Duration) {
-        let (now, digest) = (rt::now(), token_digest(token));
+        let now = rt::now();
+        let digest = token_digest(token);
         let mut entries = self.entries.lock();
         if entries.len() >= CACHED_TOKENS_MAX {
             entries.retain(|_, (until, _)| *until > now);

@@ -102,8 +102,8 @@ fn check_lifetime(seconds: i64) -> Result<u64, Status> {
         SECONDS_MIN..=SECONDS_MAX => return Ok(seconds.unsigned_abs()),
         _ => "may not specify a duration larger than 2^32 seconds",
     };
-    let (message, field) =
-        (format!("Invalid value: {seconds}: {reason}"), "spec.expirationSeconds");
+    let message = format!("Invalid value: {seconds}: {reason}");
+    let field = "spec.expirationSeconds";
     let text = format!("TokenRequest.authentication.k8s.io \"\" is invalid: {field}: {message}");
     let mut status = Status::new(422, "Invalid", text);
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: field.into() }];

@@ -63,8 +63,8 @@ pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
 /// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the
 /// service account does not exist.
 fn fill(view: &View, keys: &ClusterKeys, secret: &mut Value) {
-    let (namespace, name) =
-        (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
+    let namespace = metadata::text(secret, "namespace").to_owned();
+    let name = metadata::text(secret, "name").to_owned();
     let account =
         secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
     let Some(found) = view.get("serviceaccounts", &namespace, &account) else { return };

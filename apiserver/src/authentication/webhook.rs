@@ -87,7 +87,8 @@ fn parse_status(status: &Value, requested: &[String]) -> TokenResult {
     let texts = |list: &Value| -> Vec<String> {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
     };
-    let (returned, groups) = (&status["user"], texts(&status["user"]["groups"]));
+    let returned = &status["user"];
+    let groups = texts(&status["user"]["groups"]);
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
     let mut user = UserInfo::new(returned["username"].as_str().unwrap_or_default(), &groups);
     if user.name.is_empty() {

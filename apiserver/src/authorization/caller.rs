@@ -36,7 +36,8 @@ impl<'a> CallerAccess<'a> {
         history: &'a History,
         present: &'a View,
     ) -> Self {
-        let (names, predecessors) = Default::default();
+        let names = Default::default();
+        let predecessors = Default::default();
         Self { state, user, history, present, names, predecessors }
     }
 

@@ -242,7 +242,7 @@ pub async fn exact_view(
     }
     let Some(view) = consistency::at(&request.state, revision).await? else { return Ok(None) };
     let same = same_namespace(&request.state, &request.user, &attributes, &view).await?;
-    Ok(Some(view).filter(|_| same))
+    Ok(same.then_some(view))
 }
 
 /// Restrictions on a watch that starts at a past revision.
@@ -343,7 +343,8 @@ pub(crate) fn withheld(secret: &Object) -> Arc<Object> {
     let mut value = redact(value);
     // A Secret of the largest size has no space for the mark beside its other fields.
     let body = encode(&value).or_else(|_| {
-        let (name, namespace) = (&*secret.key.name, &*secret.key.namespace);
+        let name = &*secret.key.name;
+        let namespace = &*secret.key.namespace;
         value["metadata"] =
             json!({"name": name, "namespace": namespace, "annotations": {WITHHELD: "true"}});
         value["data"] = json!({});

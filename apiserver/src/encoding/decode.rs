@@ -189,7 +189,9 @@ fn decode_object(
         }
         status
     })?;
-    if let Some(found) = go_type_name(&value).filter(|_| format == BodyFormat::Json) {
+    if let Some(found) = go_type_name(&value)
+        && format == BodyFormat::Json
+    {
         let reason = format!(
             "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go \
              value of type struct \

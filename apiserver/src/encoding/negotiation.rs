@@ -182,15 +182,27 @@ impl<'a> Clause<'a> {
     }
 
     fn format(&self, media: &str, supported: SupportedFormats) -> Option<ResponseFormat> {
-        let (mut converts, mut kind, mut version, mut group) = (false, "", "", "");
+        let mut converts = false;
+        let mut kind = "";
+        let mut version = "";
+        let mut group = "";
         for (name, value) in &self.parameters {
             match *name {
                 "stream" if !value.is_empty() && (*value != "watch" || media == "yaml") => {
                     return None;
                 }
-                "as" => (kind, converts) = (value, true),
-                "v" => (version, converts) = (value, true),
-                "g" => (group, converts) = (value, true),
+                "as" => {
+                    kind = value;
+                    converts = true;
+                }
+                "v" => {
+                    version = value;
+                    converts = true;
+                }
+                "g" => {
+                    group = value;
+                    converts = true;
+                }
                 _ => {}
             }
         }

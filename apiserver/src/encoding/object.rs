@@ -204,9 +204,11 @@ impl ProtobufEncoder {
     /// # Errors
     /// 500 for a kind without a protobuf message. Content negotiation prevents this.
     pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
-        let (kind, version) = (&request.kind, VersionEncoder::of(request));
+        let kind = &request.kind;
+        let version = VersionEncoder::of(request);
         if request.format == ResponseFormat::MetadataProtobuf {
-            let (api_version, printer) = (META_VERSION.to_owned(), Encoder::metadata());
+            let api_version = META_VERSION.to_owned();
+            let printer = Encoder::metadata();
             return Ok(Self {
                 printer,
                 version,
@@ -218,7 +220,8 @@ impl ProtobufEncoder {
         let printer = kind.message().and_then(Encoder::of);
         let printer = printer
             .ok_or_else(|| Status::internal(format!("{} has no protobuf form", kind.kind)))?;
-        let (api_version, list_kind) = (kind.api_version(), kind.list_kind.to_string());
+        let api_version = kind.api_version();
+        let list_kind = kind.list_kind.to_string();
         Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind })
     }
 

@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn the_fields_that_controllers_read_stay_plain() {
-        let (key, data) = (EncryptionKey::generate(), json!({"expiration": "MjAzMA=="}));
+        let key = EncryptionKey::generate();
+        let data = json!({"expiration": "MjAzMA=="});
         let (_, _, token) = seal(&key, "bootstrap-token-abcdef", data.clone());
         assert_eq!(token["data"], data);
         assert_eq!(token["metadata"]["annotations"][ACCOUNT_NAME], "robot");

@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// objects in terminating namespaces. It never returns.
 pub async fn run(server: ApiServer) {
     let state = &**server.state();
-    let (mut running, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut running = BTreeSet::new();
+    let mut tasks = FuturesUnordered::new();
     loop {
         let revision = state.member().view().revision();
         let routes = state.routes();

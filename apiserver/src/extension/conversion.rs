@@ -126,7 +126,8 @@ impl Converter {
     pub async fn objects(&self, seat: &Seat, objects: &mut [Arc<Object>]) -> Result<(), Status> {
         let mut rest = objects.iter_mut();
         loop {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             while batch.len() < CONVERSION_OBJECTS_MAX
                 && bytes < CONVERSION_BYTES_MAX
                 && let Some(object) = rest.next()
@@ -169,7 +170,8 @@ impl Converter {
 
     /// Decodes an object in its stored version, with the current schema of that version.
     pub fn stored_value(&self, object: &Object) -> Value {
-        let (mut value, version) = (object.value(), self.version_of(object));
+        let mut value = object.value();
+        let version = self.version_of(object);
         if let Some(schema) = self.webhook.schemas.get(&version) {
             schema.prune(&mut value);
             schema.default(&mut value);
@@ -191,7 +193,8 @@ impl Converter {
             return Err(self.error(&self.version_of(&objects[0]), &reason));
         }
 
-        let (converter, own_keys) = (self.clone(), keys.clone());
+        let converter = self.clone();
+        let own_keys = keys.clone();
         let task = rt::spawn("conversion", async move {
             let result = converter.convert_stored(&objects).await;
             let mut cache = converter.state.conversions.lock();
@@ -211,7 +214,8 @@ impl Converter {
     }
 
     async fn convert_stored(&self, objects: &[Arc<Object>]) -> Result<Vec<Arc<Object>>, Status> {
-        let (mut values, mut pace) = (Vec::new(), self.pace());
+        let mut values = Vec::new();
+        let mut pace = self.pace();
         for object in objects {
             pace.step().await;
             values.push(self.stored_value(object));
@@ -254,7 +258,8 @@ impl Converter {
             kind: &self.kind.kind,
             desired_api_version: to,
         };
-        let (mut texts, mut metadata) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut metadata = Vec::new();
         for mut object in objects {
             pace.step().await;
             texts.push(object.to_string());
@@ -297,7 +302,8 @@ impl Converter {
         let _permit = permit.ok_or(PostError::Overloaded)?;
 
         let bytes_max = question.len() + WEBHOOK_RESPONSE_BYTES_MAX;
-        let (extensions, remaining) = (&*self.state.config.extensions, deadline.since(rt::now()));
+        let extensions = &*self.state.config.extensions;
+        let remaining = deadline.since(rt::now());
         client.post(extensions, question.into(), remaining, bytes_max).await
     }
 

@@ -63,7 +63,8 @@ fn endpoint(namespace: &Arc<str>, one: discovery_v1::Endpoint<'_>, port: u16) ->
     if target.kind() == "Pod"
         && (target.namespace().is_empty() || target.namespace() == &**namespace)
     {
-        let (namespace, name) = (namespace.clone(), target.name().into());
+        let namespace = namespace.clone();
+        let name = target.name().into();
         return Some(Endpoint::Pod { namespace, name, port });
     }
     Some(Endpoint::Host { host: one.addresses().first()?.into(), port })

@@ -114,7 +114,8 @@ async fn decode(
     connection: ServerConnection,
     known: Arc<KnownServer>,
 ) -> Result<ExtensionResponse, CallError> {
-    let (code, headers) = (response.status(), std::mem::take(response.headers_mut()));
+    let code = response.status();
+    let headers = std::mem::take(response.headers_mut());
     if code == StatusCode::SWITCHING_PROTOCOLS {
         let upgraded = hyper::upgrade::on(response).await.map_err(broken)?;
         let body = ResponseBody::Upgraded(Box::new(TokioIo::new(upgraded)));

@@ -4,7 +4,7 @@ use super::client::{CallError, Server, Trust};
 use super::endpoints::{self, Endpoint};
 use crate::limits::{EXTENSION_IDLE_CONNECTIONS_MAX, EXTENSION_IDLE_TIMEOUT};
 use https::{Identity, Tls};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use store::view::{ResourceSubset, View};

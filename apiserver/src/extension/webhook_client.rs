@@ -57,7 +57,8 @@ impl WebhookClient {
                 parse_url(url).ok_or_else(|| CallError::Url(url.to_string()))?
             }
             webhook::Address::Service { namespace, name, port, path } => {
-                let (namespace, name) = (namespace.as_str().into(), name.as_str().into());
+                let namespace = namespace.as_str().into();
+                let name = name.as_str().into();
                 let path = format!("/{}", path.trim_start_matches('/'));
                 (Address::Service { namespace, name, port: *port }, path)
             }

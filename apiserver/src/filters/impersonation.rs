@@ -126,7 +126,8 @@ fn split_service_account(user: &str) -> Option<(&str, &str)> {
 fn to_user(headers: ImpersonationHeaders) -> UserInfo {
     let mut groups: Vec<Box<str>> =
         headers.groups.iter().map(|group| group.as_str().into()).collect();
-    if let Some((namespace, _)) = split_service_account(&headers.name).filter(|_| groups.is_empty())
+    if let Some((namespace, _)) = split_service_account(&headers.name)
+        && groups.is_empty()
     {
         groups = vec![ACCOUNTS.into(), format!("{ACCOUNTS}:{namespace}").into()];
     }

@@ -150,7 +150,8 @@ impl Demand {
         claim: SeatClaim,
         patience: Duration,
     ) -> Result<Duration, Status> {
-        let (began, (send, dispatched)) = (rt::now(), oneshot::channel());
+        let began = rt::now();
+        let (send, dispatched) = oneshot::channel();
         let ticket = match self.dispatcher.change(|queues| queues.enqueue(claim, send)) {
             Ok(ticket) => ticket,
             Err(rejection) => return Err(self.reject(rejection).await),

@@ -167,7 +167,8 @@ fn serve_discovery(
 
 /// This member's client address; empty if it is unknown or has port 0.
 fn address(state: &ServerState) -> String {
-    let (member, members) = (state.member(), state.member().members());
+    let member = state.member();
+    let members = state.member().members();
     let own =
         members.into_iter().find(|entry| entry.info.id == member.id()).map(|entry| entry.info.api);
     own.filter(|address| !address.ends_with(":0")).unwrap_or_default()
@@ -209,7 +210,8 @@ fn version() -> Value {
 
 async fn health(state: &ServerState, path: &str, query: &Parameters) -> Response {
     let mut parts = path.trim_start_matches('/').splitn(2, '/');
-    let (probe, only) = (parts.next().unwrap_or_default(), parts.next());
+    let probe = parts.next().unwrap_or_default();
+    let only = parts.next();
     let excluded: Vec<&str> = query.all("exclude").collect();
     let mut checks = vec![("ping", true), ("log", true)];
     if probe != "livez" {

@@ -95,6 +95,7 @@ fn metrics(
     if !request.kind.namespaced || matches!(request.format, ResponseFormat::Table(_)) {
         value["usage"] = sample.total.quantities();
     }
-    let (key, bytes) = (of.key.clone(), value.to_string().into());
+    let key = of.key.clone();
+    let bytes = value.to_string().into();
     Arc::new(Object { key, bytes, hole: (0, 0), hash: 0, facet: Facet::default().into(), ..*of })
 }

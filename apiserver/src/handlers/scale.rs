@@ -75,7 +75,8 @@ async fn update_scale(request: &ResourceRequest) -> Result<(Written, Warnings), 
 
 async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {
     let patch = patch::read(request).await?;
-    let (document, options) = (&patch.document, &patch.options);
+    let document = &patch.document;
+    let options = &patch.options;
     let change = |current: &Object, old: &Value| {
         let mut scale = match patch.patch_type {
             PatchType::Json => api::patch::json::apply(&to_scale(request, old), document)?,

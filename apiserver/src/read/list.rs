@@ -195,7 +195,8 @@ pub(crate) async fn page(
     if let (true, Some(last)) = (more, page.objects.last()) {
         let before = token.as_ref().map_or(0, |token| token.returned);
         let returned = before + page.objects.len();
-        let (namespace, name) = (last.key.namespace.to_string(), last.key.name.to_string());
+        let namespace = last.key.namespace.to_string();
+        let name = last.key.name.to_string();
         let issued = token
             .as_ref()
             .filter(|token| token.revision.is_some())
@@ -266,7 +267,8 @@ impl ContinueToken {
             _ => Some(Revision(number("rv").ok_or_else(|| bad("the revision is missing"))?)),
         };
         let returned = number("n").and_then(|n| usize::try_from(n).ok()).unwrap_or(0);
-        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        let namespace = namespace.to_owned();
+        let name = name.to_owned();
         Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), returned })
     }
 

@@ -197,7 +197,8 @@ async fn start(
         (_, Some(false)) => return Ok((None, view.revision())),
         _ => {}
     }
-    let (all, mut pace) = ((None, usize::MAX), request.pace());
+    let all = (None, usize::MAX);
+    let mut pace = request.pace();
     let objects = list::select(request, &view, selection, all, &mut pace).await?;
     Ok((Some(objects), view.revision()))
 }

@@ -74,7 +74,8 @@ impl Draft {
         let mut seen = BTreeSet::new();
         let keys = keys.iter().cloned().chain(namespaces).filter(|key| seen.insert(key.clone()));
         let write = |key: Key| {
-            let (old, new) = (self.base.get_key(&key), view.get_key(&key));
+            let old = self.base.get_key(&key);
+            let new = view.get_key(&key);
             let change = match (old, new) {
                 (None, None) => return None,
                 (Some(old), Some(new)) if old.hash == new.hash => Change::Check,

@@ -110,7 +110,8 @@ pub fn set_namespace(request: &ResourceRequest, value: &mut Value) -> Result<(),
 /// # Errors
 /// 400 if the object's name is not that of the URL.
 pub fn check_name(request: &ResourceRequest, value: &Value) -> Result<(), Status> {
-    let (name, in_url) = (text(value, "name"), &request.target.name);
+    let name = text(value, "name");
+    let in_url = &request.target.name;
     if name == in_url {
         return Ok(());
     }

@@ -74,7 +74,8 @@ impl ServedKinds {
         has_source: bool,
         others: &[Arc<Self>],
     ) -> Self {
-        let (mut kinds, mut by_revision) = (Vec::new(), BTreeMap::new());
+        let mut kinds = Vec::new();
+        let mut by_revision = BTreeMap::new();
         for definition in view.list(DEFINITIONS, None) {
             let known = others.iter().find_map(|other| other.by_revision.get(&definition.revision));
             let own = known.cloned().unwrap_or_else(|| kinds_of(definition));
@@ -207,7 +208,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_changed_definition_keeps_the_kinds_and_documents_of_the_others() {
-        let (member, cache) = (Member::standalone(), KindCache::default());
+        let member = Member::standalone();
+        let cache = KindCache::default();
         define(&member, "a.dev", "masts").await;
         let past = define(&member, "b.dev", "masts").await;
         let old = cache.of_view(&past, false);

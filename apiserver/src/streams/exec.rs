@@ -32,9 +32,11 @@ pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Stat
             "cannot exec into a container in a completed pod; current phase is {phase}"
         )));
     }
-    let (stdin, tty) = (query.flag("stdin"), query.flag("tty"));
+    let stdin = query.flag("stdin");
+    let tty = query.flag("tty");
     // A terminal has a single output, so Kubernetes ignores `stderr`.
-    let (stdout, stderr) = (query.flag("stdout"), query.flag("stderr") && !tty);
+    let stdout = query.flag("stdout");
+    let stderr = query.flag("stderr") && !tty;
     if !stdin && !stdout && !stderr {
         return Err(Status::bad_request("you must specify at least 1 of stdin, stdout, stderr"));
     }

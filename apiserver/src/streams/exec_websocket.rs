@@ -176,7 +176,8 @@ async fn relay(
         };
         close_with_status(&mut to_client, options, &status).await;
     };
-    let (inward, outward) = (std::pin::pin!(inward), std::pin::pin!(outward));
+    let inward = std::pin::pin!(inward);
+    let outward = std::pin::pin!(outward);
     // The session ends when the command exits. If the client's input ends first, keep sending
     // output.
     match select(outward, inward).await {

@@ -32,13 +32,14 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         Millis::parse(text)
             .ok_or_else(|| invalid("PodLogOptions", "sinceTime", "FieldValueInvalid", &message))
     });
-    let (since_seconds, since_time) =
-        (query.signed("sinceSeconds")?, since_time.transpose()?.map(|millis| millis.0));
+    let since_seconds = query.signed("sinceSeconds")?;
+    let since_time = since_time.transpose()?.map(|millis| millis.0);
     if since_seconds.is_some() && since_time.is_some() {
         let message = "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified";
         return Err(invalid("PodLogOptions", "sinceSeconds", "FieldValueForbidden", message));
     }
-    let (tail, bytes) = (query.signed("tailLines")?, query.signed("limitBytes")?);
+    let tail = query.signed("tailLines")?;
+    let bytes = query.signed("limitBytes")?;
     let bounds = [
         ("tailLines", tail, 0, "greater than or equal to 0"),
         ("limitBytes", bytes, 1, "greater than 0"),

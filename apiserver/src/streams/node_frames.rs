@@ -44,7 +44,8 @@ impl<R: AsyncRead + Unpin> NodeFrameReader<R> {
             let Ok(length) = self.node.read_u32().await else {
                 return connection_lost("lost the connection to the node");
             };
-            (self.channel, self.left) = (channel, usize::try_from(length).unwrap_or(usize::MAX));
+            self.channel = channel;
+            self.left = usize::try_from(length).unwrap_or(usize::MAX);
             if channel == ERROR && self.left <= MESSAGE_BYTES_MAX {
                 let mut text = vec![0; self.left];
                 return match self.node.read_exact(&mut text).await {
@@ -88,8 +89,8 @@ fn connection_lost(reason: &str) -> NodeFrame {
 /// cause.
 fn exit_status(text: &[u8]) -> Value {
     let exit: Value = serde_json::from_slice(text).unwrap_or_default();
-    let (code, error) =
-        (exit["code"].as_i64().unwrap_or(-1), exit["error"].as_str().unwrap_or_default());
+    let code = exit["code"].as_i64().unwrap_or(-1);
+    let error = exit["error"].as_str().unwrap_or_default();
     if !error.is_empty() {
         return json!({
             "metadata": {}, "status": "Failure", "reason": "InternalError", "message": error,

@@ -97,8 +97,11 @@ async fn logs(
     }
     let query = format!("container={container}&{}", request.http.uri.query().unwrap_or_default());
     request.query = Parameters::parse(Some(&query))?;
-    let (namespace, name) = (namespace.to_owned(), pod.to_owned());
-    let (version, resource, subresource) = ("v1".into(), "pods".into(), "log".into());
+    let namespace = namespace.to_owned();
+    let name = pod.to_owned();
+    let version = "v1".into();
+    let resource = "pods".into();
+    let subresource = "log".into();
     let target =
         RequestInfo { version, resource, namespace, name, subresource, ..RequestInfo::default() };
     request.target = Arc::new(target);

@@ -79,10 +79,11 @@ struct Session {
 
 /// Reads the client's frames until it is done.
 async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
-    let (mut reader, mut writer) = (FrameReader::default(), spdy::FrameWriter::default());
+    let mut reader = FrameReader::default();
+    let mut writer = spdy::FrameWriter::default();
     // Error streams by request id, and the input queue of each data stream.
-    let (mut errors, mut connections) =
-        (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
+    let mut errors = BTreeMap::<String, u32>::new();
+    let mut connections = BTreeMap::<u32, mpsc::Sender<Bytes>>::new();
     while let Some(bytes) = incoming.next().await {
         reader.push(&bytes);
         loop {
@@ -127,7 +128,9 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     ));
                 }
                 Frame::Data { stream, bytes, end } => {
-                    if let Some(chunks) = connections.get(&stream).filter(|_| !bytes.is_empty()) {
+                    if let Some(chunks) = connections.get(&stream)
+                        && !bytes.is_empty()
+                    {
                         // Data for a closed connection is dropped.
                         let _ = chunks.send(bytes).await;
                     }

@@ -113,7 +113,9 @@ async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: 
             let Some((channel, bytes)) = encoding.read(message) else { continue };
             // Ignore client data on error channels and unknown channels.
             let connection = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
-            if let Some(connection) = connection.filter(|_| !bytes.is_empty()) {
+            if let Some(connection) = connection
+                && !bytes.is_empty()
+            {
                 // Data for a closed port is dropped.
                 let _ = connection.send(bytes).await;
             }

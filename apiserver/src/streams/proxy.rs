@@ -48,7 +48,8 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
         "pods" => pod_backend(&request, &view, name, port, use_tls)?,
         "services" => service_backend(&request, &view, name, port)?,
         _ => {
-            let (name, port) = (name.to_owned(), port.to_owned());
+            let name = name.to_owned();
+            let port = port.to_owned();
             return node_proxy::serve(request, &view, &name, &port).await;
         }
     };
@@ -171,7 +172,8 @@ async fn send(
         return Ok(relay_upgraded(response));
     }
     let (head, body) = response.into_parts();
-    let (code, mut headers) = (head.status, head.headers);
+    let code = head.status;
+    let mut headers = head.headers;
     forwarding::clean_response(&mut headers);
     let (base, _) = split_path(request, port);
     let location =

@@ -115,7 +115,8 @@ impl PageRewriter {
             None => self.pending.extend_from_slice(chunk.unwrap_or_default()),
         }
         let pending = std::mem::take(&mut self.pending);
-        let (mut out, mut at) = (Vec::with_capacity(pending.len()), 0);
+        let mut out = Vec::with_capacity(pending.len());
+        let mut at = 0;
         while let Some(read) = pending
             .get(at..)
             .filter(|rest| !rest.is_empty())

@@ -85,7 +85,9 @@ async fn try_create(
 ) -> Result<Option<Arc<Object>>, Status> {
     let strategy = kinds::strategy(&request.kind);
     let requested_spec = strategy.allocate.map(|_| value["spec"].clone());
-    let (mut linearizable, mut allocation_conflicts, mut quota_conflicts) = (false, 0, 0);
+    let mut linearizable = false;
+    let mut allocation_conflicts = 0;
+    let mut quota_conflicts = 0;
     loop {
         if let Some(spec) = &requested_spec {
             value["spec"] = spec.clone();
@@ -94,7 +96,8 @@ async fn try_create(
         let charges = match quota::charges(request, &view, None, value) {
             Err(_) if !linearizable => {
                 // This view may be stale: check the quota again on a linearizable read.
-                (view, linearizable) = (request.newest_view().await?, true);
+                view = request.newest_view().await?;
+                linearizable = true;
                 continue;
             }
             Err(_)
@@ -137,7 +140,8 @@ async fn try_create(
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
                 quota_conflicts += 1;
-                (view, linearizable) = (request.newest_view().await?, true);
+                view = request.newest_view().await?;
+                linearizable = true;
             }
             None => return Err(quota::contended()),
         }

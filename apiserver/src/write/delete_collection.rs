@@ -55,9 +55,11 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
 /// Splits the objects into batches that fit one command, even if every object must be rewritten
 /// with a deletion timestamp.
 fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
-    let (mut batches, mut rest) = (Vec::new(), objects);
+    let mut batches = Vec::new();
+    let mut rest = objects;
     while !rest.is_empty() {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for object in rest.iter().take(DELETE_BATCH) {
             bytes += size(object);
             if count > 0 && bytes > DELETE_BATCH_BYTES {

@@ -34,7 +34,8 @@ pub async fn apply(
     {
         meta.remove("labels");
     }
-    let (version, time) = (request.kind.api_version(), now());
+    let version = request.kind.api_version();
+    let time = now();
     let writer = field_manager(request, options, &version, &time);
     let mut merged = match old.zip(Converter::of(request)) {
         Some((old, converter)) => {
@@ -101,7 +102,8 @@ pub async fn update_other_versions(
     options: &WriteOptions,
 ) {
     let Some(converter) = Converter::of(request) else { return };
-    let (version, time) = (request.kind.api_version(), now());
+    let version = request.kind.api_version();
+    let time = now();
     let writer = FieldManager { force: true, ..field_manager(request, options, &version, &time) };
     let convert = |objects, to| converter.values(&request.seat, objects, to);
     let versions = Versions { webhook: &converter.webhook, convert };

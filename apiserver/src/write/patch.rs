@@ -105,8 +105,8 @@ impl PatchRequest {
         request: &ResourceRequest,
     ) -> Result<Vec<String>, Status> {
         let configuration = &mut self.document;
-        let (version, expected) =
-            (configuration["apiVersion"].as_str().unwrap_or_default(), request.kind.api_version());
+        let version = configuration["apiVersion"].as_str().unwrap_or_default();
+        let expected = request.kind.api_version();
         if version != expected {
             let message = "Incorrect version specified in apply patch. Specified patch version: ";
             return Err(Status::bad_request(format!("{message}{version}, expected: {expected}")));
@@ -220,7 +220,9 @@ fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<Strin
             "map[string]interface {}",
         ),
     };
-    if let Some(found) = found.filter(|_| !fits) {
+    if let Some(found) = found
+        && !fits
+    {
         let reason =
             format!("{prefix}json: cannot unmarshal {found} into Go value of type {requested}");
         return Err(Status::bad_request(reason));
@@ -243,7 +245,8 @@ fn undeclared_fields(request: &ResourceRequest, unknown: &[String]) -> Status {
 
 /// The error for an applied configuration that does not match the schema.
 fn schema_mismatch(request: &ResourceRequest, detail: &str) -> Status {
-    let (target, kind) = (&request.target, &request.kind);
+    let target = &request.target;
+    let kind = &request.kind;
     let what = format!(
         "{}/{}; {}/{}, Kind={}",
         target.namespace, target.name, kind.group, kind.version, kind.kind

@@ -16,7 +16,8 @@ use store::view::View;
 /// # Errors
 /// 503 if there is no key, 413 if a sealed Secret is too large.
 pub(super) async fn seal_all(state: &ServerState, writes: &[Write]) -> Result<Vec<Write>, Status> {
-    let (mut view, mut sealed) = (state.member().view(), writes.to_vec());
+    let mut view = state.member().view();
+    let mut sealed = writes.to_vec();
     if writes.iter().any(is_plain)
         && let Some(key) = active_key(state, &mut view).await?
     {

@@ -29,8 +29,10 @@ async fn validate_on_thread(
     change: Change<'_>,
     mut exhausted: Effort,
 ) -> Result<Vec<String>, Status> {
-    let (old, new) = (change.old.cloned(), change.new.clone());
-    let (kind, subresource) = (request.kind.clone(), change.subresource.to_owned());
+    let old = change.old.cloned();
+    let new = change.new.clone();
+    let kind = request.kind.clone();
+    let subresource = change.subresource.to_owned();
     let work = move |effort: &Effort| {
         let change = Change { old: old.as_ref(), new: &new, subresource: &subresource };
         validation::check(&kind, change, effort)

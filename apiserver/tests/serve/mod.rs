@@ -101,10 +101,8 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
 /// Copies stdin to stdout until stdin is closed.
 async fn echo_stdin(stream: &mut tokio::io::DuplexStream) {
     loop {
-        let (channel, length) = (
-            stream.read_u8().await.expect("a channel"),
-            stream.read_u32().await.expect("a length"),
-        );
+        let channel = stream.read_u8().await.expect("a channel");
+        let length = stream.read_u32().await.expect("a length");
         let mut bytes = vec![0; length as usize];
         stream.read_exact(&mut bytes).await.expect("a frame");
         match channel {

@@ -68,7 +68,8 @@ async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: 
     let cluster = Cluster::new().await;
     let mut steps = Vec::new();
     for write in writes {
-        let (first, before) = (cluster.revision().await + 1, state(&cluster).await);
+        let first = cluster.revision().await + 1;
+        let before = state(&cluster).await;
         match write {
             Write::Apply { manager, objects } => {
                 let spec = json!({"apply": objects, "fieldManager": manager, "force": true});
@@ -86,7 +87,8 @@ async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: 
     }
 
     let chosen = choose(steps.len());
-    let (revision, before_undo) = (cluster.revision().await, state(&cluster).await);
+    let revision = cluster.revision().await;
+    let before_undo = state(&cluster).await;
     let spec = json!({"spec": {"undo": {"revision": steps[chosen].0}, "force": force}});
     let reply = cluster.ask("ann", "POST", &format!("{HISTORY}/transactions"), spec).await;
     let is_last = chosen + 1 == steps.len();

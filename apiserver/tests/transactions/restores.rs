@@ -33,7 +33,8 @@ impl Cluster {
 
     /// Adds a bound claim and its volume of the built-in provisioner.
     async fn add_claim(&self) {
-        let (modes, size) = (json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+        let modes = json!(["ReadWriteOnce"]);
+        let size = json!({"storage": "1Gi"});
         let spec =
             json!({"accessModes": modes, "resources": {"requests": size}, "volumeName": "pvc-1"});
         self.apply("ann", json!([object("PersistentVolumeClaim", "data", json!({"spec": spec}))]))
@@ -88,15 +89,16 @@ async fn a_namespace_comes_back_with_its_owners_tokens_and_free_addresses() {
     let status =
         json!({"status": {"conditions": conditions, "startTime": time, "completionTime": time}});
     cluster.patch("root", &format!("{JOBS}/done/status"), status).await;
-    let (token, job) = (format!("{SECRETS}/token"), format!("{JOBS}/done"));
+    let token = format!("{SECRETS}/token");
+    let job = format!("{JOBS}/done");
     let old_token = cluster.get(&token).await["data"]["token"].take();
     let address = cluster.get(SERVICE).await["spec"]["clusterIP"].take();
 
     let mut namespace = cluster.ok("root", "DELETE", "/api/v1/namespaces/a", Value::Null).await;
     let error = cluster.refused("root", "restores", json!({"object": "ns/a"})).await;
     assert_has(error, &["409 namespace/a is still being deleted"]);
-    let (robot, pod) =
-        ("/api/v1/namespaces/a/serviceaccounts/robot", "/api/v1/namespaces/a/pods/web-1-x");
+    let robot = "/api/v1/namespaces/a/serviceaccounts/robot";
+    let pod = "/api/v1/namespaces/a/pods/web-1-x";
     cluster.remove(&[WEB, SET, SERVICE, robot, pod, &token, &job]).await;
     namespace["spec"]["finalizers"] = json!([]);
     cluster.ok("root", "PUT", "/api/v1/namespaces/a/finalize", namespace).await;

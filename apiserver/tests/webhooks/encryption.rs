@@ -70,7 +70,8 @@ fn secret() -> Value {
 #[tokio::test]
 async fn no_verb_stores_a_value_in_plain_text() {
     let cluster = Cluster::encrypted().await;
-    let (mut claimed, apply) = (secret(), format!("{ONE}?fieldManager=a&force=true"));
+    let mut claimed = secret();
+    let apply = format!("{ONE}?fieldManager=a&force=true");
     claimed["sealedWith"] = "0123456789abcdef".into();
     claimed["metadata"]["finalizers"] = json!(["example.com/hold"]);
     let add = json!([{"op": "add", "path": "/stringData", "value": {"json": PASSWORD}}]);
@@ -143,10 +144,12 @@ async fn each_reader_gets_the_plain_secret() {
 async fn first_chunk(cluster: &Cluster, path: &str, accept: &str) -> String {
     use apiserver::http::request::Content;
     use futures::StreamExt as _;
-    let (method, mut headers, body): (_, hyper::HeaderMap, _) = Default::default();
+    let method = Default::default();
+    let mut headers: hyper::HeaderMap = Default::default();
+    let body = Default::default();
     headers.insert("accept", accept.parse().expect("a header"));
-    let (uri, user) =
-        (path.parse().expect("a path"), Some(UserInfo::new("a", &["system:masters"])));
+    let uri = path.parse().expect("a path");
+    let user = Some(UserInfo::new("a", &["system:masters"]));
     let mut response =
         cluster.api.handle(Request { method, uri, headers, body, user, from: None }).await;
     if let Content::Chunks(chunks) = &mut response.content {

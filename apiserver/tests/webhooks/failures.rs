@@ -27,7 +27,8 @@ const FAILED_CALLS: [(BadAnswer, &str); 12] = [
 
 #[tokio::test]
 async fn the_failure_policy_decides_about_a_failed_call() {
-    let (closed, open) = (Cluster::new().await, Cluster::new().await);
+    let closed = Cluster::new().await;
+    let open = Cluster::new().await;
     configure(&closed.api, MUTATING, "bad", json!({})).await;
     configure(&open.api, MUTATING, "bad", json!({"failurePolicy": "Ignore"})).await;
     for (index, (bad, part)) in FAILED_CALLS.into_iter().enumerate() {

@@ -115,7 +115,8 @@ async fn a_webhook_may_name_the_object_of_a_post() {
 async fn a_webhook_cannot_escalate_a_role() {
     let cluster = Cluster::new().await;
     let rbac = "/apis/rbac.authorization.k8s.io/v1";
-    let (ann, roles) = (UserInfo::new("ann", &[]), format!("{rbac}/namespaces/default/roles"));
+    let ann = UserInfo::new("ann", &[]);
+    let roles = format!("{rbac}/namespaces/default/roles");
     let binding = json!({
         "metadata": {"name": "ann"}, "subjects": [{"kind": "User", "name": "ann"}],
         "roleRef": {"kind": "Role", "name": "writer"},

@@ -20,7 +20,8 @@ fn summaries(cluster: &Cluster) -> Vec<String> {
 fn all_requests() -> Vec<(&'static str, String, Value, &'static str)> {
     let scale = json!({"spec": {"replicas": 2}});
     let binding = json!({"metadata": {"name": "p"}, "target": {"name": "n1"}});
-    let (none, label) = (Value::Null, json!({"metadata": {"labels": {"a": "b"}}}));
+    let none = Value::Null;
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
     let token = "/api/v1/namespaces/default/serviceaccounts/default/token";
     let review = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let updated = "UPDATE configmaps/- a ConfigMap: ConfigMap ConfigMap UpdateOptions";

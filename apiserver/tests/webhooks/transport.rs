@@ -41,7 +41,8 @@ impl WebhookServer {
 
     fn serve(&self, stream: impl Duplex + 'static) {
         self.connections.fetch_add(1, Ordering::SeqCst);
-        let (handshake, drops) = (self.acceptor.accept(stream), self.drops.clone());
+        let handshake = self.acceptor.accept(stream);
+        let drops = self.drops.clone();
         let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
             let drops = drops.swap(0, Ordering::SeqCst) > 0;
             async move {
@@ -65,7 +66,8 @@ impl WebhookServer {
 
     async fn listen(&self) -> u16 {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let (port, server) = (listener.local_addr().expect("an address").port(), self.clone());
+        let port = listener.local_addr().expect("an address").port();
+        let server = self.clone();
         drop(rt::spawn("listener", async move {
             while let Ok((stream, _)) = listener.accept().await {
                 server.serve(stream);

@@ -54,7 +54,8 @@ pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<()
 }
 
 async fn rotate(cluster: &ClusterFlags, wait: Duration, output: Output) -> Result<Value, Failure> {
-    let (target, began) = (cluster.target()?, rt::now());
+    let target = cluster.target()?;
+    let began = rt::now();
     let mut status = operator::call(&target, &OperatorRequest::BeginRotation).await?;
     let mut shown = None;
     while let Some(lacking) = lacking(&status).filter(|_| rt::now().since(began) < wait) {

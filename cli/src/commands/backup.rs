@@ -125,14 +125,18 @@ impl Client {
     async fn copy(&mut self, follow: bool, output: Output) -> Result<(), Failure> {
         let mut printer = Printer { output, last: None };
         // Since the last success: attempts, those that were refused in a row, and its time.
-        let (mut attempts, mut refusals, mut succeeded) = (0, 0, rt::now());
+        let mut attempts = 0;
+        let mut refusals = 0;
+        let mut succeeded = rt::now();
         loop {
             let asked = rt::now();
             let setback = match self.step().await {
                 Ok(complete) => {
                     let behind = complete.then(|| rt::now().since(asked));
                     printer.print(self.backup.progress(), behind, follow);
-                    (attempts, refusals, succeeded) = (0, 0, rt::now());
+                    attempts = 0;
+                    refusals = 0;
+                    succeeded = rt::now();
                     match (complete, follow) {
                         (false, _) => {}
                         (true, false) => return Ok(()),
@@ -144,7 +148,8 @@ impl Client {
             };
 
             let servers = self.backup.apis().len() + 1;
-            (self.connection, self.turn) = (None, (self.turn + 1) % servers);
+            self.connection = None;
+            self.turn = (self.turn + 1) % servers;
             attempts += 1;
             refusals = if matches!(setback, Setback::Refused(_)) { refusals + 1 } else { 0 };
             let is_patient = follow && self.has_connected;

@@ -109,7 +109,8 @@ impl CloudDirFlag {
 
 impl AddMachine {
     async fn add(&self) -> Result<CloudDir, Failure> {
-        let (dir, name) = (self.machine.dir.open()?, &self.machine.name);
+        let dir = self.machine.dir.open()?;
+        let name = &self.machine.name;
         if dir.read()?.machines.contains_key(name) {
             return Err(Failure::new(format!("machine {name} exists"), "choose another name"));
         }
@@ -153,7 +154,8 @@ fn print(state: &CloudState, output: Output) {
             "ports": Vec::from_iter(balancer.node_ports.keys()),
         })
     });
-    let (machines, balancers) = (Vec::from_iter(machines), Vec::from_iter(balancers));
+    let machines = Vec::from_iter(machines);
+    let balancers = Vec::from_iter(balancers);
 
     let table = |items: &[serde_json::Value], fields: &[&str]| {
         let head = fields.iter().map(|field| field.to_uppercase()).collect();

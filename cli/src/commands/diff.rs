@@ -92,8 +92,10 @@ fn format_field(field: &VisibleField) -> Vec<String> {
         Some(Value::String(text)) => text.clone(),
         Some(value) => api::codec::yaml::print(value).unwrap_or_else(|_| value.to_string()),
     };
-    let (old, new) = (text(&field.old), text(&field.new));
-    let (mut old, mut new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old = text(&field.old);
+    let new = text(&field.new);
+    let mut old: Vec<&str> = old.lines().collect();
+    let mut new: Vec<&str> = new.lines().collect();
     let is_short = |lines: &[&str]| {
         lines.len() <= 1 && lines.concat().len() <= debugger::limits::SENTENCE_VALUE_CHARS_MAX
     };

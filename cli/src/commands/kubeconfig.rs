@@ -100,7 +100,8 @@ fn merge(own: &mut Value, mut config: Value) -> Option<()> {
         if own[list].is_null() {
             own[list] = json!([]);
         }
-        let (entries, new) = (own[list].as_array_mut()?, config[list][0].take());
+        let entries = own[list].as_array_mut()?;
+        let new = config[list][0].take();
         match entries.iter_mut().find(|entry| entry["name"] == new["name"]) {
             // The user may have chosen a namespace in it.
             Some(_) if list == "contexts" => {}

@@ -50,7 +50,8 @@ pub(crate) async fn run(flags: &Mark, output: Output) -> Result<(), Failure> {
     write(&mut server, &maps, json!({name: revision})).await?;
     let result = json!({"name": name, "revision": revision, "previous": previous});
     output::print(output, &result, |result| {
-        let (revision, was) = (field(result, "revision"), field(result, "previous"));
+        let revision = field(result, "revision");
+        let was = field(result, "previous");
         match (flags.delete, previous.is_null()) {
             (true, _) => format!("removed the mark {name}, which was revision {was}\n"),
             (_, true) => format!("{name} is revision {revision}\n"),
@@ -78,7 +79,8 @@ fn print_all(marks: &Value, output: Output) {
 /// Merges `data` into the ConfigMap of the marks, and creates it if it is missing.
 async fn write(server: &mut ScopedConnection, maps: &str, data: Value) -> Result<(), Failure> {
     let object = json!({"metadata": {"name": MARKS}, "data": data});
-    let (path, patch) = (format!("{maps}/{MARKS}"), Some(object.to_string().into()));
+    let path = format!("{maps}/{MARKS}");
+    let patch = Some(object.to_string().into());
     let merge = "application/merge-patch+json";
     match server.connection.call_with(Method::PATCH, &path, patch, merge).await? {
         (..300, _) => Ok(()),

@@ -91,7 +91,8 @@ async fn upgrade(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> 
     let target = cluster.target()?;
     let done = operator::call(&target, &OperatorRequest::RaiseFormat).await?;
     output::print(output, &done, |done| {
-        let (format, previous) = (field(done, "format"), field(done, "previousFormat"));
+        let format = field(done, "format");
+        let previous = field(done, "previousFormat");
         if format == previous {
             format!("the cluster already has format {format}\n")
         } else {
@@ -162,7 +163,8 @@ async fn replace(
 fn join_text(response: &Value, name: &str) -> String {
     let members: Vec<&str> =
         response["members"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let (members, token) = (members.join(","), field(response, "token"));
+    let members = members.join(",");
+    let token = field(response, "token");
     // `echo` is a shell built-in, so the token does not appear in the process list.
     format!(
         "  (umask 077; echo {token} >token)\n  \

@@ -45,7 +45,8 @@ async fn rotate(target: &ApiClient, output: Output) -> Result<(), Failure> {
     result["secrets"] = progress["secrets"].clone();
 
     output::print(output, &result, |result| {
-        let (secrets, key) = (field(result, "secrets"), field(result, "key"));
+        let secrets = field(result, "secrets");
+        let key = field(result, "key");
         let mut text = format!("all {secrets} Secrets are encrypted with the key {key}\n");
         if result["new"] == false {
             text += "it was already in use: put a new key first in --encryption-provider-config\n";
@@ -89,14 +90,16 @@ async fn wait(
     count: impl Fn(&Value) -> u64,
     output: Output,
 ) -> Result<Value, Failure> {
-    let (mut least, mut since) = (u64::MAX, rt::now());
+    let mut least = u64::MAX;
+    let mut since = rt::now();
     loop {
         let failure = match operator::call(target, request).await {
             Ok(response) if count(&response) == 0 => return Ok(response),
             Ok(response) => {
                 let left = count(&response);
                 if left < least {
-                    (least, since) = (left, rt::now());
+                    least = left;
+                    since = rt::now();
                     if output == Output::Text {
                         eprintln!("{left} {what}");
                     }

@@ -275,7 +275,8 @@ fn show_progress(flags: &Simulate, output: Output, progress: Progress<'_>) {
 /// Writes the marks and the members' logs, if the flags ask for them.
 fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result<(), Failure> {
     let Some(directory) = &flags.log else { return Ok(()) };
-    let (path, marks) = (directory.join(MARKS_FILE), serde_json::json!(artifacts.marks));
+    let path = directory.join(MARKS_FILE);
+    let marks = serde_json::json!(artifacts.marks);
     std::fs::write(&path, format!("{marks:#}\n")).map_err(|error| write_failure(&path, &error))?;
 
     for (member, files) in &artifacts.disks {

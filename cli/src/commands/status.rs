@@ -32,8 +32,9 @@ fn status_text(status: &ClusterStatus) -> String {
             (Some(hash), Some(revision)) => format!("{hash} at revision {revision}"),
             _ => "-".into(),
         };
-        let (name, role, health) =
-            (member.name.clone(), member.role.clone(), member.health.to_string());
+        let name = member.name.clone();
+        let role = member.role.clone();
+        let health = member.health.to_string();
         vec![
             name,
             role,

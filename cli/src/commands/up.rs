@@ -313,7 +313,8 @@ fn node_flags(up: &Up) -> Vec<String> {
 /// A node without an identity cannot join while its Node is Ready. That lasts some seconds after a
 /// backup was recovered into an empty directory.
 async fn await_free_name(dir: &Path, target: &ApiClient, name: &str) {
-    let (started, path) = (rt::now(), format!("/api/v1/nodes/{name}"));
+    let started = rt::now();
+    let path = format!("/api/v1/nodes/{name}");
     let has_identity = dir.join("nodes").join(name).join("agent.json").exists();
     while !has_identity && rt::now().since(started) < READY_WAIT {
         // If the request fails, the node reports why it cannot join.

@@ -53,7 +53,8 @@ fn verify_log(log: &Log, since: Option<&When>) -> Result<Verification, Status> {
     let end = end.map_err(unreadable)?.state;
     history.note(&end, &[]);
 
-    let (present, kinds) = (&end.view(), &KindRegistry::new([]));
+    let present = &end.view();
+    let kinds = &KindRegistry::new([]);
     let past = Past { history: &history, present, kinds, now: present.time(), access: &FullAccess };
     let since = since.map(|when| debugger::moment::resolve_retained(past, "default", &when.0));
     verify(past, since.transpose()?.flatten().unwrap_or_default())
@@ -69,8 +70,8 @@ fn text(result: &Verification) -> String {
         _ => format!("{different} differ (recorded -> now):\n"),
     };
     let rows = differences.iter().map(|one| {
-        let (revision, time) =
-            (format!("  {}", one.revision), local_time::format(&one.time.rfc3339()));
+        let revision = format!("  {}", one.revision);
+        let time = local_time::format(&one.time.rfc3339());
         let rest = [&one.controller, &one.namespace, &one.object, &one.text];
         [revision, time].into_iter().chain(rest.map(String::clone)).collect()
     });

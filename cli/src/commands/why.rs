@@ -141,7 +141,8 @@ fn shown_suspects(answer: &Explanation) -> impl Iterator<Item = &Suspect> {
 
 fn suspects(answer: &Explanation) -> String {
     let since = answer.last_good.as_ref().map(|good| {
-        let (pod, time) = (escape(&good.pod), time(good.time));
+        let pod = escape(&good.pod);
+        let time = time(good.time);
         format!("The last good pod, {pod}, started at {time} (revision {}).", good.revision)
     });
     let title = match (since, answer.suspects.is_empty()) {

@@ -81,8 +81,8 @@ impl AuditFlags {
             }
             _ => self.file(dir).log,
         };
-        let (size, old) =
-            (self.audit_log_maxsize.to_string(), self.audit_log_maxbackup.to_string());
+        let size = self.audit_log_maxsize.to_string();
+        let old = self.audit_log_maxbackup.to_string();
         let policy = self
             .audit_policy_file
             .as_ref()

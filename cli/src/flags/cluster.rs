@@ -208,7 +208,8 @@ mod tests {
     #[test]
     fn a_directory_that_another_user_controls_is_not_trusted() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (dir, user) = (dir.path(), nix::unistd::geteuid().as_raw());
+        let dir = dir.path();
+        let user = nix::unistd::geteuid().as_raw();
         assert!(is_controlled_by(dir, &[user]) && is_controlled_by(&dir.join("none"), &[]));
         assert!(!is_controlled_by(dir, &[user + 1]));
         std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o777)).expect("sets");

@@ -105,7 +105,9 @@ pub(crate) fn move_behind_subcommands(
     mut command: &clap::Command,
     arguments: &[String],
 ) -> Vec<String> {
-    let (mut kept, mut moved, mut rest) = (Vec::new(), Vec::new(), arguments);
+    let mut kept = Vec::new();
+    let mut moved = Vec::new();
+    let mut rest = arguments;
     while command.has_subcommands()
         && let Some(first) = rest.first()
     {

@@ -115,7 +115,8 @@ impl Machines {
         let printed = self.printed(name);
         assert_eq!(code, expected, "{printed}");
         let mut errors = printed.lines().filter(|line| line.starts_with("rutter: "));
-        let (line, more) = (errors.next().expect("an error is printed").to_owned(), errors.next());
+        let line = errors.next().expect("an error is printed").to_owned();
+        let more = errors.next();
         assert_eq!(more, None, "one line");
         line
     }

@@ -182,7 +182,8 @@ impl Cluster {
     /// Runs kubectl and returns its standard output. Panics if it fails.
     pub(crate) fn kubectl(&self, arguments: &[&str]) -> String {
         let output = self.try_kubectl(&any_kubectl(), arguments);
-        let (out, err) = (text(&output.stdout), text(&output.stderr));
+        let out = text(&output.stdout);
+        let err = text(&output.stderr);
         assert!(output.status.success(), "kubectl {arguments:?}: {}\n{out}{err}", output.status);
         out
     }

@@ -28,7 +28,8 @@ impl Topology {
         });
         let mut hosts = BTreeMap::new();
         for (number, name) in (11..).zip(names) {
-            let (namespace, address) = (NetworkNamespace::create(), format!("{NETWORK}.{number}"));
+            let namespace = NetworkNamespace::create();
+            let address = format!("{NETWORK}.{number}");
             switch.run(|| {
                 must(&format!(
                     "ip link add {name} type veth peer name eth0 netns {}",

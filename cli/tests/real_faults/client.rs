@@ -94,8 +94,10 @@ impl Client {
         if method != "GET" && code < 300 {
             self.record.acknowledged[self.turn % self.members.len()].fetch_add(1, Ordering::SeqCst);
         }
-        let (method, path) = (method.to_owned(), path.to_owned());
-        let (by, answered) = (String::new(), answer.clone());
+        let method = method.to_owned();
+        let path = path.to_owned();
+        let by = String::new();
+        let answered = answer.clone();
         self.record.speech.add(ApiCall {
             begin: begin.0,
             end: end.0,

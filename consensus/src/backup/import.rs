@@ -39,7 +39,8 @@ pub fn import_log(from: &Log, founder: &MemberInfo, to: Arc<dyn Disk>) -> io::Re
                 format!("the log has no entry {next}"),
             ));
         };
-        (next, term) = (last.index + 1, last.term.max(1));
+        next = last.index + 1;
+        term = last.term.max(1);
         log.append(&frames).map_err(io::Error::other)?;
     }
     let (_, time, payload) = encode_payload(&Payload::Membership(standalone));

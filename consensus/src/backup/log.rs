@@ -148,7 +148,8 @@ impl BackupLog {
         if is_base {
             self.based_bytes = self.log.bytes();
         }
-        let (history, checkpoints) = (self.history.clone(), self.checkpoints.clone());
+        let history = self.history.clone();
+        let checkpoints = self.checkpoints.clone();
         let snapshot = self.newest.clone();
         Some(move || {
             if is_base {

@@ -193,7 +193,8 @@ impl Recovery {
         }
 
         let source = source?;
-        let (revision, next) = (recovery.newest().revision(), recovery.newest.end().next);
+        let revision = recovery.newest().revision();
+        let next = recovery.newest.end().next;
         if matches!(extent.until, Some(Moment::Revision(wanted)) if wanted > revision) {
             return Err(RecoveryError::TooLate(revision));
         }

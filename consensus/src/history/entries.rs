@@ -50,7 +50,8 @@ pub(crate) fn lines(reader: &Reader, from: u64, to: u64) -> Result<Vec<LogLine>,
 }
 
 fn line(frame: Frame, chain: ChainHash) -> LogLine {
-    let (index, term) = (frame.index, frame.term);
+    let index = frame.index;
+    let term = frame.term;
     let what = match entry_of(frame).map(|entry| entry.payload) {
         Err(error) => Logged::Damaged(error.to_string()),
         Ok(Payload::Blank) => Logged::Blank,

@@ -113,7 +113,8 @@ impl Fetcher {
 
     fn wanted(&mut self, bytes_max: Option<u64>) -> Vec<Wanted> {
         let reader = self.log.reader();
-        let (start, gap_end) = (reader.start(), reader.gap_end());
+        let start = reader.start();
+        let gap_end = reader.gap_end();
         let lowest = if self.lowest.0 == gap_end { self.lowest.1.min(start) } else { start };
         self.lowest = (gap_end, lowest);
 
@@ -138,7 +139,9 @@ impl Fetcher {
     /// Fetches up to a segment's size of the last of `indexes`.
     async fn fetch_entries(&self, member: u64, indexes: Range<u64>) -> io::Result<bool> {
         let Some(chain) = self.chain_before(indexes.end).await? else { return Ok(false) };
-        let (mut end, mut chain, mut bytes) = (indexes.end, chain, 0);
+        let mut end = indexes.end;
+        let mut chain = chain;
+        let mut bytes = 0;
         let mut fetched: Option<Excerpt> = None;
         while end > indexes.start && bytes < self.log.segment_bytes() {
             let request = Request::Entries(indexes.start..end);
@@ -154,7 +157,8 @@ impl Fetcher {
                 }
                 break;
             };
-            (end, chain) = (earlier.indexes().start, earlier.chain_before());
+            end = earlier.indexes().start;
+            chain = earlier.chain_before();
             bytes += sent.len() as u64;
             if let Some(later) = fetched.take() {
                 earlier.append(later);
@@ -191,7 +195,8 @@ impl Fetcher {
             bytes.extend_from_slice(&part);
         }
 
-        let (chain, history) = (self.chain_before(indexes.end).await?, self.history.clone());
+        let chain = self.chain_before(indexes.end).await?;
+        let history = self.history.clone();
         blocking("save fetched base", move || match BaseSnapshot::decode(&mut &*bytes) {
             Ok(base) if base.state.view().index() == indexes.start && Some(base.chain) == chain => {
                 history.save_base(&base).map(|()| true).map_err(io_error)

@@ -41,7 +41,8 @@ enum OldFile {
 
 impl Schedule {
     pub(crate) fn new(tuning: &Tuning) -> Self {
-        let (now, unverified) = (rt::now(), Vec::new());
+        let now = rt::now();
+        let unverified = Vec::new();
         Self { checkpoint_at: now.after(tuning.checkpoint_every), verification_at: now, unverified }
     }
 }
@@ -96,7 +97,9 @@ impl Maintenance {
             let files = files.map(|(name, bytes)| (OldFile::Entries(name), bytes));
             schedule.unverified = bases.chain(files).rev().collect();
         }
-        let (mut files, mut bytes, history) = (Vec::new(), 0, self.history.clone());
+        let mut files = Vec::new();
+        let mut bytes = 0;
+        let history = self.history.clone();
         while bytes < VERIFY_ROUND_BYTES
             && let Some((file, size)) = schedule.unverified.pop()
         {
@@ -124,7 +127,8 @@ impl Maintenance {
     /// Saves the newest checkpoint as a base snapshot, from which history goes on after damage.
     /// `damaged` is the last entry that is known to be damaged.
     async fn save_base_if_due(&self, damaged: Option<u64>) -> io::Result<()> {
-        let (index, base) = (self.snapshots.index(), self.history.base_indexes().pop());
+        let index = self.snapshots.index();
+        let base = self.history.base_indexes().pop();
         if index <= base.unwrap_or(0) {
             return Ok(());
         }

@@ -36,9 +36,11 @@ impl AlarmTask {
     }
 
     async fn while_full(&self) {
-        let (mut is_needed, mut transfer_at) = (false, rt::now());
+        let mut is_needed = false;
+        let mut transfer_at = rt::now();
         while self.shared.unhealthy_reason().is_none() {
-            let (own, began) = (self.shared.disk_alarms.own(), rt::now());
+            let own = self.shared.disk_alarms.own();
+            let began = rt::now();
             let is_leader = self.shared.leadership().here;
             let level = if is_needed || is_leader { own } else { DiskLevel::Available };
             self.shared.disk_alarms.receive(self.me, level);

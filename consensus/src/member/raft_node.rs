@@ -225,7 +225,8 @@ impl RaftNode {
     }
 
     fn admit(&self, command: &Command) -> Result<Admitted<'_>, SubmitError> {
-        let (view, disk) = (self.shared.published.view(), self.shared.disk_alarms.cluster());
+        let view = self.shared.published.view();
+        let disk = self.shared.disk_alarms.cluster();
         self.shared.sizes.admit(&view, disk, command).map_err(SubmitError::NoSpace)
     }
 

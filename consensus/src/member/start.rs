@@ -211,7 +211,9 @@ async fn start_storage_tasks(
     };
     rt::spawn("retention", RetentionTask::new(&maintenance).run(maintenance));
 
-    let (shared, raft, peers) = (shared.clone(), raft.clone(), peers.clone());
+    let shared = shared.clone();
+    let raft = raft.clone();
+    let peers = peers.clone();
     rt::spawn("disk alarm", AlarmTask { me, shared, raft, peers, log }.run());
     metrics
 }

@@ -34,7 +34,9 @@ const OLDEST: Metric =
 /// Adds the state of member `me` to its monitor.
 pub(crate) fn register(me: u64, shared: &Arc<MemberState>, raft: &Raft, log: &Log) -> Registration {
     let monitor = shared.metrics.monitor.clone();
-    let (shared, raft, log) = (shared.clone(), raft.clone(), log.clone());
+    let shared = shared.clone();
+    let raft = raft.clone();
+    let log = log.clone();
     monitor.register(move |report| {
         let has_leader = report_peers(me, &shared, &raft, report);
         report.count(&HAS_LEADER, &[], has_leader.into());

@@ -48,7 +48,9 @@ pub(crate) fn register(
     log: &Log,
     snapshots: &SnapshotStore,
 ) -> Registration {
-    let (state, log, snapshots) = (shared.clone(), log.clone(), snapshots.clone());
+    let state = shared.clone();
+    let log = log.clone();
+    let snapshots = snapshots.clone();
     shared.metrics.monitor.register(move |report| {
         report_disk(report, &state, &log);
         report_sizes(report, &state);
@@ -84,7 +86,8 @@ fn report_disk(report: &mut Report, shared: &MemberState, log: &Log) {
 }
 
 fn report_sizes(report: &mut Report, shared: &MemberState) {
-    let (bytes, limits) = (shared.sizes.total_bytes(), shared.sizes.limits);
+    let bytes = shared.sizes.total_bytes();
+    let limits = shared.sizes.limits;
     report.count(&STATE_SIZE, &[], bytes);
     optional(report, &STATE_LIMIT, limits.state_bytes);
     report.count(&REFUSED_WRITES, &[], shared.sizes.refused_writes());

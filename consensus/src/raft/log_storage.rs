@@ -141,7 +141,8 @@ fn frame_of(entry: Entry) -> Frame {
             (Kind::Membership, time, bytes)
         }
     };
-    let (index, term) = (entry.log_id.index, term_of(&entry.log_id));
+    let index = entry.log_id.index;
+    let term = term_of(&entry.log_id);
     Frame { index, term, leader: 0, time, kind, flags: 0, payload }
 }
 

@@ -104,10 +104,8 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
-        let (call, shared) = (
-            self.transport.call(to, request.class(), encode_request(request)),
-            self.shared.clone(),
-        );
+        let call = self.transport.call(to, request.class(), encode_request(request));
+        let shared = self.shared.clone();
         async move {
             let bytes = match rt::timeout(limit, call).await {
                 None => return Err(PeerError::Timeout(limit)),
@@ -181,7 +179,8 @@ type RpcError = RPCError<Types>;
 
 impl Peer {
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
-        let (contacts, began) = (&self.peers.shared.metrics.contacts, rt::now());
+        let contacts = &self.peers.shared.metrics.contacts;
+        let began = rt::now();
         let response = self.peers.call_latest(&self.info, request, limit).await;
         match &response {
             Ok(Response::Refused(error)) => contacts.failed(&self.info, error),
@@ -330,13 +329,16 @@ impl RaftNetworkV2<Types> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let (peers, info) = (self.peers.clone(), self.info.clone());
+        let peers = self.peers.clone();
+        let info = self.info.clone();
         // A new number keeps late requests of an abandoned stream out of this one.
         self.streams += 1;
         let stream = append_order::stream_number(self.client, self.streams);
-        let (mut sequence, in_flight) = (0, InFlightAppends::default());
+        let mut sequence = 0;
+        let in_flight = InFlightAppends::default();
         let input = commit_notices::merge(input, {
-            let (peers, id) = (peers.clone(), info.id);
+            let peers = peers.clone();
+            let id = info.id;
             move || peers.has_forwarded_recently(id)
         });
         let answers = input.map(move |rpc| {
@@ -402,7 +404,9 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        let (from, to, last) = (*rpc.from_leader(), *rpc.to_node_id(), rpc.last_log_id().copied());
+        let from = *rpc.from_leader();
+        let to = *rpc.to_node_id();
+        let last = rpc.last_log_id().copied();
         match self.call(&Request::Transfer { from, to, last }, option.hard_ttl()).await? {
             // After a refusal this member remains the leader.
             Response::Transferred { vote: None } => Ok(Ok(())),

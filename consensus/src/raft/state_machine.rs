@@ -157,7 +157,8 @@ impl SnapshotStore {
         until_durable(&self.flush_queue).await?;
         // Save first: Raft purges the entries that `newest` covers, and a restart without the
         // checkpoint would be slow.
-        let (saved_time, time) = (self.saved_time.clone(), snapshot.state.view().time());
+        let saved_time = self.saved_time.clone();
+        let time = snapshot.state.view().time();
         let saving = self.checkpoints.clone().save(snapshot.clone()).map(move |saved| {
             if saved.is_ok() {
                 saved_time.store(time.0, Ordering::Relaxed);
@@ -199,7 +200,8 @@ impl SnapshotStore {
         } else {
             saving.await?;
         }
-        let (last, chain) = (snapshot.meta.last_log_id, snapshot.chain);
+        let last = snapshot.meta.last_log_id;
+        let chain = snapshot.chain;
         self.save(snapshot).await?;
         // The local log may end with entries that were never committed. Raft purges them only after
         // the snapshot is published, and a watch that read the log in between would deliver their
@@ -220,7 +222,8 @@ impl SnapshotStore {
     ) -> io::Result<()> {
         let mut failures = 0_u32;
         loop {
-            let (history, base) = (self.history.clone(), snapshot.clone());
+            let history = self.history.clone();
+            let base = snapshot.clone();
             let saved = blocking("base", move || save_base(&history, &base)).await;
             rt::sleep(self.log.simulated_latency()).await;
             if !saved.as_ref().is_err_and(is_disk_full) || shared.unhealthy_reason().is_some() {
@@ -313,7 +316,8 @@ impl StateMachine {
     /// Records the current revision and hash under `index`. Fails if a majority has another hash
     /// there.
     fn compare(&self, index: u64) -> Result<(), io::Error> {
-        let (revision, hash) = (self.state.view().revision(), self.state.view().hash());
+        let revision = self.state.view().revision();
+        let hash = self.state.view().hash();
         let noted = self.shared.hashes.lock().note(index, revision, hash);
         noted
             .map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
@@ -397,7 +401,8 @@ impl StateMachine {
 
     /// Stops the member if the cluster has a format that it cannot read.
     fn check_format(&self) -> Result<(), io::Error> {
-        let (format, known) = (self.state.view().cluster().format, self.snapshots.format_max());
+        let format = self.state.view().cluster().format;
+        let known = self.snapshots.format_max();
         if format <= known {
             return Ok(());
         }
@@ -473,7 +478,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let mut entries = entries.fuse();
         let mut total_bytes = 0;
         while let Some(first) = entries.next().await {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             // Entries that are ready share one published view, but none waits for a later one.
             let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
             for next in std::iter::once(first).chain(ready).take(APPLY_BATCH_ENTRIES_MAX) {

@@ -35,7 +35,8 @@ mod tests {
 
     /// Returns the confirmed second for each reading. They are a second apart.
     fn confirmed<const N: usize>(log_seconds: [u64; N]) -> [Option<u64>; N] {
-        let (mut elapsed, mut at) = (ElapsedTime::default(), rt::Instant(0));
+        let mut elapsed = ElapsedTime::default();
+        let mut at = rt::Instant(0);
         log_seconds.map(|second| {
             at = at.after(Duration::from_secs(1));
             let log = ClockReading { time: Millis(second * 1_000), at };

@@ -197,7 +197,8 @@ impl RpcServer {
             entries: append.entries,
             leader_commit: append.committed,
         };
-        let (stream, sequence) = ((append.vote.leader_id.term, append.stream), append.sequence);
+        let stream = (append.vote.leader_id.term, append.stream);
+        let sequence = append.sequence;
         let ordered = append.stream != 0;
         if ordered && !self.streams.wait(from, stream, sequence).await {
             return refused("an append before this one did not arrive");

@@ -164,7 +164,9 @@ mod tests {
 
     fn append(log: &Log, indexes: Range<u64>) {
         for index in indexes {
-            let (time, kind, payload) = (Millis(0), Kind::Blank, bytes::Bytes::new());
+            let time = Millis(0);
+            let kind = Kind::Blank;
+            let payload = bytes::Bytes::new();
             let frame = Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload };
             log.append(&[frame]).expect("appends");
         }

@@ -104,7 +104,8 @@ mod tests {
     /// Each step lasts some seconds, in which the clocks have these errors in seconds. The first
     /// clock is the member's own. Returns the error of the cluster's time after each step.
     fn errors(steps: &[(i64, &[i64])]) -> Vec<i64> {
-        let (mut clock, mut second) = (Clock::default(), 0_i64);
+        let mut clock = Clock::default();
+        let mut second = 0_i64;
         let millis = |seconds: i64| Millis(seconds.cast_unsigned() * 1_000);
         let mut step = |(seconds, errors): &(i64, &[i64])| {
             let mut now = Millis(0);

@@ -81,7 +81,8 @@ impl StateSizes {
 
     pub(crate) fn note_checkpoint(&self, revision: Revision) {
         let mut sizes = self.lock();
-        (sizes.checkpoint, sizes.replaced) = (revision, 0);
+        sizes.checkpoint = revision;
+        sizes.replaced = 0;
     }
 
     /// Whether a new checkpoint would free much memory: the newest one keeps its objects there.

@@ -28,7 +28,8 @@ mod tests {
 
     #[test]
     fn entries_wait_only_after_a_burst_and_at_most_one_interval() {
-        let (mut pace, now) = (EntryPace::default(), rt::Instant(0));
+        let mut pace = EntryPace::default();
+        let now = rt::Instant(0);
         for _ in 0..PACED_ENTRIES_BURST {
             assert!(pace.pause(now).is_zero());
             pace.count_entry(now);

@@ -50,7 +50,8 @@ impl Timestamps {
 
 /// Whether the step from the log's time to the cluster's time must be written as a jump.
 pub(crate) fn is_due(shared: &MemberState, TimeJump { from, to }: TimeJump) -> bool {
-    let (is_back, is_forward) = (to + CLOCK_TOLERANCE < from, from + CLOCK_TOLERANCE < to);
+    let is_back = to + CLOCK_TOLERANCE < from;
+    let is_forward = from + CLOCK_TOLERANCE < to;
     if !(is_back || is_forward) {
         return false;
     }
@@ -68,7 +69,8 @@ pub(crate) fn is_due(shared: &MemberState, TimeJump { from, to }: TimeJump) -> b
 
 /// Logs the jump, and returns the command that records it.
 fn announce(view: &View, jump: TimeJump) -> Command {
-    let (from, to) = (jump.from.rfc3339(), jump.to.rfc3339());
+    let from = jump.from.rfc3339();
+    let to = jump.to.rfc3339();
     let direction = if jump.to < jump.from { "back" } else { "forward" };
     tracing::warn!(
         from,

@@ -46,7 +46,9 @@ impl Transport for MemoryTransport {
         _: RequestClass,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (from, to, network) = (self.from, to.id, self.network.clone());
+        let from = self.from;
+        let to = to.id;
+        let network = self.network.clone();
         assert_ne!(from, to, "a member asks itself over the network");
         Box::pin(async move {
             let (member, delay, cut) = {
@@ -112,7 +114,8 @@ impl Network {
         let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
         let log = Log::open(disk.clone(), setup.log).expect("opens");
         let index = Some(Arc::new(store::history::index::MemoryIndex::default()) as _);
-        let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
+        let checkpoints = setup.checkpoints.clone();
+        let tuning = setup.tuning;
         let raft_tasks = rt::Spawner::default();
         let options =
             Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning };

@@ -54,7 +54,8 @@ impl CsrSigner {
             let Some((next, note)) = self.advance(view, request, now) else { continue };
             settled = false;
             let Ok(body) = api::kinds::body(REQUESTS, &next) else { continue };
-            let (key, condition) = (request.key.clone(), Condition::Revision(request.revision));
+            let key = request.key.clone();
+            let condition = Condition::Revision(request.revision);
             let command = Command {
                 id: CommandId(rt::unique()),
                 actor: ACTOR.into(),
@@ -138,7 +139,8 @@ impl CsrSigner {
         }
         let user = requester(spec);
         let may = |subresource: &str| {
-            let (group, resource) = ("certificates.k8s.io", "certificatesigningrequests");
+            let group = "certificates.k8s.io";
+            let resource = "certificatesigningrequests";
             let attempt = AuthorizationAttributes {
                 verb: "create",
                 group,

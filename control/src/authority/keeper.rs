@@ -45,7 +45,8 @@ impl Keeper {
         let authority = self.authority.clone();
         let _registration =
             self.member.monitor().register(move |report| describe(&authority.get(), report));
-        let (mut keys, mut failures) = (None, 0);
+        let mut keys = None;
+        let mut failures = 0;
         loop {
             let view = self.member.view();
             let revision = view.revision();
@@ -209,7 +210,8 @@ impl Keeper {
     }
 
     fn updated(&self, view: &View, public: &str) -> Option<Record> {
-        let (authority, mut record) = (self.authority.get(), Record::read(view));
+        let authority = self.authority.get();
+        let mut record = Record::read(view);
         let lineage = authority.lineage();
 
         let own = MemberRecord { key: public.to_owned(), step: lineage.step };

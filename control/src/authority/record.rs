@@ -57,7 +57,8 @@ impl Record {
         id: u64,
         key: &SealingKey,
     ) -> Result<Option<Authority>, MissingKey> {
-        let (known, lineage) = (own.lineage(), self.lineage.clone());
+        let known = own.lineage();
+        let lineage = self.lineage.clone();
         let Some(certificate) = &self.certificate else { return Ok(None) };
         let is_extended = lineage.extended.is_some() && known.extended.is_none();
         if certificate == own.certificate_pem() {
@@ -104,7 +105,8 @@ mod tests {
     fn only_a_recipient_follows_a_rotation_and_nobody_follows_an_older_record() {
         let old = Authority::generate("c", Millis(0)).expect("a CA");
         let new = old.successor(1, Millis(0)).expect("a CA");
-        let (ours, theirs) = (SealingKey::generate(), SealingKey::generate());
+        let ours = SealingKey::generate();
+        let theirs = SealingKey::generate();
         let mut record = Record::default();
         record.describe(&new, new.lineage().clone());
         record.sealed.extend(seal(new.key_pem(), &ours.public().expect("a key")).map(|s| (1, s)));

@@ -43,7 +43,8 @@ impl SealingKey {
     }
 
     fn derive(passphrase: &str, iterations: NonZeroU32, salt: Vec<u8>) -> Self {
-        let (algorithm, mut key) = (pbkdf2::PBKDF2_HMAC_SHA256, [0; 32]);
+        let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+        let mut key = [0; 32];
         pbkdf2::derive(algorithm, iterations, &salt, passphrase.as_bytes(), &mut key);
         let key = UnboundKey::new(&AES_256_GCM, &key).expect("AES-256 has keys of 32 bytes");
         Self { key: LessSafeKey::new(key), iterations, salt }

@@ -58,7 +58,8 @@ pub(crate) async fn write(
 ) -> Result<(), Status> {
     for _ in 0..REPORT_RETRIES {
         let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        let (old, time) = (BackupRecord::read(&view).unwrap_or_default(), member.now().0);
+        let old = BackupRecord::read(&view).unwrap_or_default();
+        let time = member.now().0;
         let record = BackupRecord {
             time,
             max_age_seconds: completion.max_age_seconds.unwrap_or(old.max_age_seconds),

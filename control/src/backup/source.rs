@@ -83,7 +83,8 @@ impl BackupSource {
         if let Some(reason) = self.member.unhealthy_reason() {
             return Err(Status::unavailable(reason));
         }
-        let (member, applied) = (self.member.clone(), self.member.view().index());
+        let member = self.member.clone();
+        let applied = self.member.view().index();
         match blocking(move || member.export_entries(end, applied)).await? {
             Ok(entries) => self.respond(applied, current, &entries).await,
             Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {

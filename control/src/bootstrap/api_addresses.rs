@@ -19,7 +19,8 @@ impl Resolver {
         let Some(port) = member.api.rsplit_once(':').and_then(|(_, port)| port.parse().ok()) else {
             return Vec::new();
         };
-        let (api, link) = (host(&member.api), host(&member.link));
+        let api = host(&member.api);
+        let link = host(&member.link);
         let is_local = link == "localhost" || link.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         for host in [api, link].into_iter().filter(|host| !is_unspecified(host)) {
             let ips = match host.parse() {

@@ -73,7 +73,8 @@ impl AutoscalerMetrics {
         let elected = rt::now();
         // The key includes the generation, so a changed autoscaler is due at once.
         let mut measured: BTreeMap<(Uid, u64), rt::Instant> = BTreeMap::new();
-        let (mut waiting, mut calls) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut waiting = BTreeSet::new();
+        let mut calls = FuturesUnordered::new();
         while leader.is_current() {
             let now = rt::now();
             measured.retain(|_, at| now.since(*at) < MEASURE_EVERY);

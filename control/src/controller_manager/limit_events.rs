@@ -28,7 +28,8 @@ pub(super) struct Notice<'a> {
 pub(super) async fn record(leader: &Leader, notice: Notice<'_>) {
     let Notice { id, agent, about, message } = notice;
     let Some(write) = write(&leader.view(), about, message) else { return };
-    let (actor, agent) = (NOTICE_ACTOR.into(), agent.into());
+    let actor = NOTICE_ACTOR.into();
+    let agent = agent.into();
     let command = Command { id, actor, agent, writes: vec![write], ..Command::default() };
     if let Err(error) = leader.submit(command).await {
         tracing::debug!(%error, "cannot record the Event about a refused write, will retry");

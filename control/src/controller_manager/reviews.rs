@@ -144,7 +144,8 @@ impl Reviews {
         self.waiting_bytes += bytes;
         let review = self.keys.entry(item.clone()).or_default();
         review.rounds += 1;
-        let (api, view) = (api.clone(), inputs.view.clone());
+        let api = api.clone();
+        let view = inputs.view.clone();
         let mut answers = inputs.context().answers.clone();
         review.asked = Some(inputs);
         Some(async move {
@@ -188,7 +189,8 @@ impl Reviews {
                 review.pause = Some((Millis(now.0 + pause), generation(&asked.view, item)));
                 review.pauses += 1;
             }
-            let (began, refused) = (answers.began, answers.refused.clone());
+            let began = answers.began;
+            let refused = answers.refused.clone();
             review.answers = Some(Arc::new(Answers { began, refused, ..Answers::default() }));
         }
 
@@ -237,7 +239,8 @@ async fn review_group(
     questions: Vec<OpenQuestion>,
 ) -> Vec<(OpenQuestion, Result<Review, String>)> {
     let (first, rest) = questions.split_at(1);
-    let (mut reviews, mut stop) = (Vec::with_capacity(questions.len()), None);
+    let mut reviews = Vec::with_capacity(questions.len());
+    let mut stop = None;
     for batch in std::iter::once(first).chain(rest.chunks(QUESTIONS_AT_ONCE_MAX)) {
         for review in join_all(batch.iter().map(|open| api.review(view, &open.question))).await {
             if let Err(status) = &review

@@ -160,7 +160,8 @@ impl WorkQueue {
             if rate.saturating_sub(DECISIONS_PER_SECOND_MAX) % 2 == 1 {
                 state.backing_off = true;
                 if *rate == DECISIONS_PER_SECOND_MAX + 1 {
-                    let (controller, key) = (self.names.get(item.0).copied(), &item.1);
+                    let controller = self.names.get(item.0).copied();
+                    let key = &item.1;
                     tracing::warn!(
                         controller, %key,
                         "a key is reconciled very often; pausing between its decisions"

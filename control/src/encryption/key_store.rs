@@ -4,7 +4,7 @@ use crate::error::{Cause, ControlError, PathError};
 use crate::limits::KEYS_HELD_MAX;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::{Keys, config};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -132,15 +132,19 @@ impl Encryption {
         key: Arc<EncryptionKey>,
     ) -> Result<(), EncryptionError> {
         let stopping = |_| EncryptionError::Member("the member is stopping".into());
-        let (all, active) = (view.clone(), key.clone());
+        let all = view.clone();
+        let active = key.clone();
         let finding = move || outdated(&all, active.id()).cloned().collect::<Vec<_>>();
         let mut secrets = rt::blocking("find outdated Secrets", finding).await.map_err(stopping)?;
         let had_plain = secrets.iter().any(|secret| sealed_with(&secret.bytes).is_none());
 
-        let (mut stuck, mut unfinished) = (Vec::new(), 0);
+        let mut stuck = Vec::new();
+        let mut unfinished = 0;
         while !secrets.is_empty() && leader.is_current() {
             let batch = take_batch(&mut secrets);
-            let (keys, key, read) = (self.store.keys.clone(), key.clone(), view.revision());
+            let keys = self.store.keys.clone();
+            let key = key.clone();
+            let read = view.revision();
             let sealing = move || batch.iter().map(|one| reseal(&keys, &key, one)).collect();
             let writes: Vec<_> = rt::blocking("seal Secrets", sealing).await.map_err(stopping)?;
             let mut commands = Vec::new();
@@ -170,7 +174,8 @@ impl Encryption {
         let view = self.member.view();
         let mut state = EncryptionState::of(&view);
         if had_plain || state.plain_text == Some(PlainText::Current) {
-            let (revision, time) = (view.revision().0, view.time().0);
+            let revision = view.revision().0;
+            let time = view.time().0;
             state.plain_text = Some(PlainText::Before { revision, time });
             let committing = self.commit(AUTHOR, &view, &state, "all Secrets are encrypted");
             committing.await.map_err(EncryptionError::Operation)?;
@@ -221,7 +226,8 @@ fn reseal(keys: &Keys, key: &EncryptionKey, secret: &Arc<Object>) -> Result<Writ
 }
 
 fn take_batch(secrets: &mut Vec<Arc<Object>>) -> Vec<Arc<Object>> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while batch.len() < REWRITE_SECRETS
         && bytes < REWRITE_BYTES
         && let Some(secret) = secrets.pop()

@@ -185,7 +185,8 @@ impl RotatingFile {
         } else {
             std::fs::remove_file(&self.path)?;
         }
-        (self.file, self.bytes) = (append(&self.path)?, 0);
+        self.file = append(&self.path)?;
+        self.bytes = 0;
         Ok(())
     }
 }
@@ -203,7 +204,8 @@ mod tests {
     fn a_full_buffer_blocks_requests_or_drops_events() {
         let line = Bytes::from(vec![b'x'; AUDIT_BYTES_MAX + 1]);
         let queue = |blocking| FileSink { waiting: Arc::new(SharedBuffer::default()), blocking };
-        let (blocking_sink, dropping_sink) = (queue(true), queue(false));
+        let blocking_sink = queue(true);
+        let dropping_sink = queue(false);
         assert!(
             blocking_sink.wait_for_capacity().is_none()
                 && blocking_sink.take(line.clone())

@@ -26,7 +26,8 @@ pub(super) fn renew(
 /// on the member's own machine can do so anyway.
 pub(super) fn may_serve(remote: &str, address: IpAddr, api_service: Ipv4Addr) -> bool {
     let Ok(remote) = remote.parse::<SocketAddr>() else { return false };
-    let (remote, address) = (remote.ip().to_canonical(), address.to_canonical());
+    let remote = remote.ip().to_canonical();
+    let address = address.to_canonical();
     address != api_service && (remote == address || remote.is_loopback())
 }
 

@@ -97,7 +97,8 @@ impl Delivery<'_> {
     /// memory gets its objects again in the same session: if it were disconnected, it would try
     /// other members first and appear dead meanwhile.
     pub(super) async fn run(&self) -> LinkError {
-        let (welcomed, mut seen) = (Notify::new(), self.seen);
+        let welcomed = Notify::new();
+        let mut seen = self.seen;
         let objects = async {
             loop {
                 match self.run_from(seen, &welcomed).await {
@@ -215,7 +216,8 @@ impl Delivery<'_> {
 
     /// The sessions take their turns evenly over a round, so that sending causes no burst of work.
     fn next_turn(&self) -> rt::Instant {
-        let (now, round) = (rt::now(), shared::round(self.table.count()));
+        let now = rt::now();
+        let round = shared::round(self.table.count());
         if round <= SHARED_PAUSE_MIN {
             return now;
         }
@@ -310,7 +312,8 @@ impl Delivery<'_> {
     /// The node has all changes up to this revision.
     fn through(&self, state: &mut Delivered<'_>) -> Revision {
         state.shared = self.shared.refresh(state.shared);
-        let (now, round) = (rt::now(), shared::round(self.table.count()));
+        let now = rt::now();
+        let round = shared::round(self.table.count());
         // Reading every watch costs as much as sending. An earlier revision only makes the next
         // session repeat a few changes.
         let is_recent = |(_, at): &(Revision, rt::Instant)| {
@@ -323,7 +326,8 @@ impl Delivery<'_> {
     }
 
     async fn send_through(&self, state: &mut Delivered<'_>) -> Result<(), LinkError> {
-        (state.through, state.through_sent) = (self.through(state), rt::now());
+        state.through = self.through(state);
+        state.through_sent = rt::now();
         let position = resume::position(self.member, self.member.view().index());
         let through =
             ToNode::Through { revision: state.secrets.resumable(state.through), position };
@@ -336,7 +340,8 @@ fn take_unchanged_pods(updates: &mut Vec<NodeUpdate>, seen: Revision) -> Vec<Pod
     let mut pods = Vec::new();
     updates.retain(|update| match update {
         NodeUpdate::Set(pod) if &*pod.key.resource == PODS && pod.revision <= seen => {
-            let (namespace, name) = (pod.key.namespace.to_string(), pod.key.name.to_string());
+            let namespace = pod.key.namespace.to_string();
+            let name = pod.key.name.to_string();
             pods.push(PodVersion { namespace, name, revision: pod.revision.0 });
             false
         }

@@ -20,7 +20,8 @@ pub(super) struct EvictableStream {
 
 impl EvictableStream {
     pub(super) fn new(sender: Sender, receiver: Receiver, slot: Slot<String>) -> Self {
-        let (sender, receiver) = (Half::new(sender), Half::new(receiver));
+        let sender = Half::new(sender);
+        let receiver = Half::new(receiver);
         let (open, dropped) = oneshot::channel();
         let halves = (Half(sender.0.clone()), Half(receiver.0.clone()));
         rt::spawn("pod stream", async move {

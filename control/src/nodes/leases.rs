@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn only_a_node_whose_heartbeats_have_stopped_expires() {
-        let (mut builder, mut monitor) = (ViewBuilder::default(), LeaseMonitor::default());
+        let mut builder = ViewBuilder::default();
+        let mut monitor = LeaseMonitor::default();
         let node = |name| Key::new(Node::RESOURCE, "", name);
         let lease = |namespace, name| Key::new(Lease::RESOURCE, namespace, name);
         let renewed =

@@ -13,7 +13,8 @@ pub(super) async fn enqueue(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Resul
 /// Writes the frames of `queue` until the session fails.
 pub(super) async fn send(mut sender: Sender, mut queue: mpsc::Receiver<Bytes>) -> LinkError {
     while let Some(first) = queue.recv().await {
-        let (mut bytes, mut batch) = (first.len(), vec![first]);
+        let mut bytes = first.len();
+        let mut batch = vec![first];
         while bytes < NODE_WRITE_BYTES
             && let Ok(frame) = queue.try_recv()
         {

@@ -141,7 +141,8 @@ impl NodeRequests {
                          its kubelet port names none; its clients must skip verification"
                     );
                 }
-                let (name, address) = (self.node.clone(), is_own.then_some(address));
+                let name = self.node.clone();
+                let address = is_own.then_some(address);
                 let subject = CertificateSubject::KubeletPort { name, address };
                 match self.authority.sign(&subject, &public_key, self.leader.now()) {
                     Ok(certificate) => PortResponse::Certificate(certificate),

@@ -16,7 +16,8 @@ pub(super) async fn revision(
     position: Option<LogPosition>,
 ) -> u64 {
     // Only the leader's view has all that a node can have seen.
-    let (is_leader, view) = (member.leading().is_some(), member.view());
+    let is_leader = member.leading().is_some();
+    let view = member.view();
     if !is_leader || seen <= view.cluster().floor.0 {
         return 0;
     }

@@ -84,7 +84,8 @@ impl SharedFeed {
     /// Follows the log for ever.
     pub(super) async fn publish(&self, member: &Member, table: &SessionTable) {
         loop {
-            let (view, mut watches) = (member.view(), Watches::default());
+            let view = member.view();
+            let mut watches = Watches::default();
             let all = BTreeSet::from([WatchFilter::default()]);
             let watched = watches.follow(member, all, view.revision());
             self.advance(table.count(), view.revision(), |objects| objects.reset(&view)).await;
@@ -113,7 +114,8 @@ impl SharedFeed {
         change: impl FnOnce(&mut SharedObjects) -> Vec<SharedChange>,
     ) {
         let mut state = self.state.lock().await;
-        let (step, changes) = (self.head().step, change(&mut state.objects));
+        let step = self.head().step;
+        let changes = change(&mut state.objects);
         let mut frames = Some(Vec::new());
         if !changes.is_empty() {
             state.catch_ups.clear();
@@ -207,7 +209,10 @@ impl RecentSteps {
                 self.bytes += size(&frames);
                 self.steps.push_back(frames);
             }
-            None => (self.steps, self.bytes) = Default::default(),
+            None => {
+                self.steps = Default::default();
+                self.bytes = Default::default();
+            }
         }
         self.position.step += 1;
         while self.steps.len() > SHARED_STEPS_KEPT || self.bytes > SHARED_BYTES_KEPT {

@@ -23,7 +23,8 @@ impl apiserver::state::nodes::Nodes for Nodes {
         node: &str,
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
-        let (nodes, node) = (self.clone(), node.to_owned());
+        let nodes = self.clone();
+        let node = node.to_owned();
         async move {
             let (sender, receiver, slot) = nodes.open_ready(&node, head(stream)).await?;
             Ok(Box::new(EvictableStream::new(sender, receiver, slot)) as Box<dyn Duplex>)
@@ -32,7 +33,8 @@ impl apiserver::state::nodes::Nodes for Nodes {
     }
 
     fn metrics(&self, node: &str, path: &str) -> BoxFuture<'static, Result<Bytes, Status>> {
-        let (nodes, node) = (self.clone(), node.to_owned());
+        let nodes = self.clone();
+        let node = node.to_owned();
         let head = NodeStream::Metrics { path: path.to_owned() };
         async move {
             let (_sender, mut receiver, slot) = nodes.open_ready(&node, head).await?;
@@ -58,7 +60,8 @@ impl Nodes {
         let mut node = match self.open_direct(node, &stream).await {
             Ok((sender, receiver, slot)) => EvictableStream::new(sender, receiver, slot),
             Err(status) => {
-                let (code, message) = (status.code, status.message.clone());
+                let code = status.code;
+                let message = status.message.clone();
                 return client.writer_mut().json(&StreamReply::Refused { code, message }).await;
             }
         };

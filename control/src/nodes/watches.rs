@@ -84,7 +84,8 @@ impl Watches {
     }
 
     fn take_events(&mut self) -> Result<Vec<Arc<WatchEvent>>, RevisionTooOld> {
-        let (woken, mut events) = (std::mem::take(&mut *self.woken.filters()), Vec::new());
+        let woken = std::mem::take(&mut *self.woken.filters());
+        let mut events = Vec::new();
         for filter in woken {
             let Some(watch) = self.list.get_mut(&filter) else { continue };
             let waker = Waker::from(Arc::new(WatchWaker(filter, self.woken.clone())));

@@ -146,7 +146,8 @@ impl ReportWriter {
     }
 
     async fn record_event(&self, event: &RawValue) {
-        let (node, event) = (self.node.as_str(), parsed(event));
+        let node = self.node.as_str();
+        let event = parsed(event);
         if let Ok(event) = &event {
             crate::metrics::count_event(
                 self.leader.monitor(),
@@ -160,7 +161,8 @@ impl ReportWriter {
     }
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
-        let (node, now) = (self.node.as_str(), self.leader.now());
+        let node = self.node.as_str();
+        let now = self.leader.now();
         let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
@@ -182,7 +184,8 @@ impl ReportWriter {
     }
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
-        let (view, now) = (self.leader.view(), self.leader.now());
+        let view = self.leader.view();
+        let now = self.leader.now();
         self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })

@@ -21,7 +21,8 @@ pub(super) fn leader<'a>(answers: &[Answer<'a>]) -> Option<&'a MemberStatus> {
 /// The problems of the quorum, followed by those that the members report.
 pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     let voters = answers.iter().filter(|(entry, _)| entry.voter);
-    let (up, all) = (voters.clone().filter_map(healthy).count(), voters.count());
+    let up = voters.clone().filter_map(healthy).count();
+    let all = voters.count();
     let mut problems = Vec::new();
     if up <= all / 2 {
         problems.push(ProblemLine::new(
@@ -75,7 +76,8 @@ fn healthy<'a>((_, status): &Answer<'a>) -> Option<&'a MemberStatus> {
 }
 
 fn member_problem((entry, status): &Answer<'_>) -> Option<ProblemLine> {
-    let (name, link) = (&entry.info.name, &entry.info.link);
+    let name = &entry.info.name;
+    let link = &entry.info.link;
     let replace = format!("if its disk is lost, run `rutter member replace {name}`");
     Some(match status.as_ref().map(|status| &status.health) {
         Err(_) => ProblemLine::new(

@@ -137,7 +137,8 @@ impl Operator {
     pub(crate) async fn upgrade(&self, by: Actor<'_>) -> Result<Value, Status> {
         let member = &self.link_server.member;
         let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        let (previous, format) = (view.cluster().format, member.format_max());
+        let previous = view.cluster().format;
+        let format = member.format_max();
         if previous < format {
             let membership = member.members();
             let statuses = join_all(membership.iter().map(|entry| self.status_of(entry))).await;

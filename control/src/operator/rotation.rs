@@ -142,7 +142,8 @@ impl Rotation<'_> {
     }
 
     fn key_of(&self, entry: &MembershipEntry, record: &Record) -> Result<String, Status> {
-        let (id, name) = (entry.info.id, name(entry));
+        let id = entry.info.id;
+        let name = name(entry);
         let Some(recorded) = record.members.get(&id) else {
             return Err(conflict(format!(
                 "member {name} has recorded no key yet: start it, or remove it"
@@ -170,7 +171,8 @@ impl RotationState {
     }
 
     fn lacking_members(&self) -> impl Iterator<Item = &MembershipEntry> {
-        let (is_rotating, step) = (self.is_rotating(), self.authority.lineage().step);
+        let is_rotating = self.is_rotating();
+        let step = self.authority.lineage().step;
         self.membership.iter().filter(move |entry| is_rotating && self.step_of(entry) < Some(step))
     }
 

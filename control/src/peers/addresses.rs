@@ -42,7 +42,8 @@ impl OwnAddresses {
         if members.iter().any(|entry| entry.info.id == info.id) {
             peers.announce(&info.link);
         }
-        let (member, peers) = (member.clone(), peers.clone());
+        let member = member.clone();
+        let peers = peers.clone();
         Ok(Self { member, peers, info: info.clone(), hints: hints.to_vec() })
     }
 

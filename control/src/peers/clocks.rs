@@ -23,7 +23,8 @@ const LOG_TIME_OFFSET: Metric = Metric::gauge(
 
 /// Starts the task, which runs until `stop`.
 pub(crate) fn start(member: &Member, peers: &Peers, stop: &Stop) -> rt::JoinHandle<()> {
-    let (following, stop) = (follow(member.clone(), peers.clone()), stop.clone());
+    let following = follow(member.clone(), peers.clone());
+    let stop = stop.clone();
     rt::spawn("clocks", async move { stop.unless(following).await.unwrap_or_default() })
 }
 
@@ -83,10 +84,13 @@ async fn read(peers: &Peers, peer: &MemberInfo) -> Option<ClockReading> {
 
 /// Returns the name, the text and the remedy of each problem.
 fn problems(member: &Member) -> Vec<(&'static str, String, &'static str)> {
-    let (view, wall, now) = (member.view(), rt::wall(), member.now());
+    let view = member.view();
+    let wall = rt::wall();
+    let now = member.now();
     let mut problems = Vec::new();
     if wall.since(now).max(now.since(wall)) > CLOCK_TOLERANCE {
-        let (wall, now) = (wall.rfc3339(), now.rfc3339());
+        let wall = wall.rfc3339();
+        let now = now.rfc3339();
         problems.push((
             "clock-wrong",
             format!(

@@ -101,7 +101,8 @@ pub(crate) async fn serve<F: Future<Output = Bytes>>(
             Progress::Answered(frame) => sender.frame(&frame).await?,
             Progress::Received(request) => {
                 let Some(request) = request? else { return Ok(()) };
-                let (response, number) = (answer(request), received.to_be_bytes());
+                let response = answer(request);
+                let number = received.to_be_bytes();
                 running.push(async move { [&response.await[..], &number].concat() });
                 received += 1;
             }

@@ -73,12 +73,14 @@ impl Corrections {
     fn secret(&mut self, old: &Object, new: Option<&Object>) {
         let Some(new) = new else { return self.secrets += 1 };
         self.newer_secrets.push(format!("{}/{}", old.key.namespace, old.key.name));
-        let (key, change) = (old.key.clone(), Change::Put(new.body()));
+        let key = old.key.clone();
+        let change = Change::Put(new.body());
         self.writes.push(Write { key, condition: Condition::Exists, change });
     }
 
     fn volume(&mut self, view: &View, old: &Object, new: Option<&Object>) {
-        let (before, after) = (old.value(), new.map(Object::value).unwrap_or_default());
+        let before = old.value();
+        let after = new.map(Object::value).unwrap_or_default();
         let [claim, later] =
             [&before, &after].map(|one| PersistentVolume::new(one).spec().claim_ref());
         let exists = view

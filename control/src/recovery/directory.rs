@@ -218,7 +218,8 @@ impl Prepared {
             Origin::Backup(_) => None,
         };
         let plan = Plan::new(&recovery, name, survivor, rt::wall());
-        let (directory, options) = (Directory::open(path)?, log_options(&cluster));
+        let directory = Directory::open(path)?;
+        let options = log_options(&cluster);
         let open = |name: &str| RealDisk::open(&path.join(name));
         let open_log = |disk: Result<RealDisk, DiskError>| {
             Ok::<_, RecoveryError>(Log::open(Arc::new(disk?), options)?)

@@ -124,7 +124,8 @@ pub fn hollow_nodes(view: &View) -> Vec<&Arc<Object>> {
 /// # Errors
 /// If the Node's name is not valid in a certificate.
 pub fn node_identity(authority: &Authority, node: &Object) -> Result<Identity, LinkError> {
-    let (key, uris) = (Key::generate()?, AgentCertificate::for_node(node).uris());
+    let key = Key::generate()?;
+    let uris = AgentCertificate::for_node(node).uris();
     let subject = CertificateSubject::Node { name: node.key.name.to_string() };
     let certificate_pem = authority.sign_with(&subject, &uris, &key.public_pem, rt::wall())?;
     let authority_pem = authority.bundle_pem();

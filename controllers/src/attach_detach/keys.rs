@@ -32,7 +32,8 @@ pub(super) fn of_event(event: &WatchEvent, view: &View) -> Vec<Key> {
             of_pod(view, object)
         }
         Node::RESOURCE => {
-            let (node, status) = (&object.key.name, Node::FIELD.status());
+            let node = &object.key.name;
+            let status = Node::FIELD.status();
             let attachments = view.list_by_field(VolumeAttachment::RESOURCE, "spec.nodeName", node);
             let attached = attachments.filter_map(|one| of_attachment(one));
             if changed(&Node::FIELD.spec().taints())

@@ -161,7 +161,8 @@ pub fn was_completed(node: &Value) -> bool {
 
 fn check_pod(object: &Object) -> Result<(), Obstacle> {
     let value = object.value();
-    let (pod, key) = (Pod::new(&value), object.key.clone());
+    let pod = Pod::new(&value);
+    let key = object.key.clone();
     let has_data = pod.spec().volumes().iter().any(|volume| {
         volume.host_path().present().is_some()
             || volume.empty_dir().present().is_some_and(|source| source.medium() != "Memory")

@@ -51,7 +51,8 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, strategy: &Upda
     let mut running = Vec::new();
     let mut failed = 0;
     // The number of finished pods deleted now, and whether a failed pod is still in backoff.
-    let (mut deleted, mut waiting) = (0, false);
+    let mut deleted = 0;
+    let mut waiting = false;
     for pod in node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
         match pod.phase {
             PodPhase::Failed => {

@@ -68,8 +68,10 @@ fn plan_with_surge<'a>(
     wanted: i64,
 ) -> PodChanges {
     let mut plan = PodChanges::default();
-    let (mut surging, mut available) = (0, 0);
-    let (mut candidates, mut leaving) = (Vec::new(), Vec::new());
+    let mut surging = 0;
+    let mut available = 0;
+    let mut candidates = Vec::new();
+    let mut leaving = Vec::new();
     for (name, node) in nodes {
         let Some((new, old)) = new_and_old(node, strategy) else {
             surging += 1;

@@ -48,7 +48,8 @@ pub(crate) fn set_revision(set: &mut Value, new: i64) {
         return;
     }
     if old > 0 {
-        let (old, mut bytes) = (old.to_string(), 0);
+        let old = old.to_string();
+        let mut bytes = 0;
         let earlier = annotation(set, HISTORY).rsplit(',').filter(|revision| !revision.is_empty());
         let newest = std::iter::once(&*old).chain(earlier).take_while(|revision| {
             bytes += revision.len() + 1;

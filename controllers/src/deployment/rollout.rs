@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn a_rollout_advances_only_as_pods_become_available() {
-        let (mut new, mut old) = (set(0, 0), [set(10, 10)]);
+        let mut new = set(0, 0);
+        let mut old = [set(10, 10)];
         roll(limits(10, 3, 2), &mut new, &mut old);
         assert_eq!((new.wanted, old[0].wanted), (3, 8));
         // No new pod became available, so the old set does not shrink further.
@@ -234,7 +235,8 @@ mod tests {
                 sizes.iter().map(|&(wanted, ready)| set(wanted, ready.min(wanted))).collect();
             let mut new = set(initial_replicas(limits, &old), 0);
             for _ in 0..400 {
-                let (pods, serving) = (total(&new, &old), available(&new, &old));
+                let pods = total(&new, &old);
+                let serving = available(&new, &old);
                 roll(limits, &mut new, &mut old);
                 prop_assert!(total(&new, &old) <= pods.max(desired + surge));
                 prop_assert!(

@@ -76,7 +76,8 @@ pub(crate) fn put_replica_failure<'a>(
 ) {
     let kind = "ReplicaFailure";
     if let Some(failure) = sets.find_map(|set| find(set, kind)).map(DeploymentCondition::new) {
-        let (reason, message) = (failure.reason(), failure.message());
+        let reason = failure.reason();
+        let message = failure.message();
         put(deployment, StatusCondition { kind, status: "True", reason, message }, now, true);
     } else if find(deployment, kind).is_some() {
         let all = Deployment::new(deployment).status().conditions().iter();

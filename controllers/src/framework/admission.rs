@@ -74,7 +74,8 @@ impl Admission {
     /// has.
     pub fn update(&mut self, view: &View) -> bool {
         let objects = RESOURCES.iter().flat_map(|resource| view.list(resource, None));
-        let (before, hash) = (self.hash, objects.map(|one| one.hash).fold(0, u128::wrapping_add));
+        let before = self.hash;
+        let hash = objects.map(|one| one.hash).fold(0, u128::wrapping_add);
         let configuration = Arc::new(self.configuration.updated(view));
         *self = Self { source: view.part(&RESOURCES), configuration, hash };
         hash != before
@@ -99,7 +100,8 @@ impl Admission {
             return (decision, Vec::new());
         }
         let mut result = Decision { commands: Vec::new(), wake_at: decision.wake_at };
-        let (mut open, mut first_refused) = (Vec::new(), None);
+        let mut open = Vec::new();
+        let mut first_refused = None;
 
         for command in decision.commands {
             let is_divisible = command.writes.iter().all(|write| only_deletes(context.view, write));
@@ -138,7 +140,8 @@ impl Admission {
         else {
             return sorted.writes.push(write);
         };
-        let (answers, action) = (context.answers, question.action);
+        let answers = context.answers;
+        let action = question.action;
         if let Some(message) = answers.refusal(&write.key, action) {
             sorted.refused.get_or_insert_with(|| RefusedWrite::new(&write.key, action, message));
             return;
@@ -152,7 +155,8 @@ impl Admission {
         else {
             return sorted.open.push(open);
         };
-        let (digest, changed_by) = (answer.digest.clone(), answer.changed_by.clone());
+        let digest = answer.digest.clone();
+        let changed_by = answer.changed_by.clone();
         sorted.admitted.push(AdmittedWrite { key: write.key.to_string(), digest, changed_by });
         sorted.writes.push(admitted_write(write, action, answer.object.as_ref()));
         sorted.answered.push(open);

@@ -46,7 +46,8 @@ impl Controller {
         context: Context<'_>,
         key: &Key,
     ) -> (Decision, Vec<OpenQuestion>) {
-        let (view, author) = (context.view, Author { controller: self.name, key });
+        let view = context.view;
+        let author = Author { controller: self.name, key };
         let charges_early = injected(Bug::ChargedBeforeWebhooks);
         let admitted = |context| {
             let mut decision = self.limited(context, key);

@@ -196,7 +196,9 @@ impl History {
             counted += usize::from(kept);
             // A command may write each key only once, so a later decision deletes a revision that
             // is written now.
-            if let Some(object) = entry.object.as_ref().filter(|_| !used) {
+            if let Some(object) = entry.object.as_ref()
+                && !used
+            {
                 old.push((object, write.is_some()));
             }
             writes.extend(write);
@@ -249,7 +251,8 @@ fn new_revision(
         },
         "data": data, "revision": number,
     });
-    let (set, metadata) = (StatefulSet::new(value), ControllerRevision::FIELD.metadata());
+    let set = StatefulSet::new(value);
+    let metadata = ControllerRevision::FIELD.metadata();
     metadata.labels().set(&mut revision, set.spec().template().metadata().labels().json().clone());
     metadata.labels().insert(&mut revision, owner_kind.hash, hash);
     fields::copy(metadata.annotations(), set.json(), &mut revision);

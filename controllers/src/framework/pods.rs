@@ -37,7 +37,8 @@ pub(crate) fn is_minor_update(event: &WatchEvent) -> bool {
         return false;
     };
     let end = |pod| Some(phase(pod)).filter(|phase| phase.is_terminal());
-    let (before, after) = (&old.facet, &new.facet);
+    let before = &old.facet;
+    let after = &new.facet;
     before.generation == after.generation
         && before.deleting.is_some() == after.deleting.is_some()
         && before.labels == after.labels
@@ -217,8 +218,8 @@ impl Prototype {
     /// Creates a replica. `name` was generated from the same prefix as the prototype's name.
     pub(crate) fn replica(&self, name: &str) -> Option<Write> {
         let Change::Put(body) = &self.write.change else { return None };
-        let (mut json, suffix) =
-            (body.text.to_vec(), name.as_bytes().last_chunk::<SUFFIX_BYTES>()?);
+        let mut json = body.text.to_vec();
+        let suffix = name.as_bytes().last_chunk::<SUFFIX_BYTES>()?;
         for &offset in &self.suffixes {
             json[offset..offset + SUFFIX_BYTES].copy_from_slice(suffix);
         }

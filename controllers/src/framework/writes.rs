@@ -75,7 +75,8 @@ pub(crate) fn put_with_field(
 
 /// Takes as many writes as one command of a sweep may hold.
 pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
-    let (mut taken, mut bytes) = (Vec::new(), 0);
+    let mut taken = Vec::new();
+    let mut bytes = 0;
     while taken.len() < SWEEP_WRITES && bytes < COMMAND_BYTES {
         let Some(write) = writes.next() else { break };
         bytes += write_size(&write);

@@ -67,7 +67,8 @@ impl<'a> Behavior<'a> {
         let window = |rules: HPAScalingRules<'_>, default| {
             unsigned(rules.stabilization_window_seconds()).unwrap_or(default)
         };
-        let (up, down) = (window(self.up, 0), window(self.down, SCALE_DOWN_WINDOW_SECONDS));
+        let up = window(self.up, 0);
+        let down = window(self.down, SCALE_DOWN_WINDOW_SECONDS);
         let expired = |all: &[(Millis, u32)], seconds| {
             all.iter()
                 .skip(1)

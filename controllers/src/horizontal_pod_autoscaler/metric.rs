@@ -148,7 +148,8 @@ impl<'a> Metric<'a> {
         pods: impl ExactSizeIterator<Item = (&'p Value, Option<u64>)>,
         since: Millis,
     ) -> Result<Totals, String> {
-        let (mut totals, count) = (Totals::default(), pods.len());
+        let mut totals = Totals::default();
+        let count = pods.len();
         for (pod, usage) in pods {
             let pod = Pod::new(pod);
             let group = match (self.readiness(pod, since), usage) {
@@ -209,7 +210,8 @@ impl<'a> Metric<'a> {
         if !matches!(self.goal, Goal::Utilization(_)) {
             return Ok(0);
         }
-        let (resource, name) = (self.resource, pod.metadata().name());
+        let resource = self.resource;
+        let name = pod.metadata().name();
         let of = |resources: ResourceRequirements<'_>| {
             resources.requests().get(resource).map(|request| amount(resource, request))
         };

@@ -165,7 +165,8 @@ impl AutoscalerSync<'_> {
     /// Scales by a measurement. Windows and periods end at the measurement's time, so deciding
     /// again changes nothing.
     fn follow(&mut self, target: &Target<'_>, measurement: &Measurement) {
-        let (current, time) = (target.replicas, measurement.time);
+        let current = target.replicas;
+        let time = measurement.time;
         self.note = describe(self.old, measurement);
         let Some((recommended, metric)) = self.recommend(measurement) else {
             // A time without metrics does not count as a time of low or high usage.
@@ -208,7 +209,8 @@ impl AutoscalerSync<'_> {
     /// Returns the most replicas that a metric asks for, and the metric's name. While one metric is
     /// unknown, the others can only scale up.
     fn recommend(&mut self, measurement: &Measurement) -> Option<(u32, String)> {
-        let (current, tolerance) = (measurement.replicas, self.behavior.tolerance());
+        let current = measurement.replicas;
+        let tolerance = self.behavior.tolerance();
         let metrics: Vec<_> = Metric::all(self.old).zip(&measurement.metrics).collect();
         let known =
             metrics.iter().filter_map(|(metric, totals)| Some((metric, totals.as_ref().ok()?)));

@@ -100,7 +100,8 @@ impl<'a> Target<'a> {
             api::validation::update(&self.kind, &self.value, &new, "scale")
                 .map_err(|status| status.message.clone())?;
         }
-        let (api_version, time) = (&self.kind.api_version(), &now.rfc3339());
+        let api_version = &self.kind.api_version();
+        let time = &now.rfc3339();
         let manager = FieldManager {
             name: FIELD_MANAGER,
             api_version,

@@ -105,7 +105,8 @@ impl<'a> HostOwners<'a> {
                 continue;
             }
             if table.version < TABLE_VERSION && served.contains_key(&request) {
-                let (host, namespace) = (host.to_owned(), namespace.to_owned());
+                let host = host.to_owned();
+                let namespace = namespace.to_owned();
                 upgraded.insert(host.clone());
                 owners.insert(Claim { host, namespace, ..Claim::default() });
             } else if unread.contains(namespace) {
@@ -281,7 +282,9 @@ impl<'a> HostOwners<'a> {
     /// Records what other namespaces serve on the `upgraded` hosts.
     fn keep(&mut self, served: &ServedRules<'_>, upgraded: &BTreeSet<String>) {
         for ((host, namespace), rules) in served {
-            if let Some(claim) = self.claims.get_mut(*host).filter(|_| upgraded.contains(*host)) {
+            if let Some(claim) = self.claims.get_mut(*host)
+                && upgraded.contains(*host)
+            {
                 let names = rules.iter().map(|rule| ((*namespace).to_owned(), rule.name()));
                 claim.kept_rules.extend(names);
             }

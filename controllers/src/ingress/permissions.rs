@@ -92,7 +92,8 @@ pub(super) fn for_secrets(view: &View, table: &RouteTable) -> Vec<Vec<Write>> {
 /// whole cluster.
 fn grant(view: &View, namespace: &str, name: &str, rules: Option<Value>) -> Vec<Write> {
     let kind = if namespace.is_empty() { "ClusterRole" } else { "Role" };
-    let (version, stem) = (format!("{GROUP}/v1"), kind.to_ascii_lowercase());
+    let version = format!("{GROUP}/v1");
+    let stem = kind.to_ascii_lowercase();
     let binding = rules.is_some().then(|| {
         json!({
             "apiVersion": version, "kind": format!("{kind}Binding"),

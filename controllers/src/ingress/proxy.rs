@@ -147,7 +147,8 @@ pub(super) fn is_port_event(event: &Object) -> bool {
 /// Repeats a node's report that it cannot open a port, and names the node ports.
 fn closed_port(view: &View) -> Option<String> {
     let service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)?;
-    let (uid, service) = (service.uid.to_string(), service.value());
+    let uid = service.uid.to_string();
+    let service = service.value();
     let events =
         view.list(Event::RESOURCE, Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
     let mut events = events
@@ -160,8 +161,8 @@ fn closed_port(view: &View) -> Option<String> {
         .ports()
         .iter()
         .map(|port| format!("{} for {}", json!(port.node_port()), json!(port.port())));
-    let (report, node_ports) =
-        (Event::new(&event).message(), Vec::from_iter(node_ports).join(", "));
+    let report = Event::new(&event).message();
+    let node_ports = Vec::from_iter(node_ports).join(", ");
     Some(format!(
         "The proxy's Service got this report: {report}. Its node ports also reach the proxy: \
          {node_ports}"

@@ -171,7 +171,8 @@ impl Translator<'_, '_, '_> {
     }
 
     fn add_path(&mut self, host: &str, entry: HTTPIngressPath<'_>) {
-        let (path, exact) = (entry.path(), entry.path_type() == "Exact");
+        let path = entry.path();
+        let exact = entry.path_type() == "Exact";
         let normal = normalize(path);
         let normal = if exact { &normal } else { normal.trim_end_matches('/') };
         let is_pattern = match entry.path_type() {
@@ -224,7 +225,8 @@ impl Translator<'_, '_, '_> {
 
     /// Returns the backend's name.
     fn add_backend(&mut self, backend: IngressBackend<'_>) -> String {
-        let (service, port) = (backend.service().name(), backend.service().port());
+        let service = backend.service().name();
+        let port = backend.service().port();
         let port = match port.name() {
             // A resource backend has no number, and its name ends with `null`.
             "" => Value::from(port.number()).to_string(),
@@ -258,7 +260,8 @@ impl Translator<'_, '_, '_> {
                 );
                 self.ingress.warn("SecretNotFound", message);
             }
-            let (secret, revision) = (self.ingress.qualify(name), stored.map(|one| one.revision.0));
+            let secret = self.ingress.qualify(name);
+            let revision = stored.map(|one| one.revision.0);
             let entry = TlsSecret { revision, ingress: self.ingress.name() };
             self.rules.secrets.insert(secret.clone(), entry);
 

@@ -76,10 +76,12 @@ fn translate_fitting(
 ) -> BTreeSet<usize> {
     let mut read = Vec::from_iter((0..all.len()).filter(|index| ingresses[*index].is_read));
     read.sort_by_key(|index| !all[*index].guards.restricts());
-    let (mut used, mut order) = (BTreeMap::new(), BTreeMap::new());
+    let mut used = BTreeMap::new();
+    let mut order = BTreeMap::new();
     let mut resolver = BackendResolver::new(view);
     for index in read {
-        let (ingress, rules) = (&mut ingresses[index], &mut all[index]);
+        let ingress = &mut ingresses[index];
+        let rules = &mut all[index];
         let by_namespace = used.entry(rules.namespace.clone()).or_insert(0);
         if *by_namespace > INGRESS_TABLE_BYTES {
             ingress.is_read = false;
@@ -91,8 +93,9 @@ fn translate_fitting(
         order.insert((*by_namespace, index), bytes);
     }
 
-    let (mut free, mut fitting, mut stopped) =
-        (INGRESS_TABLE_BYTES, BTreeSet::new(), BTreeSet::new());
+    let mut free = INGRESS_TABLE_BYTES;
+    let mut fitting = BTreeSet::new();
+    let mut stopped = BTreeSet::new();
     for ((_, index), bytes) in order {
         let rules = &all[index];
         if bytes <= free && !stopped.contains(&rules.namespace) {
@@ -113,7 +116,8 @@ fn find_permitted<'a>(
 ) -> Vec<Candidate<'a>> {
     let mut candidates = Vec::new();
     for (host, wanted) in &rules.hosts {
-        let (right_of, before) = (owners.rights(host, &rules.namespace), candidates.len());
+        let right_of = owners.rights(host, &rules.namespace);
+        let before = candidates.len();
         let permit = |rule| Some(Candidate { host, rule, right: right_of(rule)?, index });
         candidates.extend(wanted.iter().filter_map(permit));
         if candidates.len() - before < wanted.len() {
@@ -184,7 +188,9 @@ fn add_routes(
 
     for &Candidate { host, rule, index, .. } in winners {
         let (Rule::Path(original) | Rule::DefaultBackend(original)) = rule else { continue };
-        let (mut route, rules, path) = (original.clone(), &all[index], original.path.as_str());
+        let mut route = original.clone();
+        let rules = &all[index];
+        let path = original.path.as_str();
         let prefixes = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
         let causes = prefixes.filter_map(|prefix| closed.get(&(host, &rules.namespace, prefix)));
         // An Ingress applies its own address ranges to all its routes.

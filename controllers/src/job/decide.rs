@@ -25,7 +25,9 @@ pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
 pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decision, EncodeError> {
     let mut sync = JobSync::new(context, object);
     let deleting = object.facet.deleting.is_some();
-    if let Some(completed) = with_generated_selector(object).filter(|_| !deleting) {
+    if let Some(completed) = with_generated_selector(object)
+        && !deleting
+    {
         return Ok(Decision::one(
             replace(object, &completed)?.into_iter().collect(),
             "generate the selector and pod labels",
@@ -41,8 +43,8 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
     if finish::finished(sync.job()) {
         return finish::clean_up(sync, &pods);
     }
-    if let Some(message) =
-        failure_policy::job_failure(sync.job(), &pods, sync.spec.only_failed).filter(|_| !deleting)
+    if let Some(message) = failure_policy::job_failure(sync.job(), &pods, sync.spec.only_failed)
+        && !deleting
     {
         finish::set_failure_target(&mut sync, failure_policy::REASON, &message);
     }

@@ -110,7 +110,8 @@ pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Result<Decisio
 
 /// Deletes a finished Job after its TTL, even if another controller manages it.
 pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, EncodeError> {
-    let (object, kept) = (sync.object, sync.spec.ttl_seconds);
+    let object = sync.object;
+    let kept = sync.spec.ttl_seconds;
     if object.facet.deleting.is_some() {
         return Ok(Decision::idle());
     }

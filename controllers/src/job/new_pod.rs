@@ -54,7 +54,8 @@ pub(super) fn write(
 /// Adds the index to the template and returns the prefix of the pod's name.
 fn indexed(template: &mut Value, job: &str, index: usize) -> String {
     let index = index.to_string();
-    let (metadata, spec) = (PodTemplateSpec::FIELD.metadata(), PodTemplateSpec::FIELD.spec());
+    let metadata = PodTemplateSpec::FIELD.metadata();
+    let spec = PodTemplateSpec::FIELD.spec();
     metadata.annotations().insert(template, INDEX, &*index);
     metadata.labels().insert(template, INDEX, &*index);
     if spec.hostname().json(template).is_null() {

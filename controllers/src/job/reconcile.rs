@@ -60,7 +60,8 @@ impl<'a> JobSync<'a> {
     pub(super) fn new(context: Context<'a>, object: &'a Arc<Object>) -> Self {
         let Context { view, now, .. } = context;
         let next = object.value();
-        let (spec, status) = (JobSpec::read(Job::new(&next)), Job::new(&next).status());
+        let spec = JobSpec::read(Job::new(&next));
+        let status = Job::new(&next).status();
         let count = |count: Option<i64>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
         let end = spec.completions.unwrap_or(0);
         let done = Indexes::read(status.completed_indexes(), end);
@@ -153,8 +154,8 @@ impl<'a> JobSync<'a> {
         let mut all = true;
         for job_pod in pods {
             let failed = job_pod.failed(self.spec.only_failed);
-            if let Some(index) =
-                job_pod.index.filter(|_| results.kept.contains(&job_pod.pod.object.key))
+            if let Some(index) = job_pod.index
+                && results.kept.contains(&job_pod.pod.object.key)
             {
                 self.waiting.insert(index, job_pod.clone());
             } else if job_pod.tracked && (failed || job_pod.succeeded()) {
@@ -171,7 +172,8 @@ impl<'a> JobSync<'a> {
                 self.active.push(job_pod);
             }
         }
-        let (succeeded, failed) = (self.succeeded - before.0, self.failed - before.1);
+        let succeeded = self.succeeded - before.0;
+        let failed = self.failed - before.1;
         if self.spec.per_index.is_none() {
             // Ignored failures also increase the backoff.
             backoff::record(&mut self.next, succeeded, failed + self.ignored, self.now);
@@ -254,7 +256,8 @@ impl<'a> JobSync<'a> {
         let completed = (self.spec.indexed && !self.done.is_empty()).then(|| self.done.to_string());
         let failed = self.spec.per_index.map(|_| self.failed_indexes.to_string());
 
-        let (status, job) = (Job::FIELD.status(), &mut self.next);
+        let status = Job::FIELD.status();
+        let job = &mut self.next;
         set_nonzero(status.active(), job, self.active.len() + self.created);
         set_nonzero(status.succeeded(), job, self.succeeded);
         set_nonzero(status.failed(), job, self.failed);

@@ -146,7 +146,8 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
         return 0;
     }
     let mut indexes = free_indexes(sync, count).into_iter();
-    let (mut names, mut number): (Vec<String>, u64) = (Vec::new(), 0);
+    let mut names: Vec<String> = Vec::new();
+    let mut number: u64 = 0;
     for _ in 0..count {
         let index = indexes.next();
         if sync.is_full() || (sync.spec.indexed && index.is_none()) {

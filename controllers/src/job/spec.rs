@@ -36,7 +36,8 @@ impl JobSpec {
         let spec = job.spec();
         let count = |count: Option<i64>| usize::try_from(count?).ok();
         let seconds = |seconds: Option<i64>| u64::try_from(seconds?).ok();
-        let (parallelism, completions) = (count(spec.parallelism()), count(spec.completions()));
+        let parallelism = count(spec.parallelism());
+        let completions = count(spec.completions());
         let indexed = spec.completion_mode() == CompletionMode::Indexed;
         let per_index = spec.backoff_limit_per_index().filter(|_| indexed);
         // With a limit for each index, the overall limit defaults to unlimited.

@@ -81,7 +81,8 @@ fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision
 /// A directory has no size of its own, so its expansion is one command. Other volumes have external
 /// resizers.
 fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, EncodeError> {
-    let (mut new_claim, mut new_volume) = (claim.value.clone(), volume.value.clone());
+    let mut new_claim = claim.value.clone();
+    let mut new_volume = volume.value.clone();
     if claim.request().exceeds(&volume.capacity()) {
         if local_path::node_of(&volume.value).is_none() {
             let message = "waiting for an external controller to expand this PVC; for a static \
@@ -113,7 +114,8 @@ fn storage<'a>(amounts: Map<'a, Amount<'a>>) -> &'a str {
 }
 
 fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
-    let (view, mut value) = (context.view, claim.value.clone());
+    let view = context.view;
+    let mut value = claim.value.clone();
     let update = |value: &Value, note| {
         Ok(Decision::one(replace(&claim.object, value)?.into_iter().collect(), note))
     };
@@ -173,7 +175,8 @@ fn provision(
     class: &Class,
     node: Option<&Object>,
 ) -> Result<Decision, EncodeError> {
-    let (mut value, provisioner) = (claim.value.clone(), class.provisioner());
+    let mut value = claim.value.clone();
+    let provisioner = class.provisioner();
     let fail = |error: &str| {
         let message = format!(
             "Failed to provision volume with StorageClass {:?}: {error}",

@@ -85,7 +85,8 @@ fn available(volume: &Volume, now: Millis) -> Value {
 }
 
 fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeError> {
-    let (Context { view, now, .. }, mut value) = (context, volume.value.clone());
+    let Context { view, now, .. } = context;
+    let mut value = volume.value.clone();
     let external = match annotation(&value, PROVISIONED_BY) {
         "" => source_name(&value) == "csi",
         provisioner => provisioner != LOCAL_PATH_PROVISIONER,

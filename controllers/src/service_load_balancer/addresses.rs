@@ -50,7 +50,8 @@ fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Ipv4Addr> {
 
 /// A terminating endpoint counts while it serves, so that its node answers until the pod stops.
 fn nodes_with_endpoints(view: &View, service: Service<'_>) -> BTreeSet<String> {
-    let (namespace, name) = (service.metadata().namespace(), service.metadata().name());
+    let namespace = service.metadata().namespace();
+    let name = service.metadata().name();
     let serves = |endpoint: &Endpoint<'_>| {
         endpoint.conditions().ready() != Some(false)
             || endpoint.conditions().serving() == Some(true)

@@ -61,7 +61,8 @@ pub(super) fn assign(
         .get(Endpoints::RESOURCE, "default", "kubernetes")
         .map(|object| object.value())
         .unwrap_or_default();
-    let (mut assignment, mut granted) = (Assignment::default(), Vec::new());
+    let mut assignment = Assignment::default();
+    let mut granted = Vec::new();
     let ports = service.spec().ports();
     if ports.len() > LOAD_BALANCER_PORTS {
         assignment.refusals.push(format!(
@@ -164,7 +165,8 @@ fn claimed_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
     // The record of a port has the spec of an IPAddress.
     let parent = IPAddress::new(&claim).spec().parent_ref();
-    let (namespace, name) = (parent.namespace(), parent.name());
+    let namespace = parent.namespace();
+    let name = parent.name();
     let remedy = if (namespace, name) == ("kube-system", "rutter-ingress") {
         r#"create an Ingress instead, or set ingress to "off" in the ConfigMap kube-system/parts"#
     } else {

@@ -52,7 +52,8 @@ pub(super) fn pod(
     ordinal: u64,
     revision: &str,
 ) -> Result<Value, String> {
-    let (name, prefix) = (name(owner, ordinal), format!("{}-", owner.key.name));
+    let name = name(owner, ordinal);
+    let prefix = format!("{}-", owner.key.name);
     let reference = owner_reference(owner);
     let mut pod =
         from_template(context, template, &owner.key.namespace, &name, &prefix, &name, reference)?;

@@ -61,7 +61,8 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Blame>, Status
 
 fn blame(past: Past<'_>, request: &ListRequest, name: &str) -> Result<Blame, Status> {
     let key = reference::find(past, request.home(), name)?.key.clone();
-    let (until, detail) = (request.until(past)?, request.selection.detail());
+    let until = request.until(past)?;
+    let detail = request.selection.detail();
     let (object, deleted) = version_at(past, &key, until)?;
 
     // A Secret whose key is forgotten still has the names of its fields.
@@ -74,7 +75,8 @@ fn blame(past: Past<'_>, request: &ListRequest, name: &str) -> Result<Blame, Sta
     }
 
     let Printer { lines, values, .. } = printer;
-    let (name, revision) = (describe::short_name(past.kinds, &key), object.revision);
+    let name = describe::short_name(past.kinds, &key);
+    let revision = object.revision;
     let mut blame =
         Blame { object: name, revision, deleted, lines, origins: Vec::new(), searched: revision };
     blame.find_origins(past, &object, values, detail)?;
@@ -188,7 +190,8 @@ impl<'v> Printer<'v> {
         };
         let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
         for (path, schema, value) in children {
-            let (name, first) = (names.next(), self.lines.len());
+            let name = names.next();
+            let first = self.lines.len();
             if let Some(name) = name {
                 let header = yaml::print(&json!({name: 0}))?;
                 self.add(indent, header.trim_end().trim_end_matches([' ', '0']))?;

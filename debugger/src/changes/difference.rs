@@ -30,10 +30,11 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<ObjectDifferen
     }
     let subjects = Subjects::of(past, request)?;
     let Position { since, until, after } = Position::of(past, request)?;
-    let (old, new) =
-        (past.view_at(since, &subjects.scopes)?, past.view_at(until, &subjects.scopes)?);
+    let old = past.view_at(since, &subjects.scopes)?;
+    let new = past.view_at(until, &subjects.scopes)?;
 
-    let (mut page, mut bytes) = (Page::new(), 0);
+    let mut page = Page::new();
+    let mut bytes = 0;
     for (old, new) in old.diff(&new) {
         let key = &Versions { old, new }.last().key;
         // The labels of a hidden version must not select the other one.

@@ -61,7 +61,8 @@ pub fn list(
     request: &ListRequest,
     content: Content,
 ) -> Result<Page<Change>, Status> {
-    let (selection, subjects) = (&request.selection, Subjects::of(past, request)?);
+    let selection = &request.selection;
+    let subjects = Subjects::of(past, request)?;
     let (after, through) = request.revisions(past)?;
     let wanted = |change: &RecordedChange| is_wanted(selection, &subjects, change);
     let scan = |scope: &Scope| {
@@ -122,7 +123,8 @@ pub fn get(
 impl Origin {
     pub(super) fn of(change: &RecordedChange) -> Self {
         let author = Author::of(&change.command);
-        let (revision, time) = (change.event.revision, change.event.time.rfc3339());
+        let revision = change.event.revision;
+        let time = change.event.time.rfc3339();
         Self { revision, time, who: author.to_string(), author }
     }
 }

@@ -80,7 +80,8 @@ impl<'a> Versions<'a> {
 
     /// Describes the difference in the selected fields.
     pub(super) fn describe(self, past: Past<'_>, selection: &Selection) -> ObjectDifference {
-        let (key, action) = (&self.last().key, self.action());
+        let key = &self.last().key;
+        let action = self.action();
         let between = |(old, new)| describe::fields_between(past, old, new, selection.detail());
         let mut fields = self.old.zip(self.new).map(between).unwrap_or_default();
         if let Some(wanted) = &selection.field {

@@ -52,7 +52,8 @@ fn the_log_of_an_unknown_namespace_names_the_nearest() {
 fn log_lines(cluster: &TestCluster, selector: &str) -> Vec<String> {
     let page = log::list(cluster.past(), &request(selector), Content::Omitted).expect("a list");
     let line = |change: log::Change| {
-        let (origin, what) = (change.origin, change.difference);
+        let origin = change.origin;
+        let what = change.difference;
         format!("{} ({}) {} {}", origin.who, origin.author.program, what.object, what.summary)
     };
     page.items.into_iter().map(line).collect()
@@ -186,7 +187,8 @@ fn a_long_value_is_cut_to_the_part_that_differs() {
     let page = log::list(cluster.past(), &request("object=cm/big"), Content::Omitted);
     let change = &page.expect("a list").items[0].difference;
     assert!(change.fields[0].abridged && json!(change).to_string().len() < 20_000);
-    let (summary, parts) = (&change.summary, ["data[\"a.conf\"]: \"...", "\\none\\n", "\\ntwo\\n"]);
+    let summary = &change.summary;
+    let parts = ["data[\"a.conf\"]: \"...", "\\none\\n", "\\ntwo\\n"];
     assert!(summary.len() < 250 && parts.iter().all(|part| summary.contains(part)), "{summary}");
 }
 

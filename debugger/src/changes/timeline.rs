@@ -41,7 +41,8 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Minute>, Statu
     } else {
         let scope = namespace.map(Scope::namespace).unwrap_or_default();
         let query = ChangeQuery { after, through, ..ChangeQuery::newest(scope, usize::MAX) };
-        let (mut scan, mut minutes) = (Scan::new(past, query), Vec::new());
+        let mut scan = Scan::new(past, query);
+        let mut minutes = Vec::new();
         for change in &mut scan {
             MinuteCounts::count(&mut minutes, &change?);
         }

@@ -106,7 +106,8 @@ impl<'a> Observer<'a> {
     }
 
     fn note_pod(&mut self, event: &WatchEvent, view: &View) {
-        let (pod, before) = (&event.object, event.before.as_deref());
+        let pod = &event.object;
+        let before = event.before.as_deref();
         let after = (event.event_type != EventType::Deleted).then_some(&**pod);
         let observed = self.workload_of(pod, view);
         observed.pods.insert(pod.key.clone());
@@ -114,7 +115,8 @@ impl<'a> Observer<'a> {
             observed.preempted.insert(pod.key.clone());
         }
 
-        let (served, serves) = (before.is_some_and(is_serving), after.is_some_and(is_serving));
+        let served = before.is_some_and(is_serving);
+        let serves = after.is_some_and(is_serving);
         let ready = &mut observed.ready;
         ready.afterwards = (ready.afterwards + usize::from(serves)).saturating_sub(served.into());
         ready.lowest = ready.lowest.min(ready.afterwards);
@@ -130,7 +132,8 @@ impl<'a> Observer<'a> {
             return;
         }
         let value = object.value();
-        let (event, about) = (Event::new(&value), Event::new(&value).involved_object());
+        let event = Event::new(&value);
+        let about = Event::new(&value).involved_object();
         // The workloads already say what happens to pods.
         if about.kind() != Pod::KIND && self.past.access.may_read(object) {
             let name = format!("{}/{}", about.kind().to_lowercase(), about.name());
@@ -140,7 +143,8 @@ impl<'a> Observer<'a> {
     }
 
     fn workload_of(&mut self, pod: &Object, view: &View) -> &mut Observed {
-        let (past, namespace) = (self.past, &pod.key.namespace);
+        let past = self.past;
+        let namespace = &pod.key.namespace;
         let parent = |owner: &Owner| {
             let find =
                 |view: &View| view.get(ReplicaSet::RESOURCE, namespace, &owner.name).cloned();
@@ -185,7 +189,9 @@ impl<'a> Observer<'a> {
         let is_same = old.zip(new).is_some_and(|(old, new)| old.uid == new.uid);
         let old_node = old.and_then(|pod| node_of(pod));
 
-        if let Some(node) = old_node.filter(|_| !is_same) {
+        if let Some(node) = old_node
+            && !is_same
+        {
             *workload.stopped.entry(node.to_owned()).or_default() += 1;
         }
         match new.map(|pod| (pod, node_of(pod))) {
@@ -206,7 +212,8 @@ impl<'a> Observer<'a> {
             access.may_read_all()
                 || present.get(Node::RESOURCE, "", name).is_some_and(|node| access.may_read(node))
         };
-        let (nodes, total) = (pods.len(), pods.values().sum::<usize>());
+        let nodes = pods.len();
+        let total = pods.values().sum::<usize>();
         pods.retain(|name, _| is_readable(name));
 
         let key = match nodes - pods.len() {

@@ -41,7 +41,8 @@ pub(super) fn of(
 
 fn clauses(workload: &Workload, node: Option<&str>) -> Vec<String> {
     let Workload { stopped, started, pending, blocked, .. } = workload;
-    let (stops, starts) = (stopped.values().sum(), started.values().sum());
+    let stops = stopped.values().sum();
+    let starts = started.values().sum();
     let nodes = |counts: &BTreeMap<String, usize>| names(counts.keys().cloned());
     let mut clauses = Vec::new();
 
@@ -57,7 +58,9 @@ fn clauses(workload: &Workload, node: Option<&str>) -> Vec<String> {
             clauses.push(format!("{} would start on {}", pods(starts), nodes(started)));
         }
     }
-    if let Some(last) = clauses.last_mut().filter(|_| workload.seconds > 0) {
+    if let Some(last) = clauses.last_mut()
+        && workload.seconds > 0
+    {
         *last = match workload.seconds {
             seconds @ ..120 => format!("{last} after {seconds} s"),
             seconds => format!("{last} after {} min", (seconds + 30) / 60),

@@ -18,9 +18,11 @@ use store::view::View;
 
 /// Creates or replaces `new`. The author is a user and a program.
 pub(super) fn put(model: &Model, kind: &Kind, author: (&str, &str), mut new: Value) -> Vec<Write> {
-    let (view, strategy) = (model.view(), kinds::strategy(kind));
+    let view = model.view();
+    let strategy = kinds::strategy(kind);
     let metadata = AnyObject::new(&new).metadata();
-    let (namespace, name) = (metadata.namespace().to_owned(), metadata.name().to_owned());
+    let namespace = metadata.namespace().to_owned();
+    let name = metadata.name().to_owned();
     let stored = view.get(&kind.resource, &namespace, &name);
     let old = stored.map(|stored| stored.value());
     let request = AdmissionRequest {

@@ -64,7 +64,8 @@ impl<'a> Conflicts<'a> {
         if paths.is_empty() {
             return Ok(());
         }
-        let (key, after) = (&undone.event.object.key, undone.event.revision);
+        let key = &undone.event.object.key;
+        let after = undone.event.revision;
         let all = self.later(key, after, Authors::All)?;
         // Changes of the status may have filled the first search.
         let clients =
@@ -199,7 +200,8 @@ fn is_creation(change: &RecordedChange) -> bool {
 }
 
 fn by_change(name: &str, field: Option<String>, what: &str, change: &RecordedChange) -> Conflict {
-    let (author, time) = (Author::of(&change.command), change.event.time.rfc3339());
+    let author = Author::of(&change.command);
+    let time = change.event.time.rfc3339();
     let revision = change.event.revision;
     let what = format!("{what} by {author} at {time} (revision {revision})");
     let conflict = without_change(name, field, &what);

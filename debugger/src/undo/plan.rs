@@ -187,7 +187,9 @@ pub(super) fn collect(
     is_wanted: impl Fn(&RecordedChange) -> bool,
 ) -> Result<Vec<RecordedChange>, Status> {
     let too_large = || too_large("give a shorter range of revisions, or use `rutter restore`");
-    let (mut scan, mut changes, mut bytes) = (Scan::new(past, query), Vec::new(), 0);
+    let mut scan = Scan::new(past, query);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
     for change in &mut scan {
         let change = change?;
         if is_wanted(&change) {

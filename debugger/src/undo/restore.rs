@@ -31,7 +31,8 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
         }
         None => {
             let RecordedChange { event, command } = deletion_of(past, &last)?;
-            let (author, time) = (Author::of(&command), event.time.rfc3339());
+            let author = Author::of(&command);
+            let time = event.time.rfc3339();
             let when =
                 format!("before {author} deleted it at {time} (revision {})", event.revision);
             (Revision(command.first.0 - 1), when)

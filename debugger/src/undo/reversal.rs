@@ -289,7 +289,8 @@ fn keep_changes_of(
 }
 
 fn summarize(changes: &[RecordedChange], plan: &mut Plan) {
-    let (first, last) = (&changes[0], &changes[changes.len() - 1]);
+    let first = &changes[0];
+    let last = &changes[changes.len() - 1];
     let revisions = match (first.event.revision, last.event.revision) {
         (first, last) if first == last => first.to_string(),
         (first, last) => format!("{first}..{last}"),

@@ -69,7 +69,11 @@ enum LeftOut {
 
 impl<'a> Revival<'a> {
     pub(super) fn new(past: Past<'a>, moment: Revision) -> Self {
-        let (wanted, left_out, replaced_claims, has_hidden, references) = Default::default();
+        let wanted = Default::default();
+        let left_out = Default::default();
+        let replaced_claims = Default::default();
+        let has_hidden = Default::default();
+        let references = Default::default();
         Self { past, moment, view: None, wanted, left_out, replaced_claims, has_hidden, references }
     }
 
@@ -127,7 +131,9 @@ impl<'a> Revival<'a> {
             (depths.get(&object.uid), kinds::rank(&object.key.resource))
         });
 
-        let (mut versions, mut part, mut bytes) = (Vec::new(), Part::default(), 0);
+        let mut versions = Vec::new();
+        let mut part = Part::default();
+        let mut bytes = 0;
         for Wanted { object, version } in wanted {
             if versions.len() == RESTORED_OBJECTS_MAX || bytes > RESTORED_BYTES_MAX {
                 plan.status.remaining += 1;
@@ -186,7 +192,8 @@ impl<'a> Revival<'a> {
         has_lost_owners: bool,
         existing: Existing,
     ) -> Result<bool, Status> {
-        let (past, key) = (self.past, &object.key);
+        let past = self.past;
+        let key = &object.key;
         if !past.access.may_read(object) {
             self.has_hidden = true;
             return Ok(false);
@@ -242,7 +249,8 @@ impl<'a> Revival<'a> {
         present: &Arc<Object>,
         plan: &mut Plan,
     ) -> Result<(), Status> {
-        let (present, earlier) = (open_present(self.past, present)?, version.source.clone());
+        let present = open_present(self.past, present)?;
+        let earlier = version.source.clone();
         kinds::keep_assigned(&earlier.key, &present.value, &mut version.value);
         let update = version.into_update(self.past, &present, &earlier);
         plan.steps.extend(update.map(|value| Step::Put(earlier.key.clone(), value)));
@@ -250,8 +258,10 @@ impl<'a> Revival<'a> {
     }
 
     fn create(&self, version: Version, part: &Part, plan: &mut Plan) -> Result<(), Status> {
-        let (past, source) = (self.past, version.source.clone());
-        let (key, name) = (&source.key, short_name(past.kinds, &source.key));
+        let past = self.past;
+        let source = version.source.clone();
+        let key = &source.key;
+        let name = short_name(past.kinds, &source.key);
         let namespace = Key::new(kinds::NAMESPACES, "", &key.namespace);
         if !key.namespace.is_empty()
             && past.present.get_key(&namespace).is_none()
@@ -287,7 +297,8 @@ impl<'a> Revival<'a> {
         part: &Part,
         links: &mut Vec<Link>,
     ) -> Vec<String> {
-        let (mut kept, mut differences) = (Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut differences = Vec::new();
         for typed in AnyObject::new(value).metadata().owner_references() {
             let mut reference = typed.json().clone();
             let returning = part.keys_by_uid.get(typed.uid()).cloned();
@@ -380,8 +391,9 @@ fn still_deleting(past: Past<'_>, key: &Key) -> Status {
 
 /// The objects in the namespace of `root` that it owns, directly or through others.
 pub(super) fn dependents(view: &View, root: &Object) -> Vec<Arc<Object>> {
-    let (mut found, mut seen, mut owners) =
-        (Vec::new(), BTreeSet::from([root.uid]), vec![root.uid]);
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::from([root.uid]);
+    let mut owners = vec![root.uid];
     while let Some(owner) = owners.pop() {
         let owned = view.list_by_owner(owner).filter(|one| one.key.namespace == root.key.namespace);
         for object in owned.filter(|object| seen.insert(object.uid)) {

@@ -228,7 +228,8 @@ fn suggest_operation(
 
 /// Whether a client has created the object, deleted it, or changed more than its status.
 pub(super) fn can_be_undone(past: Past<'_>, change: &RecordedChange) -> bool {
-    let (event, transaction) = (&change.event, transaction_of(&change.command));
+    let event = &change.event;
+    let transaction = transaction_of(&change.command);
     if !change.command.is_of_client()
         || kinds::is_never_undone(&event.object)
         || transaction.as_deref() == Some(COMPLETION)

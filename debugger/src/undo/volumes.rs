@@ -83,7 +83,8 @@ pub(super) fn reconnect(
 
 /// The message for a claim that was created anew since `moment`, as a StatefulSet does at once.
 pub(super) fn describe_replaced(past: Past<'_>, claim: &Key, moment: Revision) -> String {
-    let (name, namespace) = (short_name(past.kinds, claim), &claim.namespace);
+    let name = short_name(past.kinds, claim);
+    let namespace = &claim.namespace;
     format!(
         "{name} exists again without its earlier volume; to get that, scale down its workload, \
          delete the claim, and run `rutter restore -n {namespace} {name} --at {moment}`"
@@ -112,9 +113,10 @@ fn fate(past: Past<'_>, claim: &Object, key: &Key) -> Result<Fate, Status> {
         },
     };
     let value = object.value();
-    let (volume, owner) = (PersistentVolume::new(&value), bound_claim(&value));
-    let (uid, policy) =
-        (volume.spec().claim_ref().uid(), volume.spec().persistent_volume_reclaim_policy());
+    let volume = PersistentVolume::new(&value);
+    let owner = bound_claim(&value);
+    let uid = volume.spec().claim_ref().uid();
+    let policy = volume.spec().persistent_volume_reclaim_policy();
     if policy == ReclaimPolicy::Recycle {
         return Ok(Fate::Lost("its volume was recycled"));
     }

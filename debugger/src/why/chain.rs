@@ -83,7 +83,8 @@ pub(super) fn deletion(
 }
 
 fn reason(inquiry: Inquiry<'_>, change: &RecordedChange) -> Option<(RecordedChange, Certainty)> {
-    let (event, command) = (&change.event, &change.command);
+    let event = &change.event;
+    let command = &change.command;
     if Effect::of(event) == Effect::Removal {
         return Some((deletion(inquiry, &event.object.key, event.revision)?, Certainty::Recorded));
     }
@@ -179,7 +180,8 @@ impl<'a> Repetition<'a> {
         of: &RecordedChange,
         own: &[RecordedChange],
     ) -> Option<RecordedChange> {
-        let (cause, read) = (of.command.cause, of.command.read);
+        let cause = of.command.cause;
+        let read = of.command.read;
         let mut changes = own.to_vec();
         for last in [read, cause.min(read)] {
             let first = Revision(last.0.saturating_sub(WHY_RECENT_REVISIONS));
@@ -233,7 +235,8 @@ impl<'a> Repetition<'a> {
 
 /// Whether `write` does what `made` did. A generated name differs from view to view.
 fn has_effect(write: &Write, made: &WatchEvent) -> bool {
-    let (object, body) = (&made.object, write.change.body());
+    let object = &made.object;
+    let body = write.change.body();
     let is_equal = |path: &[&str]| {
         body.is_some_and(|body| raw::get(&body.text, path) == raw::get(&object.bytes, path))
     };

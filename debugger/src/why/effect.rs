@@ -44,7 +44,8 @@ impl Effect {
 }
 
 pub(super) fn summarize(inquiry: Inquiry<'_>, change: &RecordedChange) -> ChangeSummary {
-    let (event, author) = (&change.event, Author::of(&change.command));
+    let event = &change.event;
+    let author = Author::of(&change.command);
     let (verb, detail) = match Effect::of(event) {
         Effect::Creation => ("created", None),
         Effect::Update => ("changed", Some(Detail::Usual)),
@@ -57,7 +58,8 @@ pub(super) fn summarize(inquiry: Inquiry<'_>, change: &RecordedChange) -> Change
         None => first_fields(&rules_of(inquiry, &event.object)),
     };
 
-    let (key, object) = (&event.object.key, inquiry.name(&event.object.key));
+    let key = &event.object.key;
+    let object = inquiry.name(&event.object.key);
     ChangeSummary {
         revision: event.revision,
         time: event.time,

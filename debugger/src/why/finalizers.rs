@@ -22,7 +22,8 @@ pub(super) fn trace(diagnosis: &mut Diagnosis<'_>) {
     let added = added.or_else(|| chain::creation(inquiry, &object));
     let Some(added) = added.filter(|change| has_it(&change.event.object)) else { return };
 
-    let (user, revision) = (&added.command.actor, added.event.revision);
+    let user = &added.command.actor;
+    let revision = added.event.revision;
     let mut text = format!("got {finalizer} from {} (revision {revision})", short_user(user));
     let account = user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
     let Some((namespace, name)) = account else { return diagnosis.state(&object.key, text) };

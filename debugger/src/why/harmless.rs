@@ -44,7 +44,8 @@ impl<'a> Readers<'a> {
             return true;
         }
         // No object was examined, so every object is a neighbour.
-        let (inquiry, home) = (self.diagnosis.inquiry, Some(&*key.namespace));
+        let inquiry = self.diagnosis.inquiry;
+        let home = Some(&*key.namespace);
         let mut users =
             inquiry.list(Pod::RESOURCE, home).chain(inquiry.list(Ingress::RESOURCE, home));
         let name = format!("\"{}\"", key.name);
@@ -53,7 +54,8 @@ impl<'a> Readers<'a> {
     }
 
     fn read(&self) -> String {
-        let (diagnosis, inquiry) = (self.diagnosis, self.diagnosis.inquiry);
+        let diagnosis = self.diagnosis;
+        let inquiry = self.diagnosis.inquiry;
         let home = diagnosis.path.first().map(|object| &*object.key.namespace);
         let policies = ADMISSION.iter().flat_map(|resource| inquiry.list(resource, None));
         let policies = policies.chain(inquiry.list(NetworkPolicy::RESOURCE, home)).cloned();

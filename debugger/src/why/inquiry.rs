@@ -115,7 +115,8 @@ impl<'a> Inquiry<'a> {
         self,
         owner: &Object,
     ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
-        let (uid, namespace) = (owner.uid, owner.key.namespace.clone());
+        let uid = owner.uid;
+        let namespace = owner.key.namespace.clone();
         self.readable(self.past.present.list_by_owner(uid)).filter(move |object| {
             object.facet.controller().is_some_and(|controller| controller.uid == uid.0)
                 && (namespace.is_empty() || object.key.namespace == namespace)
@@ -156,7 +157,8 @@ impl<'a> Inquiry<'a> {
     /// there is none.
     pub(super) fn newest_warning(self, about: &Object, reasons: &[&str]) -> Option<String> {
         // The name of an Event starts with that of its object, and a dot.
-        let (namespace, start) = (&*about.key.namespace, format!("{}.", about.key.name));
+        let namespace = &*about.key.namespace;
+        let start = format!("{}.", about.key.name);
         let events = self.past.present;
         let events = events.list_after(Event::RESOURCE, Some(namespace), Some((namespace, &start)));
         let uid = about.uid.to_string();

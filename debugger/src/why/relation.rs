@@ -97,7 +97,9 @@ pub(super) fn shapes_pod(diagnosis: &Diagnosis<'_>, key: &Key) -> bool {
 
 /// Whether the object gives rights to one of the accounts, or runs a finalizer's program as one.
 fn concerns_account(diagnosis: &Diagnosis<'_>, object: &Object) -> bool {
-    let (inquiry, key, accounts) = (diagnosis.inquiry, &object.key, &diagnosis.accounts);
+    let inquiry = diagnosis.inquiry;
+    let key = &object.key;
+    let accounts = &diagnosis.accounts;
     let account = |namespace: &str, name: &str| Key::new(ServiceAccount::RESOURCE, namespace, name);
     let is_binding_of_account = |binding: &Object| {
         // A ClusterRoleBinding has these fields too.

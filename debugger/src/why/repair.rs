@@ -32,7 +32,8 @@ pub(super) fn of_deletion(inquiry: Inquiry<'_>, key: &Key) -> Repair {
 
 /// The command that takes back one change.
 pub(super) fn take_back(inquiry: Inquiry<'_>, candidate: &Candidate) -> String {
-    let (key, revision) = (candidate.key(), candidate.revision());
+    let key = candidate.key();
+    let revision = candidate.revision();
     match &candidate.old {
         _ if candidate.effect == Effect::Deletion => of_deletion(inquiry, key).commands.concat(),
         Some(old) if old.uid != candidate.change.event.object.uid => {
@@ -60,7 +61,8 @@ fn remove_taints(candidate: &Candidate) -> Option<String> {
         let taints = list.iter().filter_map(Value::as_array).flatten().map(Taint::new);
         taints.map(|taint| format!("{}:{}-", taint.key(), taint.effect().as_str())).collect()
     };
-    let (old, new) = (removals(&field.old), removals(&field.new));
+    let old = removals(&field.old);
+    let new = removals(&field.new);
     let added: Vec<&str> = new.difference(&old).map(String::as_str).collect();
     (old.is_subset(&new) && !added.is_empty())
         .then(|| command("kubectl taint node", "", &candidate.key().name, &added))
@@ -127,7 +129,8 @@ fn of_suspect(search: &Search<'_>, best: &Candidate, all: &[Candidate]) -> Repai
 
 /// The command that deletes the subject's failing pods, if a controller then creates new ones.
 fn replace_pods(search: &Search<'_>) -> Option<String> {
-    let (inquiry, pod) = (search.diagnosis.inquiry, failing_pod(search.diagnosis)?);
+    let inquiry = search.diagnosis.inquiry;
+    let pod = failing_pod(search.diagnosis)?;
     pod.facet.controller()?;
     let mut others = inquiry.pods_of(search.subject.as_ref()?);
     others.retain(|other| {
@@ -143,8 +146,10 @@ fn replace_pods(search: &Search<'_>) -> Option<String> {
 
 /// The command that makes the pods use the repair, unless that happens by itself.
 fn restart(search: &Search<'_>, repaired: &Candidate) -> Option<String> {
-    let (diagnosis, subject) = (search.diagnosis, search.subject.as_ref()?);
-    let (inquiry, resource) = (diagnosis.inquiry, &*subject.key.resource);
+    let diagnosis = search.diagnosis;
+    let subject = search.subject.as_ref()?;
+    let inquiry = diagnosis.inquiry;
+    let resource = &*subject.key.resource;
     let run = |program, object: &Object| {
         command(program, &object.key.namespace, &inquiry.name(&object.key), &[])
     };
@@ -174,7 +179,8 @@ fn restart(search: &Search<'_>, repaired: &Candidate) -> Option<String> {
 }
 
 fn without_suspect(search: &Search<'_>, reverted: Option<&WatchEvent>) -> Option<Repair> {
-    let (diagnosis, problem) = (search.diagnosis, search.diagnosis.problem?);
+    let diagnosis = search.diagnosis;
+    let problem = search.diagnosis.problem?;
     let advise = |text: &str, program, object: &Object| {
         let name = diagnosis.inquiry.name(&object.key);
         let commands = vec![command(program, &object.key.namespace, &name, &[])];
@@ -200,7 +206,8 @@ fn without_suspect(search: &Search<'_>, reverted: Option<&WatchEvent>) -> Option
 
     Some(match (replaced.zip(reverted), &diagnosis.advice) {
         (Some((pod, event)), _) if problem.is_of_container() => {
-            let (name, revision) = (diagnosis.inquiry.name(&event.object.key), event.revision);
+            let name = diagnosis.inquiry.name(&event.object.key);
+            let revision = event.revision;
             let text = format!(
                 "The change of {name} (revision {revision}) was taken back. To start the pod anew \
                  at once"

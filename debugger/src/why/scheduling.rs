@@ -28,11 +28,13 @@ pub(super) fn of_waiting(inquiry: Inquiry<'_>, pod: &Object) -> Option<Schedulin
 
 /// Also states who has bound the pod.
 pub(super) fn of_bound(diagnosis: &mut Diagnosis<'_>, pod: &Object) -> Option<Scheduling> {
-    let (inquiry, key) = (diagnosis.inquiry, &pod.key);
+    let inquiry = diagnosis.inquiry;
+    let key = &pod.key;
     let mut versions = inquiry.versions(key, pod.revision, WHY_VERSIONS_MAX);
     let bind =
         versions.find(|change| change.event.before.as_deref().and_then(node_of).is_none())?;
-    let (author, revision) = (Author::of(&bind.command), bind.event.revision);
+    let author = Author::of(&bind.command);
+    let revision = bind.event.revision;
     let profile = pod.facet.field("spec.schedulerName").unwrap_or_default();
 
     let rules = rules_version(&bind.command);

@@ -156,7 +156,8 @@ impl Search<'_> {
 
     /// Whether nothing but its time or its place connects an unconfirmed change with the problem.
     fn is_unrelated(&self, candidate: &Candidate) -> bool {
-        let (diagnosis, key) = (self.diagnosis, candidate.key());
+        let diagnosis = self.diagnosis;
+        let key = candidate.key();
         if self.is_root(&candidate.change) || diagnosis.path.is_empty() {
             return false;
         }
@@ -244,7 +245,8 @@ impl Search<'_> {
 
     /// Returns the clients' changes of each related object, by revision.
     fn related_changes(&self) -> BTreeMap<Key, (Relation, BTreeMap<Revision, RecordedChange>)> {
-        let (diagnosis, inquiry) = (self.diagnosis, self.diagnosis.inquiry);
+        let diagnosis = self.diagnosis;
+        let inquiry = self.diagnosis.inquiry;
         let query = |scope, limit| ChangeQuery {
             authors: Authors::Clients,
             ..ChangeQuery::newest(scope, limit)
@@ -324,12 +326,14 @@ impl Search<'_> {
         let mut reverted: Vec<FieldChange> = Vec::new();
 
         for change in recent.take_while(|_| !inquiry.is_exhausted()) {
-            let (event, mut effect) = (&change.event, Effect::of(&change.event));
+            let event = &change.event;
+            let mut effect = Effect::of(&change.event);
             let mut old = event.before.clone();
             match effect {
                 Effect::Deletion => deleted = old.clone(),
                 Effect::Creation if deleted.is_some() => {
-                    (effect, old) = (Effect::Update, deleted.take())
+                    effect = Effect::Update;
+                    old = deleted.take();
                 }
                 _ => {}
             }
@@ -422,7 +426,8 @@ impl Search<'_> {
 
     /// Whether the pod lacks a resource, and admission took its amount from the changed object.
     fn limits_resources(&self, candidate: &Candidate) -> bool {
-        let (diagnosis, key) = (self.diagnosis, candidate.key());
+        let diagnosis = self.diagnosis;
+        let key = candidate.key();
         let is_lacking = diagnosis.problem == Some(Problem::Memory)
             || ["memory", "cpu"].iter().any(|name| mentions(&diagnosis.evidence, name));
         // Of the objects that shape a pod, only a LimitRange has a namespace.
@@ -442,7 +447,8 @@ impl Search<'_> {
 
     /// Tries the best candidates, if the problem shows in a copy of the cluster.
     fn confirm(&self, ranked: &mut [Candidate]) {
-        let (inquiry, problem) = (self.diagnosis.inquiry, self.diagnosis.problem);
+        let inquiry = self.diagnosis.inquiry;
+        let problem = self.diagnosis.problem;
         let Some(subject) = &self.subject else { return };
         if !problem.is_some_and(Problem::shows_in_model) {
             return;
@@ -455,7 +461,8 @@ impl Search<'_> {
             .partition(|one| one.relation == Relation::Neighbour);
         for group in [related, neighbours] {
             for candidate in group.into_iter().take(WHY_TRIALS_MAX / 2) {
-                let (old, new) = (candidate.old.as_ref(), &candidate.change.event.object);
+                let old = candidate.old.as_ref();
+                let new = &candidate.change.event.object;
                 let write = reversal(inquiry, inquiry.past.present, old, new);
                 if write.is_some_and(|write| trial::repairs(inquiry, vec![write], &subject.key)) {
                     candidate.is_confirmed = true;

@@ -21,7 +21,8 @@ struct Shop {
 }
 
 fn object(api_version: &str, kind: &str, name: &str, mut rest: Value) -> Value {
-    (rest["apiVersion"], rest["kind"]) = (api_version.into(), kind.into());
+    rest["apiVersion"] = api_version.into();
+    rest["kind"] = kind.into();
     rest["metadata"]["name"] = name.into();
     if !matches!(kind, "PriorityClass" | "StorageClass" | "ValidatingWebhookConfiguration") {
         rest["metadata"]["namespace"] = "shop".into();
@@ -607,7 +608,8 @@ fn neither_a_harmless_change_nor_an_undo_is_reversed() {
     let view = shop.cluster.view();
     let writes = vec![remove(view.get_key(&shop.key("resourcequota/large")).expect("it exists"))];
     let note = RequestNote { transaction: Some("undo 1".into()), ..RequestNote::default() };
-    let (note, read) = (Note::Request(note).encode().into(), view.revision());
+    let note = Note::Request(note).encode().into();
+    let read = view.revision();
     let undo = Command { actor: "erin".into(), note, read, writes, ..Command::default() };
     shop.cluster.submit(undo);
     shop.set("cm/unused", "/data/a", "2");

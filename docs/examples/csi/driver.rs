@@ -41,7 +41,8 @@ impl Driver {
             "GetInfo" => Ok(registration().encode_to_vec()),
             "NotifyRegistrationStatus" | "Probe" => Ok(Vec::new()),
             "GetPluginInfo" => {
-                let (name, vendor_version) = (NAME.into(), "1".into());
+                let name = NAME.into();
+                let vendor_version = "1".into();
                 Ok(csi::GetPluginInfoResponse { name, vendor_version }.encode_to_vec())
             }
             "GetPluginCapabilities" => Ok(capabilities(&[csi::CONTROLLER_SERVICE])),
@@ -157,7 +158,8 @@ impl Driver {
     }
 
     fn statistics(&self, request: csi::PathRequest) -> Answer<csi::NodeGetVolumeStatsResponse> {
-        let (dir, path) = (self.volume_dir(&request.volume_id)?, self.path(&request.path)?);
+        let dir = self.volume_dir(&request.volume_id)?;
+        let path = self.path(&request.path)?;
         let usage = csi::VolumeUsage { total: capacity(&dir)?, unit: csi::BYTES };
 
         let abnormal = !is_same_directory(&dir.join(FILES), &path)?;
@@ -227,7 +229,8 @@ fn capacity(volume_dir: &Path) -> io::Result<i64> {
 }
 
 fn is_same_directory(first: &Path, second: &Path) -> io::Result<bool> {
-    let (first, second) = (first.metadata()?, second.metadata()?);
+    let first = first.metadata()?;
+    let second = second.metadata()?;
     Ok((first.dev(), first.ino()) == (second.dev(), second.ino()))
 }
 

@@ -33,7 +33,8 @@ async fn schedule(pod: Arc<Pod>, scheduler: Arc<Scheduler>) -> kube::Result<Acti
     if pod.spec.iter().any(|spec| spec.scheduling_gates.iter().any(|gates| !gates.is_empty())) {
         return Ok(Action::await_change());
     }
-    let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
+    let namespace = pod.namespace().unwrap_or_default();
+    let name = pod.name_any();
     let mut nodes =
         Api::<Node>::all(scheduler.client.clone()).list(&ListParams::default()).await?.items;
     nodes.retain(usable);

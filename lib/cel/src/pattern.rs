@@ -117,7 +117,8 @@ impl Pattern {
         let reached = vec![usize::MAX; automaton.states().len()];
         let mut search =
             Machine { automaton, text: text.as_bytes(), reached, pending: Vec::new(), steps: 0 };
-        let (mut current, mut next) = (Threads::new(), Threads::new());
+        let mut current = Threads::new();
+        let mut next = Threads::new();
 
         let mut found = None;
         for at in from..=text.len() {

@@ -15,7 +15,8 @@ fn compile(source: &str) -> Result<Program, String> {
 
 /// The result of `source`, and its cost.
 fn run(source: &str) -> (Result<Json, Error>, u64) {
-    let (object, effort) = (object(), Effort::unlimited());
+    let object = object();
+    let effort = Effort::unlimited();
     let bindings = Bindings::default().with("self", Value::from_json(&object));
     let mut budget = Budget::new(OBJECT_COST_MAX, &effort);
     let result = compile(source).expect(source).evaluate(&bindings, &mut budget);

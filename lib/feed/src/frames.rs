@@ -16,7 +16,8 @@ pub fn set(resource: &str, object: &[u8]) -> Bytes {
 }
 
 pub fn gone(resource: &str, key: &Key) -> Bytes {
-    let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+    let namespace = key.namespace.to_string();
+    let name = key.name.to_string();
     json(&ToNode::Gone { resource: resource.into(), namespace, name })
 }
 

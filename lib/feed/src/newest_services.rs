@@ -34,6 +34,7 @@ impl NewestServices {
                 self.by_namespace.remove(namespace);
             }
         }
-        (self.seen, self.seen_revision) = (services, view.revision());
+        self.seen = services;
+        self.seen_revision = view.revision();
     }
 }

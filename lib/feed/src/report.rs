@@ -252,7 +252,8 @@ pub fn reclaimed(
 /// Creates an Event, or replaces the node's Event of the same name to update its count.
 pub fn event(view: &View, node: &str, reported: &Value) -> Result<Option<Write>, Rejection> {
     let object = AnyObject::new(reported);
-    let (namespace, name) = (object.metadata().namespace(), object.metadata().name());
+    let namespace = object.metadata().namespace();
+    let name = object.metadata().name();
     if object.kind() != Event::KIND || namespace.is_empty() || name.is_empty() {
         return Err(format!(
             "the object from node {node} is not an Event with a namespace and a name"
@@ -308,7 +309,8 @@ const NODE_OWNED_CONDITIONS: [&str; 2] = [POD_RESIZE_PENDING, POD_RESIZE_IN_PROG
 /// scheduler and of controllers, unreported condition types, and extended resources (kubelet:
 /// `mergePodStatus`, `nodestatus.MachineInfo`).
 fn merge_status(old: &Value, mut new: Value) -> Value {
-    let (pod, node) = (PodStatus::FIELD, NodeStatus::FIELD);
+    let pod = PodStatus::FIELD;
+    let node = NodeStatus::FIELD;
     copy(pod.nominated_node_name(), old, &mut new);
     copy(pod.resource_claim_statuses(), old, &mut new);
     copy(pod.extended_resource_claim_status(), old, &mut new);
@@ -363,7 +365,8 @@ pub fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Reject
 
 /// The write that gives `old` this body; `None` if it has it.
 fn replace(old: &Object, body: Body) -> Option<Write> {
-    let (key, condition) = (old.key.clone(), Condition::Revision(old.revision));
+    let key = old.key.clone();
+    let condition = Condition::Revision(old.revision);
     (!old.has_text(&body.text)).then_some(Write { key, condition, change: Change::Put(body) })
 }
 

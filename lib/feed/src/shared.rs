@@ -89,7 +89,7 @@ impl SharedObjects {
         let shared = events.iter().filter(|event| RESOURCES.contains(&&*event.object.key.resource));
         let last: BTreeMap<_, _> = shared.map(|event| (&event.object.key, event)).collect();
         let versions = last.into_iter().map(|(key, event)| {
-            let object = Some(&event.object).filter(|_| event.event_type != EventType::Deleted);
+            let object = (event.event_type != EventType::Deleted).then_some(&event.object);
             (SharedVersion::new(key, event.revision, object), is_slice_of_one_node(&event.object))
         });
 

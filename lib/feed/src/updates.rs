@@ -129,8 +129,10 @@ impl Feed {
             naming.extend(touched.iter().filter(|key| has_references(key)).cloned());
             affected.extend(touched);
         }
-        let (mut sets, mut pods, mut deleted_pods, mut deleted) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut sets = Vec::new();
+        let mut pods = Vec::new();
+        let mut deleted_pods = Vec::new();
+        let mut deleted = Vec::new();
         for key in affected {
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {

@@ -24,7 +24,9 @@ pub fn label_node(
     drivers: &[CsiNodeDriver],
 ) -> Result<Option<Write>, Rejection> {
     let old = view.get(Node::RESOURCE, "", node).ok_or("the Node does not exist")?;
-    let (before, mut new, metadata) = (old.value(), old.value(), Node::FIELD.metadata());
+    let before = old.value();
+    let mut new = old.value();
+    let metadata = Node::FIELD.metadata();
     for driver in drivers {
         let mut labelled = new.clone();
         for (key, value) in &driver.topology {

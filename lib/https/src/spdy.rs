@@ -145,7 +145,8 @@ fn pairs(mut block: &[u8]) -> Option<BTreeMap<String, String>> {
             block = rest;
             String::from_utf8(text.to_vec()).ok()
         };
-        let (name, value) = (text()?, text()?);
+        let name = text()?;
+        let value = text()?;
         headers.insert(name.to_ascii_lowercase(), value);
     }
     Some(headers)

@@ -77,7 +77,8 @@ pub async fn join(
 ) -> Result<Joined, LinkError> {
     pki::subject::check_name(name)?;
     if token.role != role {
-        let (is, wanted) = (token.role.text(), role.text());
+        let is = token.role.text();
+        let wanted = role.text();
         return Err(LinkError::Pki(PkiError::Token(format!(
             "it is for a {is}, not for a {wanted}; make one with `rutter token --role {wanted}`"
         ))));

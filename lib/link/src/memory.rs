@@ -17,7 +17,8 @@ pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
     let wire = |send, receive| {
         Arc::new(MemoryTransport { send, receive: AsyncMutex::new(receive), end: end.clone() })
     };
-    let (left_end, right_end) = (wire(to_right, from_right), wire(to_left, from_left));
+    let left_end = wire(to_right, from_right);
+    let right_end = wire(to_left, from_left);
     (Session::new(right, "memory", left_end), Session::new(left, "memory", right_end))
 }
 

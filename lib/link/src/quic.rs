@@ -642,7 +642,8 @@ mod tests {
         let dialling = Endpoint::dial(&identity(CertificateSubject::Node { name: "n1".into() }))
             .expect("dials");
         let dial = || {
-            let (dialling, address) = (dialling.clone(), address.clone());
+            let dialling = dialling.clone();
+            let address = address.clone();
             rt::spawn("dial", async move { dialling.connect(&address).await })
         };
         let mut connections = Vec::new();

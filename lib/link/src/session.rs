@@ -163,7 +163,8 @@ impl Sender {
     /// # Errors
     /// If a frame is too long or the stream has ended.
     pub async fn send_frames(&mut self, bodies: &[Bytes]) -> Result<(), LinkError> {
-        let (mut chunks, mut copied) = (Vec::new(), Vec::new());
+        let mut chunks = Vec::new();
+        let mut copied = Vec::new();
         for body in bodies {
             copied.extend_from_slice(&head(body.len(), FRAME_BYTES_MAX)?);
             if body.len() <= SMALL_BYTES {

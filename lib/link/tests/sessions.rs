@@ -83,7 +83,8 @@ async fn check_session_contract(held_by_node: Session, held_by_member: Session) 
     echo(held_by_node.clone(), "n1");
     // Calls both ways, many at once, more than streams are allowed at a time.
     let calls = (0..100).map(|number: u32| {
-        let (node, member) = (held_by_node.clone(), held_by_member.clone());
+        let node = held_by_node.clone();
+        let member = held_by_member.clone();
         rt::spawn("call", async move {
             let text = number.to_string();
             assert_eq!(node.call(text.as_bytes()).await.expect("answers"), format!("m1: {text}"));
@@ -286,7 +287,8 @@ async fn joining_pins_the_authority() {
         Token::new(Role::Node, 1, 2, Millis(now().0 + 60_000), authority.pin().expect("a pin"));
     let (accepted, dialled) =
         connect_pair(&serving, &Endpoint::join(token.pin).expect("dials"), &address).await;
-    let (accepted, dialled) = (accepted.expect("accepts"), dialled.expect("connects"));
+    let accepted = accepted.expect("accepts");
+    let dialled = dialled.expect("connects");
     assert_eq!((accepted.peer(), dialled.peer()), (&Peer::Anonymous, &Peer::Member("m1".into())));
     echo(accepted.clone(), "m1");
     assert_eq!(dialled.call(b"join").await.expect("answers"), "m1: join");
@@ -358,7 +360,8 @@ async fn sessions_from_before_a_restart_end_at_the_first_packet() {
         .enable_all()
         .build()
         .expect("a runtime");
-    let (own, secret) = (identity.clone(), authority.reset_secret("m1"));
+    let own = identity.clone();
+    let secret = authority.reset_secret("m1");
     let started =
         first_runtime.spawn(async move {
             let serving = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), &own, secret)
@@ -397,13 +400,15 @@ async fn members_and_nodes_reach_different_endpoints_of_one_port() {
     let thread = rt::PriorityThread::start("members", 2 << 20);
     let serve = |name| {
         let address = "127.0.0.1:0".parse().expect("an address");
-        let (identity, secret) = (member(&authority, name), authority.reset_secret(name));
+        let identity = member(&authority, name);
+        let secret = authority.reset_secret(name);
         let (general, members) =
             Endpoint::serve_members_apart(address, &identity, secret, thread.spawner())
                 .expect("serves");
         (general, members.expect("the kernel steers packets"))
     };
-    let ((general, members), (_, other)) = (serve("m1"), serve("m2"));
+    let (general, members) = serve("m1");
+    let (_, other) = serve("m2");
     let address = general.local_address().expect("an address").to_string();
     let node = Endpoint::dial(&node(&authority, "n1")).expect("dials");
 
@@ -441,10 +446,8 @@ async fn unreachable_and_invalid_addresses_are_errors() {
 
 #[test]
 fn damaged_files_are_errors() {
-    let (ours, theirs) = (
-        Authority::generate("c1", now()).expect("founds"),
-        Authority::generate("c2", now()).expect("founds"),
-    );
+    let ours = Authority::generate("c1", now()).expect("founds");
+    let theirs = Authority::generate("c2", now()).expect("founds");
     assert!(Authority::open(ours.certificate_pem(), ours.key_pem()).is_ok());
     assert!(Authority::open(ours.certificate_pem(), theirs.key_pem()).is_err());
     assert!(Authority::open("", ours.key_pem()).is_err());

@@ -16,7 +16,8 @@ const MARK: u8 = 0;
 pub fn pack(messages: impl IntoIterator<Item = Bytes>) -> impl Iterator<Item = Vec<Bytes>> {
     let mut messages = messages.into_iter();
     std::iter::from_fn(move || {
-        let (mut group, mut bytes) = (Vec::new(), 0);
+        let mut group = Vec::new();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES
             && let Some(message) = messages.next()
         {

@@ -162,7 +162,8 @@ mod tests {
     fn a_body_keeps_little_more_memory_than_it_needs() {
         for length in [100, 5_000, 300_000, 1 << 20] {
             let bytes = encode(&[vec![7; length]]);
-            let (mut frames, mut rest) = (FrameBuffer::default(), &bytes[..]);
+            let mut frames = FrameBuffer::default();
+            let mut rest = &bytes[..];
             while !rest.is_empty() {
                 let buffer = frames.reserve();
                 let fitting = rest.len().min(buffer.capacity() - buffer.len());

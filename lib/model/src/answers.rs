@@ -150,7 +150,8 @@ impl RefusedWrite {
     /// The record of one entry of `Answers::refused`.
     #[must_use]
     pub fn new(key: &Key, action: Action, message: &str) -> Self {
-        let (resource, namespace) = (key.resource.to_string(), key.namespace.to_string());
+        let resource = key.resource.to_string();
+        let namespace = key.namespace.to_string();
         Self { action, resource, namespace, name: key.name.to_string(), message: message.into() }
     }
 

@@ -159,7 +159,8 @@ impl Object {
     /// Returns the object with another revision, for the watch event of its deletion.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Self {
-        let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
+        let start = self.hole.0 as usize;
+        let end = self.hole.1 as usize;
         let (bytes, end) =
             fill(&self.bytes[..start], &self.bytes[end..], self.uid, self.created, revision);
         Self {
@@ -196,14 +197,16 @@ impl Object {
     /// Whether `text` is the text of the object's body.
     #[must_use]
     pub fn has_text(&self, text: &[u8]) -> bool {
-        let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
+        let start = self.hole.0 as usize;
+        let end = self.hole.1 as usize;
         text.strip_prefix(&self.bytes[..start]) == Some(&self.bytes[end..])
     }
 
     /// The body as it was submitted.
     #[must_use]
     pub fn body(&self) -> Body {
-        let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
+        let start = self.hole.0 as usize;
+        let end = self.hole.1 as usize;
         let text = [&self.bytes[..start], &self.bytes[end..]].concat();
         Body { text: text.into(), hole: self.hole.0, facet: self.facet.clone() }
     }

@@ -118,7 +118,8 @@ fn whole_millis(duration: Duration) -> u64 {
 #[must_use]
 pub fn civil(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
-    let (era, doe) = (z / 146_097, z % 146_097);
+    let era = z / 146_097;
+    let doe = z % 146_097;
     let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
     let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
     let mp = (5 * doy + 2) / 153;

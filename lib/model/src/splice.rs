@@ -169,7 +169,8 @@ mod tests {
             (json!({"m": long}), json!({"m": long}), 0),
         ];
         for (old, new, inserted_max) in cases {
-            let (old, new) = (body(&old), body(&new));
+            let old = body(&old);
+            let new = body(&new);
             let splice = Splice::between(&old, &new);
             assert!(splice.inserted.len() <= inserted_max, "{splice:?}");
             assert_eq!(splice.apply(&old), Ok(new));
@@ -178,7 +179,8 @@ mod tests {
 
     #[test]
     fn a_malformed_splice_is_an_error() {
-        let (old, new) = (body(&json!(1)), body(&json!(2)));
+        let old = body(&json!(1));
+        let new = body(&json!(2));
         let good = Splice::between(&old, &new);
         let with = |piece| Splice { pieces: [&good.pieces[..], &[piece]].concat(), ..good.clone() };
         let cases = [

@@ -66,7 +66,8 @@ impl UsageSubject {
     /// Names `object`, which must be a Node or a Pod.
     #[must_use]
     pub fn of(object: &Object) -> Self {
-        let (namespace, name) = (object.key.namespace.to_string(), object.key.name.to_string());
+        let namespace = object.key.namespace.to_string();
+        let name = object.key.name.to_string();
         if namespace.is_empty() { Self::Node { name } } else { Self::Pod { namespace, name } }
     }
 }

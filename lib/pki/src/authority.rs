@@ -262,8 +262,8 @@ impl Authority {
         let public = SubjectPublicKeyInfo::from_pem(public_pem).map_err(|why| {
             PkiError::Certificate(format!("the public key cannot be read: {why}"))
         })?;
-        let (server, client) =
-            (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
+        let server = ExtendedKeyUsagePurpose::ServerAuth;
+        let client = ExtendedKeyUsagePurpose::ClientAuth;
         let agent = ExtendedKeyUsagePurpose::Other(AGENT_PURPOSE.to_vec());
         let (mut params, names, uses) = match holder {
             CertificateSubject::Member { name } => {

@@ -328,8 +328,8 @@ mod tests {
                 Millis(1_800_000_000_000),
             )
         };
-        let (client, server) =
-            (["digital signature", "client auth"], ["digital signature", "server auth"]);
+        let client = ["digital signature", "client auth"];
+        let server = ["digital signature", "server auth"];
         for (name, group, hosts, usages) in [
             ("system:rutter:member:m1", "", &[][..], &client),
             ("bob", "system:rutter:member:m1", &[], &client),
@@ -358,7 +358,8 @@ mod tests {
     #[test]
     fn a_certificate_keeps_all_groups_of_the_request() {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
-        let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
+        let usages = ["client auth", "digital signature"];
+        let now = Millis(1_800_000_000_000);
         let read = |pem: &str| {
             let (_, block) = parse_x509_pem(pem.as_bytes()).expect("PEM");
             let (_, read) = parse_x509_certificate(&block.contents).expect("a certificate");
@@ -395,7 +396,8 @@ mod tests {
     fn a_certificate_contains_only_what_the_signer_granted() {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let pem = request("bob", "devs", &["a.b"]);
-        let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
+        let usages = ["client auth", "digital signature"];
+        let now = Millis(1_800_000_000_000);
         let certificate =
             authority.grant(pem.as_bytes(), &usages, Some(3_600), now).expect("granted");
         let (_, block) = parse_x509_pem(certificate.as_bytes()).expect("PEM");

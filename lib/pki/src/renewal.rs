@@ -21,7 +21,8 @@ impl Validity {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let millis = |seconds: i64| Millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
         let validity = parsed.validity();
-        let (begins, ends) = (validity.not_before.timestamp(), validity.not_after.timestamp());
+        let begins = validity.not_before.timestamp();
+        let ends = validity.not_after.timestamp();
         Some(Self { begins: millis(begins), ends: millis(ends) })
     }
 
@@ -79,7 +80,8 @@ mod tests {
         let issue = |holder: CertificateSubject| {
             authority.issue(&holder, now).expect("issues").certificate_pem
         };
-        let (name, days) = ("n1".to_owned(), |days: u64| Millis(now.0 + days * DAY_MS));
+        let name = "n1".to_owned();
+        let days = |days: u64| Millis(now.0 + days * DAY_MS);
         let own = issue(CertificateSubject::Node { name: name.clone() });
         assert_eq!(expires(&own), Some(days(NODE_DAYS)));
         assert!(

@@ -182,7 +182,8 @@ mod tests {
     fn a_certificate_that_expires_is_extended_under_its_name_and_key() {
         let mut limited = authority_params("rutter", "c");
         let ten_years = params("", &[], NOW, 3_650);
-        (limited.not_before, limited.not_after) = (ten_years.not_before, ten_years.not_after);
+        limited.not_before = ten_years.not_before;
+        limited.not_after = ten_years.not_after;
         let old = Authority::self_signed(&limited, &Key::generate().expect("a key")).expect("a CA");
         let after = |days: u64| Millis(NOW.0 + days * 86_400_000);
         assert!(!old.needs_extension(NOW) && !old.needs_extension(after(3_000)));

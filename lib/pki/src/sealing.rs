@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_the_recipient_opens_an_unaltered_secret() {
-        let (ours, other) = (SealingKey::generate(), SealingKey::generate());
+        let ours = SealingKey::generate();
+        let other = SealingKey::generate();
         let sealed = seal("secret", &ours.public().expect("a key")).expect("seals");
         assert_eq!(ours.open(&sealed).as_deref(), Some("secret"));
         assert_eq!(other.open(&sealed), None);

@@ -69,8 +69,11 @@ impl std::fmt::Debug for Token {
 
 impl std::fmt::Display for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (role, id, expires) = (self.role.text(), &self.id, self.expires.0 / 1_000);
-        let (secret, pin) = (URL_SAFE_NO_PAD.encode(self.secret), URL_SAFE_NO_PAD.encode(self.pin));
+        let role = self.role.text();
+        let id = &self.id;
+        let expires = self.expires.0 / 1_000;
+        let secret = URL_SAFE_NO_PAD.encode(self.secret);
+        let pin = URL_SAFE_NO_PAD.encode(self.pin);
         write!(f, "rutter.{role}.{id}.{secret}.{expires}.{pin}")
     }
 }
@@ -142,7 +145,8 @@ impl Token {
             |why: String| PkiError::Token(format!("{why}; make a new one with `rutter token`"));
         // Check the token's own expiry first, because the cluster deletes expired records.
         if now >= self.expires {
-            let (expires, now) = (self.expires.rfc3339(), now.rfc3339());
+            let expires = self.expires.rfc3339();
+            let now = now.rfc3339();
             return Err(bad(format!(
                 "it expired at {expires}, and the member's clock shows {now}"
             )));
@@ -238,7 +242,8 @@ mod tests {
 
     #[test]
     fn a_token_is_valid_for_its_role_until_it_expires() {
-        let (token, stored) = (token(), token().to_stored(&KEY, None));
+        let stored = token().to_stored(&KEY, None);
+        let token = token();
         assert_eq!(token.check(Some(&stored), &KEY, Role::Node, Millis(1_999_999_999)), Ok(()));
         let refused = |stored: Option<&StoredToken>, role, now| match token.check(
             stored,

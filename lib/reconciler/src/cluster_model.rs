@@ -132,7 +132,8 @@ impl Model {
 
     /// Submits `writes` as one command of `actor`, who has read the newest view.
     pub fn write(&mut self, actor: &str, agent: &str, writes: Vec<Write>) -> Outcome {
-        let (actor, agent) = (actor.into(), agent.into());
+        let actor = actor.into();
+        let agent = agent.into();
         let read = self.view.revision();
         self.submit(Command { actor, agent, read, writes, ..Command::default() })
     }

@@ -280,7 +280,8 @@ impl<K: Ord + Clone> Table<K> {
         }
 
         entry.since = now;
-        let (holder, after) = (entry.holder.clone(), entry.position());
+        let holder = entry.holder.clone();
+        let after = entry.position();
         self.change_holder(&holder, |slots| {
             slots.remove(&before);
             slots.insert(after, id);

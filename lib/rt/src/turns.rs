@@ -179,7 +179,8 @@ mod tests {
         let turns = Turns::new(Duration::ZERO);
         let order = Arc::new(Mutex::new(String::new()));
         let start = |holder: char| {
-            let (mut pace, order) = (turns.pace(holder), order.clone());
+            let mut pace = turns.pace(holder);
+            let order = order.clone();
             spawn("request", async move {
                 for _ in 0..4 {
                     pace.step().await;

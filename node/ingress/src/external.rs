@@ -76,7 +76,8 @@ impl ExternalProxy {
         listen: ListenAddresses,
         dir: &Path,
     ) -> Result<Self, ProxyError> {
-        let (name, path) = (program.name, std::env::var("PATH").unwrap_or_default());
+        let name = program.name;
+        let path = std::env::var("PATH").unwrap_or_default();
         let folders = path.split(':').chain(["/usr/local/sbin", "/usr/sbin"]);
         let executable =
             folders.map(|folder| Path::new(folder).join(name)).find(|file| file.is_file());
@@ -90,7 +91,9 @@ impl ExternalProxy {
             path: dir.clone(),
             source,
         })?;
-        let (history, process, exit) = Default::default();
+        let history = Default::default();
+        let process = Default::default();
+        let exit = Default::default();
         Ok(Self {
             program,
             executable,
@@ -154,7 +157,8 @@ impl ExternalProxy {
     }
 
     fn start(&self) -> Result<(), ProxyError> {
-        let (program, exit) = (self.program.name, self.exit.clone());
+        let program = self.program.name;
+        let exit = self.exit.clone();
         let child = self.command(self.program.run, CONFIG_FILE).spawn();
         let mut child = child.map_err(|source| ProxyError::Start { program, source })?;
         self.process.get_or_init(|| {

@@ -57,8 +57,8 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
             https: ([0_u8; 4], HTTPS_PORT).into(),
             connections_max: CONNECTIONS_MAX,
         };
-        let (proxy, store) =
-            (open_proxy(name, listen, &dir)?, SavedConfigFile(dir.join("config.json")));
+        let proxy = open_proxy(name, listen, &dir)?;
+        let store = SavedConfigFile(dir.join("config.json"));
         let delayed = async {
             stopped.await;
             rt::sleep(STOP_DELAY).await;

@@ -36,7 +36,8 @@ impl ConfigStore for SavedConfigFile {
     }
 
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {
-        let (path, bytes) = (self.0.clone(), serde_json::to_vec(config));
+        let path = self.0.clone();
+        let bytes = serde_json::to_vec(config);
         Box::pin(async move {
             let written = rt::blocking("save ingress configuration", move || {
                 durable::write(&path, &bytes?, Readers::Owner)

@@ -72,7 +72,9 @@ async fn configure(
     let mut certificates = CertificateCache::new(
         saved.as_ref().map(|saved| saved.certificates.clone()).unwrap_or_default(),
     );
-    let (mut desired, mut applied, mut pause) = (saved.clone(), None, RETRY_FIRST);
+    let mut desired = saved.clone();
+    let mut applied = None;
+    let mut pause = RETRY_FIRST;
     let mut next_report = rt::now().after(REPORT_INTERVAL);
     loop {
         if rt::now() >= next_report {
@@ -97,7 +99,9 @@ async fn configure(
                 }));
             }
         }
-        if let Some(config) = desired.as_ref().filter(|_| desired != applied) {
+        if let Some(config) = desired.as_ref()
+            && desired != applied
+        {
             result = result.and(proxy.apply(config).await.map_err(SyncError::from).map(|()| {
                 tracing::info!(
                     hosts = config.routes.len(),
@@ -107,7 +111,9 @@ async fn configure(
                 applied = Some(config.clone());
             }));
         }
-        if let Some(config) = applied.as_ref().filter(|_| applied != saved) {
+        if let Some(config) = applied.as_ref()
+            && applied != saved
+        {
             let written = store.save(config).await.map_err(SyncError::from);
             result = result.and(written.map(|()| saved = Some(config.clone())));
         }

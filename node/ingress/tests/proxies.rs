@@ -72,7 +72,8 @@ async fn check(name: &'static str, port: u16) {
     let connections = RefCell::default();
     let real = RealProxy { proxy, name, dir: dir.path().into(), listen, endpoints, connections };
     contracts::ingress::check(&real).await;
-    let (mut config, closed) = (ProxyConfig::default(), ([127, 0, 0, 1], 1).into());
+    let mut config = ProxyConfig::default();
+    let closed = ([127, 0, 0, 1], 1).into();
     add_route(&mut config, "", "/grpc", false, &endpoints[..1]);
     add_route(&mut config, "", "/retry", false, &[closed, endpoints[0]]);
     add_route(&mut config, "", "/crash", false, &[start_crashing_endpoint().await, endpoints[0]]);
@@ -385,11 +386,13 @@ impl RealProxy {
         for (path, endpoints, service, _) in cases {
             add_route(&mut config, "web.test", path, false, endpoints);
             let backend = config.backends.get_mut(&format!("web.test{path}")).expect("the backend");
-            (backend.cluster_address, backend.http2) = (Some(service), path == "/http2");
+            backend.cluster_address = Some(service);
+            backend.http2 = path == "/http2";
         }
         apply(self, &config).await;
         for (path, _, _, expected) in cases {
-            let (mut client, mut answered) = (self.http1(false).await, BTreeSet::new());
+            let mut client = self.http1(false).await;
+            let mut answered = BTreeSet::new();
             for turn in 0..4 * expected.len().pow(2) {
                 client.ready().await.expect("the connection stays open");
                 let request =
@@ -456,8 +459,8 @@ impl RealProxy {
     }
 
     async fn check_graceful_stop(&self) {
-        let (began, response) =
-            (rt::now(), self.send(request("/slow", &[], None)).await.expect("a response"));
+        let began = rt::now();
+        let response = self.send(request("/slow", &[], None)).await.expect("a response");
         let received = rt::spawn("download", response.collect());
         self.proxy.stop().await;
         assert!(

@@ -290,7 +290,8 @@ async fn known_members(dir: &Path, identity: &NodeIdentity) -> Result<KnownMembe
 }
 
 fn join_flags(config: &Config) -> identity::JoinFlags<'_> {
-    let (token, runtime) = (config.token.as_deref(), config.runtime.to_string());
+    let token = config.token.as_deref();
+    let runtime = config.runtime.to_string();
     identity::JoinFlags { name: &config.name, join: &config.join, token, runtime }
 }
 
@@ -646,7 +647,8 @@ mod tests {
     #[test]
     fn only_the_owner_can_read_the_agent_directory() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (own, file) = (dir.path().join("node"), dir.path().join("node/container.json"));
+        let own = dir.path().join("node");
+        let file = dir.path().join("node/container.json");
         let mode =
             |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;
         std::fs::create_dir(&own).expect("made by an earlier version");

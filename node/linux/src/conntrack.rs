@@ -88,7 +88,8 @@ fn delete_on(socket: &File, is_stale: impl Fn(&Flow) -> bool) -> io::Result<()> 
     let flags = attribute(CTA_FILTER_ORIG_FLAGS, &CTA_FILTER_FLAG_PROTO_NUM.to_ne_bytes());
     let filter = [nested(CTA_TUPLE_ORIG, &protocol), nested(CTA_FILTER, &flags)].concat();
 
-    let (mut buffer, mut stale) = (vec![0; BUFFER_BYTES], Vec::new());
+    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut stale = Vec::new();
     send(socket, IPCTNL_MSG_CT_GET, libc::NLM_F_DUMP, &filter)?;
     receive(socket, &mut buffer, |entry| {
         if parse_flow(entry).is_some_and(|flow| is_stale(&flow)) {
@@ -143,7 +144,8 @@ fn receive(mut socket: &File, buffer: &mut [u8], mut visit: impl FnMut(&[u8])) -
 
 /// `None` for an entry of another protocol.
 fn parse_flow(entry: &[u8]) -> Option<Flow> {
-    let (original, reply) = (find(entry, CTA_TUPLE_ORIG)?, find(entry, CTA_TUPLE_REPLY)?);
+    let original = find(entry, CTA_TUPLE_ORIG)?;
+    let reply = find(entry, CTA_TUPLE_REPLY)?;
     if find(find(original, CTA_TUPLE_PROTO)?, CTA_PROTO_NUM)? != [UDP] {
         return None;
     }

@@ -64,7 +64,8 @@ mod tests {
     #[test]
     fn hard_links_count_once_and_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (inner, outer) = (dir.path().join("in/deep"), dir.path().join("out"));
+        let inner = dir.path().join("in/deep");
+        let outer = dir.path().join("out");
         std::fs::create_dir_all(&inner).expect("makes");
         std::fs::write(&outer, vec![1; 1 << 20]).expect("writes");
         std::fs::write(inner.join("a"), vec![1; 100_000]).expect("writes");
@@ -78,7 +79,8 @@ mod tests {
     #[test]
     fn neither_a_long_path_nor_a_deep_tree_hides_a_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (tree, next) = (dir.path().join("tree"), dir.path().join("next"));
+        let tree = dir.path().join("tree");
+        let next = dir.path().join("next");
         std::fs::write(&tree, vec![1; 1 << 20]).expect("writes");
         for depth in 1..=VOLUME_DEPTH_MAX + 1 {
             std::fs::create_dir(&next).expect("makes");

@@ -61,7 +61,8 @@ pub fn main(target: Option<&str>) -> i32 {
 /// Serves until `stop` is readable. Proxies learn of a pod's deletion only after its signal, so a
 /// server that is in use continues until they have stopped sending.
 fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
-    let (mut quiet_at, mut deadline) = (rt::now(), None);
+    let mut quiet_at = rt::now();
+    let mut deadline = None;
     loop {
         let left = deadline.map(|deadline| quiet_at.min(deadline).since(rt::now()));
         if left.is_some_and(|left| left.is_zero()) {

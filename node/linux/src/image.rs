@@ -70,7 +70,8 @@ impl Image {
     pub fn info(&self) -> ImageInfo {
         let user = self.config.user.split(':').next().unwrap_or_default();
         let user = if user.is_empty() { Some(0) } else { user.parse().ok() };
-        let (id, names) = (self.id.clone(), self.names.clone());
+        let id = self.id.clone();
+        let names = self.names.clone();
         ImageInfo { id, names, bytes: self.bytes, user, pinned: !self.pulled }
     }
 

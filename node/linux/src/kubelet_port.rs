@@ -122,7 +122,8 @@ impl Server {
             let address = address_holder(peer.ip());
             let Some(slot) = slots.acquire_provisional(Holder::Address(address)) else { continue };
             let client = Client { address, certificate: None, authority: None, slot: slot.clone() };
-            let (server, certificate) = (self.clone(), certificate.clone());
+            let server = self.clone();
+            let certificate = certificate.clone();
             rt::spawn("kubelet connection", async move {
                 if let Some(Err(error)) = slot.run(server.serve(socket, client, &certificate)).await
                 {

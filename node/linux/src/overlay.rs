@@ -14,7 +14,8 @@ pub(crate) fn mount_root(dir: &Path, lowers: &[PathBuf], flags: MsFlags) -> io::
     // This becomes the mode of the container's `/`, which must not depend on the umask.
     std::fs::set_permissions(dir.join("upper"), Permissions::from_mode(0o755))?;
 
-    let (upper, work) = (open(&dir.join("upper"))?, open(&dir.join("work"))?);
+    let upper = open(&dir.join("upper"))?;
+    let work = open(&dir.join("work"))?;
     let options = format!(",upperdir={},workdir={},index=off", upper.as_raw_fd(), work.as_raw_fd());
     mount_layers("overlay", &dir.join("rootfs"), lowers, flags, &options)
 }

@@ -136,10 +136,8 @@ impl Volumes for Directory {
                     path: source,
                 });
             }
-            let (read_only, recursive) = (
-                volume_mount.read_only || read_only || is_read_only(volume),
-                volume_mount.recursive_read_only.as_str(),
-            );
+            let read_only = volume_mount.read_only || read_only || is_read_only(volume);
+            let recursive = volume_mount.recursive_read_only.as_str();
             let recursive_read_only = matches!(recursive, "Enabled" | "IfPossible");
             let mount = Mount {
                 source,
@@ -149,7 +147,8 @@ impl Volumes for Directory {
                 propagation,
                 device: false,
             };
-            let (projected, has_sub_path) = (is_projected(volume), !sub_path.is_empty());
+            let projected = is_projected(volume);
+            let has_sub_path = !sub_path.is_empty();
             mounts.push(MountedVolume { mount, volume, projected, has_sub_path });
         }
         nested::make_mount_points(&mounts)?;
@@ -206,7 +205,8 @@ impl Volumes for Directory {
 
         // With a CRI runtime, the files that containers can write are beside their logs.
         for entry in std::fs::read_dir(logs).into_iter().flatten().flatten() {
-            let (name, files) = (entry.file_name(), disk_usage::of(&entry.path()));
+            let name = entry.file_name();
+            let files = disk_usage::of(&entry.path());
             match name.to_str().and_then(|name| pod.container(name)) {
                 Some(container) => usage.add_container(&container.name, files),
                 None => usage.add_shared(files),

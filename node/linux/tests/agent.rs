@@ -281,7 +281,8 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
             assert_eq!(outcome, *expected, "{name}");
         }
     };
-    let (member, agent) = (pin!(member), pin!(agent.run()));
+    let member = pin!(member);
+    let agent = pin!(agent.run());
     let ended = rt::timeout(Duration::from_secs(120), select(member, agent)).await;
     for view in runtime.list(None).await.expect("lists") {
         runtime.remove_sandbox(&view.id).await.expect("removes");

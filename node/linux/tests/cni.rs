@@ -144,7 +144,8 @@ impl Dhcp {
         must(&format!("ip address add {gateway}/29 dev test"));
 
         let [first, last] = [1, 5].map(|step| Ipv4Addr::from_bits(gateway.to_bits() + step));
-        let (file, dir) = (self.dir.join("udhcpd"), self.dir.display());
+        let file = self.dir.join("udhcpd");
+        let dir = self.dir.display();
         let settings = format!(
             "interface test\nstart {first}\nend {last}\nmax_leases 5\nlease_file {dir}/leases\n\
              pidfile {dir}/pid\noption subnet 255.255.255.248\noption router {gateway}\n"
@@ -208,7 +209,8 @@ fn a_plug_in_that_hangs_delays_only_its_pod_and_is_killed_with_its_children() {
                 .ok()
                 .is_none_or(|file| file.try_lock().is_ok())
         };
-        let (network, spec) = (plugins.network(RANGE), SandboxSpec::default());
+        let network = plugins.network(RANGE);
+        let spec = SandboxSpec::default();
         let other = async {
             eventually_async("the plug-in hangs", async || plugins.path("hangs").exists()).await;
             network.attach("other", &spec).await
@@ -253,7 +255,8 @@ fn a_plug_in_that_outlives_its_agent_finishes_before_the_next_agent_deletes_the_
 #[test]
 fn a_pod_is_deleted_with_its_saved_configuration_unless_that_fails() {
     on_node(async |plugins| {
-        let (network, spec) = (plugins.network(RANGE), SandboxSpec::default());
+        let network = plugins.network(RANGE);
+        let spec = SandboxSpec::default();
         plugins.configure_only(&[plugins.bridge()]);
         let attached = network.attach("pod", &spec).await.expect("attaches");
         // A reboot, after which the configuration is missing.

@@ -106,8 +106,10 @@ fn ip(arguments: &str) -> String {
 
 /// Sends every forgery from the first pod, and names those that reach the second pod or the node.
 fn forgeries_that_arrive(net: &TestNetwork) -> Vec<String> {
-    let (own, victim) = (net.pod(0), net.pod(1));
-    let (pod, node) = (net.in_pod(1, Receiver::new), net.in_node(Receiver::new));
+    let own = net.pod(0);
+    let victim = net.pod(1);
+    let pod = net.in_pod(1, Receiver::new);
+    let node = net.in_node(Receiver::new);
     // No frame below is repeated, so wait until the bridge forwards.
     let server: std::net::SocketAddr = (Ipv4Addr::from(octets(&victim)), 8080).into();
     net.in_pod(0, || TcpStream::connect_timeout(&server, PATIENCE))
@@ -120,7 +122,8 @@ fn forgeries_that_arrive(net: &TestNetwork) -> Vec<String> {
             send_frame(BROADCAST, [2, 0, 0, 0, 0, 7], IPV4, &ip_packet(&own, to, "mac"));
         }
         send_frame(LINK_LOCAL, mac, IPV4, &ip_packet("10.244.201.77", GATEWAY, "link-local"));
-        let (start, claimed) = ([0, 1, 8, 0, 6, 4, 0, 1], octets("10.244.201.78"));
+        let start = [0, 1, 8, 0, 6, 4, 0, 1];
+        let claimed = octets("10.244.201.78");
         let request = [&start[..], &mac, &claimed, &[0; 6], &octets(&victim)].concat();
         send_frame(BROADCAST, mac, ARP, &request);
         for to in [[0x33, 0x33, 0, 0, 0, 1], LINK_LOCAL] {
@@ -196,7 +199,9 @@ fn routed_pods_of_a_cni_plug_in_cannot_forge_addresses_or_reach_the_hosts_loopba
     let Some(plugins) = Plugins::open() else { return };
     plugins.configure(&[plugins.ptp()]);
     let Some(net) = TestNetwork::open_with(2, Some(plugins)) else { return };
-    let (own, other, node) = (net.pod(0), net.pod(1), net.in_node(Receiver::new));
+    let own = net.pod(0);
+    let other = net.pod(1);
+    let node = net.in_node(Receiver::new);
     let arrived = || {
         net.in_pod(0, || {
             let mac = eth0().addr().expect("a MAC address");

@@ -96,7 +96,8 @@ async fn a_container_sees_the_same_image_as_under_containerd() {
 
     let mut differences = Vec::new();
     for key in expected.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
-        let (expected, found) = (expected.get(key), found.get(key));
+        let expected = expected.get(key);
+        let found = found.get(key);
         if expected != found {
             differences.push(format!("{key}\n  containerd: {expected:?}\n  Rutter:     {found:?}"));
         }
@@ -252,7 +253,9 @@ fn describe_tree(root: &Path) -> BTreeMap<PathBuf, String> {
             1_000_000_000.. => "now".to_owned(),
             seconds => format!("{seconds}.{:09}", meta.mtime_nsec()),
         };
-        let (mode, user, group) = (meta.mode(), meta.uid(), meta.gid());
+        let mode = meta.mode();
+        let user = meta.uid();
+        let group = meta.gid();
         let attributes = extended_attributes(&location);
         descriptions
             .insert(path, format!("{mode:o} {user}:{group} {time} {attributes:?} {content}"));

@@ -30,7 +30,9 @@ pub(super) async fn check(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     std::fs::create_dir(&host).expect("made");
     let uid = format!("nested-{}", std::process::id());
     let types = types(&host);
-    let (mut declared, mut mounts, mut files) = (Vec::new(), Vec::new(), Vec::new());
+    let mut declared = Vec::new();
+    let mut mounts = Vec::new();
+    let mut files = Vec::new();
     for (outer, (volume, read_only)) in types.iter().enumerate() {
         let mut volume = volume.clone();
         volume["name"] = format!("v{outer}").into();

@@ -51,7 +51,8 @@ struct Pod {
 
 impl Host {
     fn new() -> Self {
-        let (node, outside) = (NetworkNamespace::create(), NetworkNamespace::create());
+        let node = NetworkNamespace::create();
+        let outside = NetworkNamespace::create();
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));

@@ -142,7 +142,8 @@ fn policies_apply_after_translation_and_not_to_the_node_or_to_open_connections()
 fn ipv6_packet(text: &str) -> Vec<u8> {
     let address = |text: &str| text.parse::<Ipv6Addr>().expect("an address").octets();
     let addresses = [address("fe80::bad"), address("ff02::1")].concat();
-    let (port, length) = (Receiver::PORT.to_be_bytes(), 8 + text.len() as u8);
+    let port = Receiver::PORT.to_be_bytes();
+    let length = 8 + text.len() as u8;
     let mut datagram = [&port[..], &port, &[0, length, 0, 0], text.as_bytes()].concat();
     let mut covered = [&addresses[..], &[0, length, 0, 17], &datagram].concat();
     covered.resize(covered.len().next_multiple_of(2), 0);

@@ -131,7 +131,8 @@ async fn another_image_cannot_get_private_content_by_its_digest() {
     }
     // This one has the configuration, which names the unpacked layer, and a layer of its own.
     let mut other_layer = image("app");
-    let (private_layer, own) = (digest_of(&[0; 1_024]), vec![0; 2_048]);
+    let private_layer = digest_of(&[0; 1_024]);
+    let own = vec![0; 2_048];
     let manifest = other_layer.get_mut("/v2/app/manifests/1").expect("a manifest");
     *manifest = String::from_utf8_lossy(manifest).replace(&private_layer, &digest_of(&own)).into();
     other_layer.insert(format!("/v2/app/blobs/{}", digest_of(&own)), own);
@@ -144,8 +145,8 @@ async fn another_image_cannot_get_private_content_by_its_digest() {
 #[tokio::test]
 async fn a_pull_tries_a_mirror_before_the_registry() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (empty, mirror) =
-        (registry(BTreeMap::new(), false).await, registry(image("hub/library/app"), false).await);
+    let empty = registry(BTreeMap::new(), false).await;
+    let mirror = registry(image("hub/library/app"), false).await;
     let endpoints = [format!("docker.io=http://{empty}"), format!("docker.io=http://{mirror}/hub")];
     let endpoints = endpoints.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
     let images = Arc::new(store(dir.path()).with_endpoints(endpoints.to_vec()));

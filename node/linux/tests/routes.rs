@@ -58,8 +58,8 @@ fn routes(number: u8, mode: RoutingMode) -> KernelRoutes {
 
 impl Host {
     fn new(switch: &NetworkNamespace, number: u8, mode: RoutingMode) -> Self {
-        let (namespace, dir) =
-            (NetworkNamespace::create(), tempfile::tempdir().expect("a directory"));
+        let namespace = NetworkNamespace::create();
+        let dir = tempfile::tempdir().expect("a directory");
         switch.run(|| {
             must(&format!(
                 "ip link add h{number} type veth peer name eth0 netns {}",
@@ -247,7 +247,8 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
 #[test]
 fn a_blocked_tunnel_is_reported_but_a_host_that_is_down_is_not() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
-    let (one, two) = (&hosts[0], &hosts[1]);
+    let one = &hosts[0];
+    let two = &hosts[1];
     assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None);
     two.namespace.run(|| {
         must("nft add table inet wall");
@@ -283,7 +284,8 @@ fn a_node_without_pods_forwards_the_traffic_of_services() {
 #[test]
 fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
-    let (one, two) = (&hosts[0], &hosts[1]);
+    let one = &hosts[0];
+    let two = &hosts[1];
     // A second agent on the first machine, without pods yet.
     let second =
         KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
@@ -312,7 +314,8 @@ fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
 #[test]
 fn a_pod_cannot_send_into_the_tunnel_of_another_node() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
-    let (one, two) = (&hosts[0], &hosts[1]);
+    let one = &hosts[0];
+    let two = &hosts[1];
     // The second machine has another address, which the first does not know.
     two.namespace.run(|| must(&format!("ip address add {}/24 dev eth0", address(77))));
     let link = one.ip("-details link show type vxlan");
@@ -338,7 +341,8 @@ fn a_pod_cannot_send_into_the_tunnel_of_another_node() {
 fn a_neighbour_cannot_route_through_a_node_unless_its_network_is_listed() {
     for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
         let Some((switch, hosts)) = hosts(1, mode) else { return };
-        let (node, neighbour) = (&hosts[0], address(9));
+        let node = &hosts[0];
+        let neighbour = address(9);
         switch.run(|| {
             must(&format!("ip address add {neighbour}/24 dev lan"));
             must("ip address add 10.244.1.99/32 dev lan");

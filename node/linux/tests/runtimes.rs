@@ -219,7 +219,8 @@ async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     rt::sleep(Duration::from_millis(300)).await;
     runtime_fixture::kill_shim(&lost);
     let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
-    let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
+    let one = &seen.containers[0];
+    let end = seen.containers[0].end.clone().expect("an end");
     assert!(
         end.finished >= one.started.expect("a start") + Duration::from_millis(250),
         "it ended when its shim was lost: {one:?}"

@@ -214,7 +214,8 @@ pub(crate) async fn read_log(runtime: Arc<dyn Runtime>, uid: &str, container: &s
 
 fn exec(uid: &str, container: &str, command: &[&str]) -> NodeStream {
     let command = command.iter().map(|&word| word.to_owned()).collect();
-    let (namespace, pod) = ("d".into(), "p".into());
+    let namespace = "d".into();
+    let pod = "p".into();
     NodeStream::Exec {
         namespace,
         pod,
@@ -227,7 +228,8 @@ fn exec(uid: &str, container: &str, command: &[&str]) -> NodeStream {
 }
 
 fn attach(uid: &str, container: &str) -> NodeStream {
-    let (namespace, pod) = ("d".into(), "p".into());
+    let namespace = "d".into();
+    let pod = "p".into();
     NodeStream::Attach {
         namespace,
         pod,
@@ -323,7 +325,8 @@ async fn a_followed_log_ends_when_its_client_disconnects() {
     let runtime = fake_runtime(vec![container("c", 0, &dir.path().join("0.log"))], ignore_stream);
     let session = member(runtime.clone());
     let follow = logs("u", "c", LogOptions { follow: true, ..LogOptions::default() });
-    let (one, two) = (ready(&session, &follow).await, ready(&session, &follow).await);
+    let one = ready(&session, &follow).await;
+    let two = ready(&session, &follow).await;
     let references = || Arc::strong_count(&runtime);
     let until = async |what: &str, count: usize| {
         let held = async || seen(references(), |held| *held == count);
@@ -367,7 +370,9 @@ async fn channels(mut receiver: Receiver) -> (String, String, Option<i32>) {
     let mut all = Vec::new();
     let read = rt::timeout(Duration::from_secs(20), receiver.read_to_end(&mut all)).await;
     read.expect("in time").expect("reads");
-    let (mut out, mut error, mut exit) = (String::new(), String::new(), None);
+    let mut out = String::new();
+    let mut error = String::new();
+    let mut exit = None;
     while let Some((channel, bytes)) = take_frame(&mut all).expect("frames") {
         match channel {
             1 => out += &String::from_utf8_lossy(&bytes),
@@ -428,7 +433,8 @@ async fn a_proxy_reaches_only_the_pods_address_and_a_port_forward_tries_it_secon
     let runtime = fake_runtime(vec![], echo);
     let session = member(runtime.clone());
     let proxy = |port| {
-        let (namespace, pod) = ("d".into(), "p".into());
+        let namespace = "d".into();
+        let pod = "p".into();
         NodeStream::Forward { namespace, pod, uid: "u".into(), port, pod_address: true }
     };
     let (code, message) = refusal(&session, &proxy(1)).await;

@@ -46,7 +46,8 @@ impl Machine {
 
     /// Writes a shell script, in which `$dir` is the agent's directory.
     fn script(&self, name: &str, body: &str) {
-        let (path, text) = (self.path(name), self.path("text"));
+        let path = self.path(name);
+        let text = self.path("text");
         let head = format!("#!/bin/sh\ndir={}\n", self.dir.path().display());
         fs::write(&text, head + body).expect("writes");
         // A file that this process has written may be open in a child of another test, and then
@@ -57,7 +58,8 @@ impl Machine {
 
     /// The mounts in the kubelet directory.
     fn mounts(&self) -> Vec<PathBuf> {
-        let (table, kubelet) = (fs::read_to_string("/proc/self/mounts"), self.path("kubelet"));
+        let table = fs::read_to_string("/proc/self/mounts");
+        let kubelet = self.path("kubelet");
         let table = table.expect("the mount table");
         let paths = table.lines().filter_map(|line| line.split(' ').nth(1)).map(PathBuf::from);
         paths.filter(|path| path.starts_with(&kubelet) && *path != kubelet).collect()
@@ -93,7 +95,8 @@ impl PluginHost for Machine {
             Arc::new(FlexPlugin::new(&self.layout, &self.path("exec"), "n1")),
             Arc::new(NfsPlugin::new(&self.layout, self.path("mount"))),
         ];
-        let (records, boot) = (Arc::new(DiskStateFile::new(self.dir.path())), self.boots.get());
+        let records = Arc::new(DiskStateFile::new(self.dir.path()));
+        let boot = self.boots.get();
         PluginVolumes::open(plugins, records, &boot.to_string()).await.expect("the records load")
     }
 
@@ -194,7 +197,8 @@ async fn nfs_passes_the_contract_and_gives_mount_its_options() {
     };
     contracts::plugin::check(&machine, |_| spec("files.example")).await;
 
-    let (volumes, mut reader) = (machine.open().await, request("v", &spec("fd00::1"), "u"));
+    let volumes = machine.open().await;
+    let mut reader = request("v", &spec("fd00::1"), "u");
     reader.read_only = true;
     let target = volumes.publish(&reader).await.expect("a path");
     assert!(target.ends_with("pods/u/volumes/kubernetes.io~nfs/v"));
@@ -262,7 +266,8 @@ async fn the_example_csi_driver_passes_the_contract_and_gets_the_paths_of_a_kube
     }
     contracts::plugin::check(&machine, spec).await;
 
-    let (volumes, mut wanted) = (machine.open().await, request("pv", &spec("h"), "u"));
+    let volumes = machine.open().await;
+    let mut wanted = request("pv", &spec("h"), "u");
     wanted.publish_secrets.insert("key".into(), b"secret".into());
     let target = volumes.publish(&wanted).await.expect("it is published");
     let sent: csi::NodePublishVolumeRequest = driver.last("NodePublishVolume");

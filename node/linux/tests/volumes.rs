@@ -91,7 +91,8 @@ async fn provisioned_local_and_host_path_volumes_pass_the_contract() {
 #[tokio::test]
 async fn a_deleted_volume_comes_back_until_it_is_purged() {
     let disk = Disk::new();
-    let (driver, [[volume, _], ..]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    let driver = disk.driver();
+    let [[volume, _], ..] = directory_volumes(disk.dir.path());
     let mut restored = volume.clone();
     restored["metadata"]["annotations"][RESTORED] = "n1".into();
     let delete = async || {
@@ -100,7 +101,8 @@ async fn a_deleted_volume_comes_back_until_it_is_purged() {
     };
     let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
     let wanted = BTreeSet::from([volume["metadata"]["name"].as_str().expect("a name").to_owned()]);
-    let (unwanted, tomorrow) = (BTreeSet::new(), rt::wall() + 2 * DELETED_DATA_KEPT);
+    let unwanted = BTreeSet::new();
+    let tomorrow = rt::wall() + 2 * DELETED_DATA_KEPT;
 
     for purge in [Purge::Due(tomorrow), Purge::Shortage] {
         disk.write(&path, "data");
@@ -123,7 +125,8 @@ async fn a_deleted_volume_comes_back_until_it_is_purged() {
 #[tokio::test]
 async fn a_volume_that_keeps_no_deleted_data_is_removed_at_once() {
     let disk = Disk::new();
-    let (driver, [[mut volume, _], ..]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    let driver = disk.driver();
+    let [[mut volume, _], ..] = directory_volumes(disk.dir.path());
     volume["metadata"]["annotations"][KEEP_DELETED_DATA] = "false".into();
     let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
     disk.write(&path, "data");
@@ -153,9 +156,10 @@ async fn an_fs_group_applies_once_for_each_pod_and_follows_no_symlink() {
     if !require_for("fsGroup", &[Need::Mounts]) {
         return;
     }
-    let (driver, [_, [local, _], [host_path, _]]) =
-        (disk.driver(), directory_volumes(disk.dir.path()));
-    let (data, outside) = (disk.dir.path().join("a/data"), disk.dir.path().join("b"));
+    let driver = disk.driver();
+    let [_, [local, _], [host_path, _]] = directory_volumes(disk.dir.path());
+    let data = disk.dir.path().join("a/data");
+    let outside = disk.dir.path().join("b");
     disk.write(&disk.dir.path().join("a"), "data");
     symlink(&outside, data.join("link")).expect("a symlink");
     for (volume, uid, policy, read_only, changes) in [
@@ -221,8 +225,8 @@ async fn a_container_mounts_a_sub_path_read_only_and_the_data_outlives_the_pod()
 #[tokio::test]
 async fn reclaiming_deletes_nothing_outside_the_volume() {
     let disk = Disk::new();
-    let (driver, [[provisioned, _], [mut local, _], _]) =
-        (disk.driver(), directory_volumes(disk.dir.path()));
+    let driver = disk.driver();
+    let [[provisioned, _], [mut local, _], _] = directory_volumes(disk.dir.path());
     let refused = async |volume: &serde_json::Value, expected: &str| {
         let error = driver.reclaim(volume).await.expect_err(expected);
         assert!(error.to_string().contains(expected), "{error}");
@@ -258,7 +262,8 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
 async fn a_volume_whose_disk_is_missing_is_neither_replaced_nor_reported_as_reclaimed() {
     for index in 0..2 {
         let disk = Disk::new();
-        let (driver, volume) = (disk.driver(), &directory_volumes(disk.dir.path())[index][0]);
+        let driver = disk.driver();
+        let volume = &directory_volumes(disk.dir.path())[index][0];
         let path = driver.publish(volume, &pod("old"), false).await.expect("a path");
         driver.unpublish("old").await.expect("it is unpublished");
         fs::remove_dir(&path).expect("it is empty");

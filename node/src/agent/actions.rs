@@ -392,7 +392,8 @@ async fn set_up_volumes(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
 ) -> Result<(), SetUpError> {
-    let (mut images, mut published) = (BTreeMap::new(), BTreeMap::new());
+    let mut images = BTreeMap::new();
+    let mut published = BTreeMap::new();
     for volume in &request.pod.spec.volumes {
         let failed = |source| SetUpError::Source { volume: volume.name.clone(), source };
         if let Some(source) = &volume.image {

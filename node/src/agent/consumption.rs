@@ -54,8 +54,8 @@ pub(super) async fn measure(
     let mut all: BTreeMap<String, Consumption> = BTreeMap::new();
     if signal == Signal::Memory {
         for container in with_timeout(interfaces.runtime.stats()).await? {
-            let (pod, bytes) =
-                (all.entry(container.pod_uid).or_default(), container.counters.memory_bytes);
+            let pod = all.entry(container.pod_uid).or_default();
+            let bytes = container.counters.memory_bytes;
             pod.own = pod.own.saturating_add(bytes);
             pod.containers.insert(container.name, bytes);
         }

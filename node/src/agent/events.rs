@@ -45,7 +45,8 @@ impl Event {
 pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) -> Vec<Event> {
     let mut events = Vec::new();
     for container in container_statuses(status) {
-        let (name, waiting) = (container.name(), container.state().waiting());
+        let name = container.name();
+        let waiting = container.state().waiting();
         let is_known = before
             .into_iter()
             .flat_map(container_statuses)
@@ -150,7 +151,8 @@ impl EventRecorder {
         let wall = self.offset.wall(now);
         let (first, count) = self.counts.entry(name.clone()).or_insert((wall, 0));
         *count += 1;
-        let (first, count) = (*first, *count);
+        let first = *first;
+        let count = *count;
         if !self.take_token(object.uid(), now) {
             return None;
         }
@@ -228,10 +230,8 @@ mod tests {
                 {"name": "a", "state": {"running": {}}},
                 {"name": "c", "state": {"waiting": {"reason": reason, "message": message}}}]})
         };
-        let (first, second) = (
-            status("CrashLoopBackOff", "back-off 10s"),
-            status("CrashLoopBackOff", "back-off 20s"),
-        );
+        let first = status("CrashLoopBackOff", "back-off 10s");
+        let second = status("CrashLoopBackOff", "back-off 20s");
         let expected = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
         assert_eq!(back_offs_of(None, &first), expected);
         assert_eq!(back_offs_of(Some(&status("ContainerCreating", "")), &first), expected);

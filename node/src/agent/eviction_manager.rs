@@ -53,7 +53,8 @@ struct Reclaim {
 
 impl EvictionManager {
     pub(super) fn new(meter: Arc<dyn ResourceMeter>, now: Millis) -> Self {
-        let (reclaims, image_uses) = Default::default();
+        let reclaims = Default::default();
+        let image_uses = Default::default();
         Self { meter, reclaims, image_uses, collect_at: Some(now) }
     }
 
@@ -72,7 +73,8 @@ impl EvictionManager {
         if reading.images_are_due && self.collect_at.take_if(|at| *at <= now).is_some() {
             let target = Some(context.machine.resources.images_target);
             let collection = self.collection(target, pods, context, now);
-            let (runtime, meter) = (context.interfaces.runtime.clone(), self.meter.clone());
+            let runtime = context.interfaces.runtime.clone();
+            let meter = self.meter.clone();
             context.tasks.spawn("image collection", async move {
                 let images = collection.run(&*runtime, &*meter).await;
                 LoopEvent::Eviction(EvictionEvent::Collected(images))
@@ -179,7 +181,8 @@ impl EvictionManager {
         let measured: Vec<MeasuredPod> = measured.collect();
         let restored = super::claims::restored_volumes(&context.cache);
 
-        let (interfaces, meter) = (context.interfaces.clone(), self.meter.clone());
+        let interfaces = context.interfaces.clone();
+        let meter = self.meter.clone();
         context.tasks.spawn("eviction search", async move {
             let has_images = signal.is_of_images() || meter.measure().image_bytes.is_none();
             let images = match collection {
@@ -299,7 +302,8 @@ impl Reclaim {
             let eviction = Eviction::immediate(EvictionCause::Pressure, message, now);
             state.evict(Eviction { kill_at, ..eviction });
         } else {
-            let (pod, signal) = (state.full_name(), shortage.signal.name());
+            let pod = state.full_name();
+            let signal = shortage.signal.name();
             tracing::info!(pod, signal, "a resource is low; removing the data of an ended pod");
             state.observed.data_removal = DataRemoval::Wanted;
         }

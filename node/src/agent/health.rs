@@ -145,7 +145,8 @@ async fn check_pressure(
     send: impl Fn(HealthUpdate) -> bool,
 ) {
     let mut tracker = PressureTracker::default();
-    let (mut last, mut sent_at) = (Reading::default(), rt::now());
+    let mut last = Reading::default();
+    let mut sent_at = rt::now();
     loop {
         let reading = tracker.update(&meter.measure(), &settings, rt::now());
         // An unchanged reading only shows whether the loop has ended.

@@ -234,7 +234,8 @@ impl NetworkSync {
             routed: settings.routed_networks().into_iter().filter_map(ipv4).collect(),
             any_pod_source: !settings.checks_pod_sources(),
         };
-        let (interfaces, address) = (self.interfaces.clone(), self.host_ip);
+        let interfaces = self.interfaces.clone();
+        let address = self.host_ip;
         Box::pin(async move {
             // Another program may have flushed the nftables rules.
             interfaces.services.restore().await.map_err(|error| error.to_string())?;

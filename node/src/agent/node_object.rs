@@ -87,10 +87,8 @@ fn conditions(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> V
     let mut conditions = vec![condition("Ready", status, reason, &message, before, now)];
     for pressure in Pressure::ALL {
         let active = pressures.contains(&pressure);
-        let (status, (reason, message)) = (
-            if active { ConditionStatus::True } else { ConditionStatus::False },
-            pressure.describe(active),
-        );
+        let status = if active { ConditionStatus::True } else { ConditionStatus::False };
+        let (reason, message) = pressure.describe(active);
         conditions.push(condition(pressure.condition(), status, reason, message, before, now));
     }
     for (part, problem) in network {

@@ -104,7 +104,8 @@ impl SettingsWriter {
 
 fn add_spec(report: &mut Value, settings: &NodeSettings) {
     let mut taints = settings.taints.clone();
-    let (key, effect) = (UNINITIALIZED_TAINT.to_owned(), TaintEffect::NoSchedule);
+    let key = UNINITIALIZED_TAINT.to_owned();
+    let effect = TaintEffect::NoSchedule;
     if settings.cloud != CloudController::None
         && !taints.iter().any(|taint| taint.key == key && taint.effect == effect)
     {
@@ -211,7 +212,8 @@ mod tests {
             (CloudController::Initializes, Some("NoRouteCreated"), WRITTEN, true),
         ] {
             let settings = NodeSettings { cloud, ..NodeSettings::default() };
-            let (mut report, before) = (node(Some(own)), node(stored));
+            let mut report = node(Some(own));
+            let before = node(stored);
             SettingsWriter::default().add_to(&mut report, &settings, "", Some(Node::new(&before)));
 
             let expected = node(is_reported.then_some(own));

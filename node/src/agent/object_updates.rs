@@ -70,7 +70,8 @@ mod tests {
         let edit = |name: &str| {
             let difference =
                 TextDifference::between(&text(name, 1), &text(name, 2)).expect("ASCII");
-            let (resource, namespace) = ("services".into(), "d".into());
+            let resource = "services".into();
+            let namespace = "d".into();
             ToNode::Edit { resource, namespace, name: name.into(), difference }
         };
         let mut cache = ObjectCache::default();

@@ -8,7 +8,8 @@ use crate::runtime::RuntimeError;
 use std::collections::BTreeSet;
 
 pub(super) fn list(pods: &PodManager, context: &NodeContext) {
-    let (interfaces, known) = (context.interfaces.clone(), pods.select(|_| true));
+    let interfaces = context.interfaces.clone();
+    let known = pods.select(|_| true);
     context.tasks.spawn("orphan listing", async move {
         LoopEvent::OrphansListed(interfaces.unknown_pods(&known).await)
     });

@@ -211,7 +211,8 @@ impl PodManager {
         context: &NodeContext,
     ) -> VolumeRequests {
         let Ok(pod) = &state.pod else { return BTreeMap::new() };
-        let (cache, node) = (&context.cache, &context.interfaces.node);
+        let cache = &context.cache;
+        let node = &context.interfaces.node;
         let claimed = claims::of_pod(pod).map(|(volume, key)| {
             let mounts_claim = |other: &PodState| {
                 let mounted = other.has_volumes() || other.observed.is_busy(&ActionKey::Volumes);

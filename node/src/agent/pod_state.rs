@@ -137,7 +137,8 @@ impl PodState {
             self.evict(eviction);
         }
         let was_waiting = self.pending_resize.take().is_some();
-        let (mut pod, requests) = (Pod::read(object.json()).map(Arc::new), Requests::of(object));
+        let mut pod = Pod::read(object.json()).map(Arc::new);
+        let requests = Requests::of(object);
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
             && requests != self.requests
             && self.holds_resources()
@@ -171,7 +172,8 @@ impl PodState {
                 }
             }
         }
-        let (was, is) = (&old.metadata, &new.metadata);
+        let was = &old.metadata;
+        let is = &new.metadata;
         (&was.labels, &was.annotations, &old.spec) != (&is.labels, &is.annotations, &new.spec)
     }
 

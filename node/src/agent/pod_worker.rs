@@ -26,7 +26,8 @@ pub(super) fn request_sync(state: &mut PodState, context: &NodeContext) {
     state.sync_at = next_relist(context);
 
     if state.listing.request() {
-        let (runtime, uid) = (context.interfaces.runtime.clone(), state.uid.clone());
+        let runtime = context.interfaces.runtime.clone();
+        let uid = state.uid.clone();
         context.tasks.spawn("pod listing", async move {
             let listing = health::with_timeout(runtime.list(Some(&uid))).await;
             LoopEvent::PodListed(uid, listing)
@@ -111,7 +112,8 @@ pub(super) fn spawn_action(
         events: context.pod_events.clone(),
     };
 
-    let (interfaces, uid) = (context.interfaces.clone(), state.uid.clone());
+    let interfaces = context.interfaces.clone();
+    let uid = state.uid.clone();
     context.tasks.spawn("pod action", async move {
         let result = actions::perform(interfaces, request).instrument(span).await;
         LoopEvent::ActionFinished(uid, result)

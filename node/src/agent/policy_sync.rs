@@ -88,7 +88,8 @@ impl PolicySync {
             peer_pods: cache.list_shared(PEER_PODS, None).collect(),
             peer_namespaces: cache.list_shared(PEER_NAMESPACES, None).collect(),
         };
-        let (mut owners, mut closed) = (BTreeMap::new(), Vec::new());
+        let mut owners = BTreeMap::new();
+        let mut closed = Vec::new();
         let pods = match self.filter {
             Some(_) => Vec::from_iter(by_address(pods)),
             // All pods may have the machine's address.

@@ -81,7 +81,8 @@ impl Registration {
         if context.interfaces.network.is_some()
             && let Some(cidr) = context.pod_cidr()
         {
-            let (interfaces, cidr) = (context.interfaces.clone(), cidr.to_owned());
+            let interfaces = context.interfaces.clone();
+            let cidr = cidr.to_owned();
             rt::blocking("pod CIDR", move || interfaces.set_pod_cidr(&cidr));
             // Answering every change would never end: two updates with different timestamps would
             // trigger each other.

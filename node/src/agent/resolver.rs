@@ -76,7 +76,9 @@ pub(crate) fn pod_dns(pod: &Pod, defaults: &PodDefaults) -> (Dns, Vec<String>) {
 /// server forwards to it.
 fn host_dns(defaults: &PodDefaults, host_network: bool) -> Dns {
     let mut dns = defaults.resolver.clone();
-    if let Some(own) = defaults.dns.as_ref().filter(|_| !host_network) {
+    if let Some(own) = defaults.dns.as_ref()
+        && !host_network
+    {
         let loopback =
             |server: &String| server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
         dns.servers

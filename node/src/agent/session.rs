@@ -151,7 +151,8 @@ mod tests {
         let (_outbox, mut outgoing) = mpsc::channel(1);
         let member = async {
             let (mut sender, _receiver) = theirs.accept().await.expect("a stream");
-            let (member, cluster_domain) = ("m".into(), "d".into());
+            let member = "m".into();
+            let cluster_domain = "d".into();
             let welcome =
                 ToNode::Welcome { member, full: true, cluster_domain, features, generation: 0 };
             for message in std::iter::once(&welcome).chain(messages) {

@@ -146,7 +146,8 @@ impl StateFileSync {
             return send_after(LEADER_WAIT_STEP, event, context);
         }
 
-        let (files, runtime) = (self.files.clone(), context.interfaces.runtime.clone());
+        let files = self.files.clone();
+        let runtime = context.interfaces.runtime.clone();
         context.tasks.spawn("state file read", async move {
             let saved = files.read().await;
             LoopEvent::Offline(OfflineEvent::Read(saved, pods_with_sandboxes(&*runtime).await))

@@ -153,7 +153,9 @@ fn report_message(
     state: &PodState,
     status: Option<&Value>,
 ) -> Result<FromNode, serde_json::Error> {
-    let (namespace, name, uid) = (state.namespace.clone(), state.name.clone(), state.uid.clone());
+    let namespace = state.namespace.clone();
+    let name = state.name.clone();
+    let uid = state.uid.clone();
     let Some(status) = status else { return Ok(FromNode::Removed { id, namespace, name, uid }) };
     let status = serde_json::value::to_raw_value(status)?;
     Ok(FromNode::Status { id, resource: Pod::RESOURCE.into(), namespace, name, uid, status })
@@ -249,7 +251,8 @@ mod tests {
 
     #[test]
     fn a_report_is_sent_again_only_without_a_response_or_after_a_refusal() {
-        let (running, failed) = (json!({"phase": "Running"}), json!({"phase": "Failed"}));
+        let running = json!({"phase": "Running"});
+        let failed = json!({"phase": "Failed"});
         let mut reports = Reports::default();
         assert!(reports.is_due(Some(&running), Millis(0)));
 
@@ -278,7 +281,8 @@ mod tests {
             json!({"phase": "Pending", "podIP": ip, "containerStatuses": containers})
         };
         let waiting = |ip, reason: &str| pending(ip, json!({"waiting": {"reason": reason}}));
-        let (new, creating) = (json!({"phase": "Pending"}), waiting("", "ContainerCreating"));
+        let new = json!({"phase": "Pending"});
+        let creating = waiting("", "ContainerCreating");
         let delay = |reports: &mut Reports, status: &Value, stored: &Value, now| {
             reports.delay(PodStatus::new(status), PodStatus::new(stored), Millis(now))
         };

@@ -104,7 +104,8 @@ impl Tokens {
     /// they were issued or is wrong now, or the machine was suspended.
     pub(crate) fn renew_if_clocks_differ(&mut self, wall: Millis, now: Millis) {
         for (key, issued) in &mut self.issued {
-            let (life, remaining) = (Duration::from_secs(key.seconds), issued.expires.since(wall));
+            let life = Duration::from_secs(key.seconds);
+            let remaining = issued.expires.since(wall);
             let fits = life / 6 <= remaining && remaining <= life + TOKEN_CLOCK_TOLERANCE;
             if !fits && now >= issued.received + TOKEN_AGE_MIN {
                 issued.renew_at = Millis::EPOCH;

@@ -31,7 +31,8 @@ impl UsageReporter {
         meter: Arc<dyn ResourceMeter>,
         outbox: Sender<FromNode>,
     ) -> Self {
-        let (enabled, (requests, requested)) = (Arc::<AtomicBool>::default(), mpsc::channel(1));
+        let enabled = Arc::<AtomicBool>::default();
+        let (requests, requested) = mpsc::channel(1);
         rt::spawn_may_block("usage", run(runtime, meter, outbox, enabled.clone(), requested));
         Self { enabled, requests }
     }
@@ -56,7 +57,9 @@ async fn run(
     enabled: Arc<AtomicBool>,
     mut requested: Receiver<()>,
 ) {
-    let (mut readings, mut pause, mut failing) = (Readings::default(), WINDOW, false);
+    let mut readings = Readings::default();
+    let mut pause = WINDOW;
+    let mut failing = false;
     while rt::timeout(pause, requested.recv()).await != Some(None) {
         pause = WINDOW - WINDOW_MIN;
         if !enabled.load(Ordering::SeqCst) {

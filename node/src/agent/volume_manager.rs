@@ -205,7 +205,8 @@ pub(super) fn invalidate(state: &mut PodState, context: &NodeContext) {
 /// Writes the files of the pod's volumes again if they are outdated.
 pub(super) fn refresh(state: &mut PodState, context: &NodeContext) {
     let Some(pod) = state.begin_volume_refresh() else { return };
-    let (volumes, sources) = (context.interfaces.volumes.clone(), context.sources(state));
+    let volumes = context.interfaces.volumes.clone();
+    let sources = context.sources(state);
     context.tasks.spawn("volume refresh", async move {
         let result = volumes.set_up(&pod, &sources).await;
         LoopEvent::VolumesRefreshed(pod.metadata.uid.clone(), result)
@@ -283,7 +284,8 @@ fn check_published_volumes(pods: &mut PodManager, context: &NodeContext, now: Mi
 
 /// Reports expansions, and records an Event for each failure and for a new problem.
 pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut NodeContext) {
-    let (Upkeep { problem, failures, reports }, now) = (upkeep, clock::now());
+    let Upkeep { problem, failures, reports } = upkeep;
+    let now = clock::now();
     for report in reports {
         // If the outbox is full, the next check repeats the expansion.
         context.outbox.send(report);

@@ -55,8 +55,10 @@ pub(super) fn complete(
         PersistentVolume::FIELD.metadata().annotations().insert(&mut source, RESTORED, node);
     }
 
-    let (inline, typed) = (!volume.has_claim(), PersistentVolume::new(&source));
-    let (csi, flex) = (typed.spec().csi(), typed.spec().flex_volume());
+    let inline = !volume.has_claim();
+    let typed = PersistentVolume::new(&source);
+    let csi = typed.spec().csi();
+    let flex = typed.spec().flex_volume();
     let csi_driver = cache.get(&ObjectKey::new(CSIDriver::RESOURCE, "", csi.driver()));
     let csi_driver = csi_driver.cloned().unwrap_or_default();
     check_use(pod, volume, typed, CSIDriver::new(&csi_driver))?;
@@ -67,7 +69,9 @@ pub(super) fn complete(
         secret_data(cache, namespace, reference.name())
     };
     let publish_secret = flex.secret_ref().present().unwrap_or(csi.node_publish_secret_ref());
-    if let Some(reference) = flex.secret_ref().present().filter(|_| inline) {
+    if let Some(reference) = flex.secret_ref().present()
+        && inline
+    {
         check_flex_secret(cache, pod, reference.name(), flex.driver())?;
     }
     let storage = if inline { None } else { Attachable::of(typed, CSIDriver::new(&csi_driver)) };
@@ -130,7 +134,9 @@ fn check_use(
         Some(driver) => driver.spec().volume_lifecycle_modes().contains(mode),
         None => volume.has_claim(),
     };
-    if let Some(csi) = source.spec().csi().present().filter(|_| !allowed) {
+    if let Some(csi) = source.spec().csi().present()
+        && !allowed
+    {
         return Err(Unavailable::Refused(format!(
             "volume mode {mode:?} not supported by driver {}; its CSIDriver must list the mode in \
              volumeLifecycleModes",

@@ -57,7 +57,8 @@ fn due_expansion(cache: &ObjectCache, request: &VolumeRequest) -> Option<FromNod
 }
 
 pub(super) async fn run(interfaces: &PodInterfaces, tasks: Vec<Task>) -> Upkeep {
-    let (mut upkeep, plugins) = (Upkeep::default(), &interfaces.plugins);
+    let mut upkeep = Upkeep::default();
+    let plugins = &interfaces.plugins;
     for Task { name, request, expansion, republish } in tasks {
         let checked = match driver::find(&interfaces.drivers, &request.volume) {
             Ok(driver) => driver.check(&request.volume).await,

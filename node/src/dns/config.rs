@@ -100,7 +100,8 @@ impl Upstreams {
                 .map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}")))
                 .ok()
         };
-        let (stubs, upstream) = (parse("stubDomains"), parse("upstreamNameservers"));
+        let stubs = parse("stubDomains");
+        let upstream = parse("upstreamNameservers");
         let mut upstreams = Self::default();
         for (domain, list) in stubs.as_ref().and_then(Value::as_object).into_iter().flatten() {
             let domain = domain.trim_matches('.').to_ascii_lowercase();

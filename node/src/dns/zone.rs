@@ -66,7 +66,8 @@ impl ZoneChange {
             let exists =
                 objects.service.is_some() && is_valid_name(namespace) && is_valid_name(name);
             let names = exists.then(|| {
-                let (service, slices) = (objects.decode_service(), objects.decode_slices());
+                let service = objects.decode_service();
+                let slices = objects.decode_slices();
                 let slices: Vec<_> = slices.iter().map(EndpointSlice::new).collect();
                 ServiceNames::new(Service::new(&service), &slices)
             });

@@ -51,7 +51,9 @@ impl HollowRuntime {
 
     /// Adds the sandbox and the containers that the status of a running pod describes.
     pub(super) fn adopt(&self, pod: core_v1::Pod<'_>) {
-        let (metadata, spec, status) = (pod.metadata(), pod.spec(), pod.status());
+        let metadata = pod.metadata();
+        let spec = pod.spec();
+        let status = pod.status();
         if status.phase().is_terminal() || status.pod_ip().is_empty() {
             return;
         }
@@ -155,7 +157,8 @@ fn adopted_container(
 }
 
 fn exit(container: &mut ContainerView) {
-    let (reason, finished) = ("Completed".to_owned(), rt::wall());
+    let reason = "Completed".to_owned();
+    let finished = rt::wall();
     container.end.get_or_insert(ContainerExit { reason, finished, ..ContainerExit::default() });
 }
 
@@ -202,7 +205,8 @@ impl Runtime for HollowRuntime {
             return Box::pin(ready(Err(error)));
         }
 
-        let (id, created) = (format!("{uid}-{attempt}"), rt::wall());
+        let id = format!("{uid}-{attempt}");
+        let created = rt::wall();
         let named = SandboxView { id: id.clone(), uid, name, namespace, ..SandboxView::default() };
         state
             .sandboxes

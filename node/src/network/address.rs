@@ -93,7 +93,8 @@ impl Cidr {
     #[must_use]
     pub fn next(self, used: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         // Skip the network, gateway and broadcast addresses.
-        let (first, count) = (self.base() + 2, self.size() - 3);
+        let first = self.base() + 2;
+        let count = self.size() - 3;
         let after = last
             .map(Ipv4Addr::to_bits)
             .filter(|last| (first..first + count).contains(last))
@@ -153,7 +154,8 @@ mod tests {
         fn each_pod_ip_is_allocated_exactly_once(length in 26_u8..=29, start in any::<u32>()) {
             let text = format!("{}/{length}", Ipv4Addr::from_bits(start));
             let range = Cidr::parse(&text).expect("a range");
-            let (mut used, mut last) = (BTreeSet::new(), None);
+            let mut used = BTreeSet::new();
+            let mut last = None;
             while let Some(ip) = range.next(&used, last) {
                 prop_assert!(range.is_free(ip, &used) && used.insert(ip));
                 prop_assert!(ip != range.gateway() && range.holds(ip));

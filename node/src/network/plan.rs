@@ -269,7 +269,8 @@ mod tests {
         ) {
             let own = range("10.244.0.0/24");
             let networks = vec![network("10.244.9.0", 25, "eth1", true)];
-            let (mut routes, mut indexed) = (BTreeMap::new(), None::<IndexedPlan>);
+            let mut routes = BTreeMap::new();
+            let mut indexed = None::<IndexedPlan>;
             for (node, pods, host) in steps {
                 let address = if host > 9 { [10, 244, host - 9, 7] } else { [192, 0, 2, host] };
                 let node = format!("n{node}");

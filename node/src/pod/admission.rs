@@ -132,7 +132,8 @@ fn check_sysctls(pod: Pod<'_>, allowed: &[SysctlPattern]) -> Result<(), Rejectio
 }
 
 fn check_features(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
-    let (spec, security) = (pod.spec(), pod.spec().security_context());
+    let spec = pod.spec();
+    let security = pod.spec().security_context();
     if pod.metadata().labels().get("kubernetes.io/os").is_some_and(|os| os != "linux") {
         let cause = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
         return Err(rejection("PodOSSelectorNodeLabelDoesNotMatch", cause));
@@ -181,13 +182,15 @@ fn check_resources(
             let mut amounts = requests.amounts.iter();
             amounts.find(|(name, _)| name == resource).map_or(0, |(_, amount)| i128::from(*amount))
         };
-        let (requested, used) = (of(requests), others.iter().map(|other| of(other)).sum::<i128>());
+        let requested = of(requests);
+        let used = others.iter().map(|other| of(other)).sum::<i128>();
         if requested > 0 && used + requested > i128::from(*capacity) {
             // The CPU is shown in thousandths, everything else in whole units.
             let shown =
                 |amount: i128| if &**resource == "cpu" { amount } else { amount.div_euclid(1_000) };
-            let (requested, used, capacity) =
-                (shown(requested), shown(used), shown(i128::from(*capacity)));
+            let requested = shown(requested);
+            let used = shown(used);
+            let capacity = shown(i128::from(*capacity));
             let error = format!(
                 "Node didn't have enough resource: {resource}, requested: {requested}, used: \
                  {used}, capacity: {capacity}"

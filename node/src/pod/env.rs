@@ -268,7 +268,8 @@ pub(crate) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
 
 /// Adds `REDIS_SERVICE_HOST` and the other variables of Docker links for a Service.
 fn add_service_variables(service: Service<'_>, into: &mut BTreeMap<String, String>) {
-    let (name, ip) = (service.metadata().name(), service.spec().cluster_ip());
+    let name = service.metadata().name();
+    let ip = service.spec().cluster_ip();
     if ip.is_empty() || ip == "None" {
         return;
     }

@@ -364,7 +364,8 @@ fn stop_container(
     now: Millis,
     plan: &mut Plan,
 ) {
-    let (container, id) = (name.to_owned(), attempt.id.clone());
+    let container = name.to_owned();
+    let id = attempt.id.clone();
     let hooked = observed.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
     if now < kill_at && !observed.stopping.contains_key(&id) {
@@ -543,7 +544,8 @@ fn sync_container(
     now: Millis,
     plan: &mut Plan,
 ) {
-    let (round, times) = (current.round.number, &observed.timestamps);
+    let round = current.round.number;
+    let times = &observed.timestamps;
     let Some(newest) = observed.newest(&container.name) else {
         let counts = RunCounts { attempt: 0, level: 0, round };
         return start_container(observed, container, counts, now, plan);
@@ -566,7 +568,8 @@ fn sync_container(
                 let by = StopOptions { kill_at: now + grace, may_signal: true, reason: &reason };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else if has_new_image && always_restarts(pod, container) {
-                let (kill_at, reason) = (now + pod.grace_period(), "its image has changed");
+                let kill_at = now + pod.grace_period();
+                let reason = "its image has changed";
                 let by = StopOptions { kill_at, may_signal: true, reason };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {

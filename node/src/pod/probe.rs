@@ -149,7 +149,8 @@ pub fn schedule(
     } else {
         &[ProbeKind::Startup]
     };
-    let (mut due_now, mut wake) = (Vec::new(), None::<Millis>);
+    let mut due_now = Vec::new();
+    let mut wake = None::<Millis>;
     for kind in kinds {
         let Some(probe) = kind.of(container) else { continue };
         let when = due(probe, kind.state(states), since);

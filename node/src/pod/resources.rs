@@ -124,7 +124,8 @@ pub fn limits(resources: &Resources) -> Limits {
 /// programs such as the JVM size themselves by their own cgroup (KEP-2837).
 #[must_use]
 pub fn container_limits(pod: &Pod, container: &Container) -> Limits {
-    let (own, of_pod) = (limits(&container.resources), limits(&pod.spec.resources));
+    let own = limits(&container.resources);
+    let of_pod = limits(&pod.spec.resources);
     let names_cpu = container.resources.requests.contains_key("cpu") || own.cpu_quota.is_some();
     let cpu_limit = Resources { limits: pod.spec.resources.limits.clone(), ..Resources::default() };
     Limits {
@@ -164,7 +165,8 @@ pub fn total_limits(pod: &Pod) -> Limits {
         sum.combine(limits(&container.resources), i64::saturating_add)
     };
     // Sidecars run beside all containers that follow them.
-    let (mut sidecars, mut peak) = (overhead(pod), overhead(pod));
+    let mut sidecars = overhead(pod);
+    let mut peak = overhead(pod);
     for container in &pod.spec.init_containers {
         let running = add(sidecars, container);
         peak = peak.combine(running, i64::max);
@@ -204,7 +206,8 @@ impl Qos {
 /// containers.
 #[must_use]
 pub fn qos(pod: &Pod) -> Qos {
-    let (spec, own) = (&pod.spec, &pod.spec.resources);
+    let spec = &pod.spec;
+    let own = &pod.spec.resources;
     let containers =
         spec.containers.iter().chain(&spec.init_containers).map(|container| &container.resources);
     let all: Vec<&Resources> = if own.requests.is_empty() && own.limits.is_empty() {

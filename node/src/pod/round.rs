@@ -72,7 +72,9 @@ fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Milli
     let begun = pod.spec.containers.iter().any(|container| run(container).is_some());
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
     let mut broken = inits.filter_map(last).filter(|exit| exit.code != 0);
-    if let Some(exit) = broken.next().filter(|_| !begun) {
+    if let Some(exit) = broken.next()
+        && !begun
+    {
         return Some((true, exit.finished));
     }
     let ends = pod.spec.containers.iter().map(last).collect::<Option<Vec<_>>>()?;

@@ -495,9 +495,8 @@ fn waiting(
     let back_off = observed
         .newest(&container.name)
         .and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?, times)));
-    if let Some(failure) = observed
-        .failure(&ActionKey::Start(container.name.clone()))
-        .filter(|_| back_off.is_none_or(|due| due <= now))
+    if let Some(failure) = observed.failure(&ActionKey::Start(container.name.clone()))
+        && back_off.is_none_or(|due| due <= now)
     {
         return waiting_with(&failure.reason, &failure.message);
     }

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn a_jump_of_the_wall_clock_moves_no_timestamp_beyond_the_last_update() {
-        let (old, new) = (Millis(1_000_000), Millis(1_105_000));
+        let old = Millis(1_000_000);
+        let new = Millis(1_105_000);
         for (jump, expected) in [(0, 205_000), (-900_000, 210_000), (900_000, 198_000)] {
             let mut times = Timestamps { offset: WallOffset(900_000), ..Timestamps::default() };
             times.update(&[old].into(), Millis(200_000));

@@ -20,7 +20,8 @@ pub fn find_unsupported(
     container: &Container,
     features: NodeFeatures,
 ) -> Option<String> {
-    let (own, all) = (&container.security_context, &pod.spec.security_context);
+    let own = &container.security_context;
+    let all = &pod.spec.security_context;
     let profile = own.app_armor_profile.as_ref().or(all.app_armor_profile.as_ref());
     let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
     let recursive =
@@ -40,7 +41,9 @@ pub fn find_unsupported(
                 .into(),
         );
     }
-    if let Some(device) = container.volume_devices.first().filter(|_| !features.devices) {
+    if let Some(device) = container.volume_devices.first()
+        && !features.devices
+    {
         return Some(format!(
             "volumeDevices {:?}: block volumes are not supported by this node's runtime",
             device.name

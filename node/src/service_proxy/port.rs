@@ -57,8 +57,9 @@ impl UnservedPort {
             }
             _ => error.to_string(),
         };
-        let (ip, port, protocol) =
-            (address.ip(), address.port(), protocol.text().to_ascii_uppercase());
+        let ip = address.ip();
+        let port = address.port();
+        let protocol = protocol.text().to_ascii_uppercase();
         Self {
             service: service.to_owned(),
             message: format!("cannot open port {port}/{protocol} on {ip}: {reason}"),

@@ -46,7 +46,8 @@ impl Protected<'_> {
         address: SocketAddrV4,
         protocol: Protocol,
     ) -> Option<&'static str> {
-        let (ip, port) = (*address.ip(), address.port());
+        let ip = *address.ip();
+        let port = address.port();
         let is_node = self.own == Some(ip) || self.cluster.nodes.contains(&ip);
         let by_name = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port);
         let is_link = [address, by_name].iter().any(|link| self.members.link.contains(link));

@@ -179,7 +179,8 @@ impl TableInputs {
     ) -> (PortTable, Vec<UnservedPort>) {
         let members = Members::new(&self.api_slices);
         let protected = Protected { cluster, members, own: host.address };
-        let (mut table, mut unserved) = (PortTable::new(), Vec::new());
+        let mut table = PortTable::new();
+        let mut unserved = Vec::new();
         for (key, objects) in self.services {
             let mut ports =
                 if key == API_SERVICE { loopback_ports(&protected.members) } else { Vec::new() };
@@ -274,7 +275,8 @@ impl<'a> PortBuilder<'a> {
         protected: &'a Protected<'a>,
         share: usize,
     ) -> Self {
-        let (metadata, spec) = (service.metadata(), service.spec());
+        let metadata = service.metadata();
+        let spec = service.spec();
         // External clients cannot tell the nodes of one machine apart.
         let shares_endpoints = policy(spec.internal_traffic_policy()) == TrafficPolicy::Cluster;
         let is_local =

@@ -94,7 +94,8 @@ mod tests {
     use std::io::Write as _;
 
     fn rest(rotated: &mut LogFiles) -> String {
-        let (mut text, mut buffer) = (Vec::new(), [0; 3]);
+        let mut text = Vec::new();
+        let mut buffer = [0; 3];
         loop {
             match rotated.read(&mut buffer).expect("reads") {
                 0 if rotated.advance().expect("looks") => {}

@@ -130,7 +130,8 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
 /// Whether the container has exited or was removed. False on a runtime error, so that the check is
 /// repeated.
 async fn ended(runtime: &Arc<dyn Runtime>, uid: &str, container: &str) -> bool {
-    let (runtime, uid) = (runtime.clone(), uid.to_owned());
+    let runtime = runtime.clone();
+    let uid = uid.to_owned();
     let listing = rt::spawn_may_block("log listing", async move { runtime.list(Some(&uid)).await });
     let Ok(Ok(views)) = listing.await else { return false };
     let mut all = views.iter().flat_map(|view| &view.containers);

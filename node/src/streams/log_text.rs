@@ -168,7 +168,8 @@ impl LineCounter {
 fn parse_record(line: &[u8]) -> Option<Record<'_>> {
     let cut = |bytes: &'_ [u8]| -> Option<usize> { bytes.iter().position(|byte| *byte == b' ') };
     let at = cut(line).filter(|at| *at > 0)?;
-    let (stamp, rest) = (&line[..at], &line[at + 1..]);
+    let stamp = &line[..at];
+    let rest = &line[at + 1..];
     let at = cut(rest)?;
     let is_stderr = match &rest[..at] {
         b"stdout" => false,
@@ -209,7 +210,8 @@ not a record
 ";
 
     fn read_in(pieces: usize, options: &LogOptions) -> String {
-        let (mut text, mut out) = (LogDecoder::new(options.clone()), Vec::new());
+        let mut text = LogDecoder::new(options.clone());
+        let mut out = Vec::new();
         LOG.as_bytes().chunks(pieces).for_each(|piece| text.take(piece, &mut out));
         text.end(&mut out);
         String::from_utf8(out).expect("text")
@@ -264,7 +266,8 @@ not a record
         let record = |tag: &str| format!("2024-01-01T00:00:00Z stdout {tag} {piece}\n");
         let pieces = LOG_JOIN_MAX / piece.len() + 2;
         let options = LogOptions { timestamps: true, ..LogOptions::default() };
-        let (mut text, mut out) = (LogDecoder::new(options), Vec::new());
+        let mut text = LogDecoder::new(options);
+        let mut out = Vec::new();
         for _ in 1..pieces {
             text.take(record("P").as_bytes(), &mut out);
         }

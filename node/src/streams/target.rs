@@ -120,7 +120,8 @@ pub(super) fn ready<'a>(
     sandboxes: &'a [SandboxView],
     target: &Target,
 ) -> Result<&'a SandboxView, StreamReply> {
-    let (pod, namespace) = (&target.pod, &target.namespace);
+    let pod = &target.pod;
+    let namespace = &target.namespace;
     let newest = sandboxes
         .last()
         .ok_or_else(|| refuse(404, &format!("pod not found (\"{pod}_{namespace}\")")))?;

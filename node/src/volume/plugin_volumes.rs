@@ -184,7 +184,8 @@ impl PluginVolumes {
     }
 
     async fn release(&self, record: MountRecord) -> Result<(), DriverError> {
-        let (plugin, at) = (self.plugin(&record.source, &record.name)?, &record.location);
+        let plugin = self.plugin(&record.source, &record.name)?;
+        let at = &record.location;
         let _guard = self.lock(at).await;
         self.save(&record).await?;
         plugin.unpublish(at).await?;

@@ -86,10 +86,8 @@ impl ClassIndex {
             }
         }
         for (key, number) in &index.numbers {
-            let (group, mut members) = (
-                &mut index.groups[*number as usize],
-                std::mem::take(&mut members[*number as usize]),
-            );
+            let group = &mut index.groups[*number as usize];
+            let mut members = std::mem::take(&mut members[*number as usize]);
             group.size = members.len();
             if key.refusal.is_none() {
                 // The ids are in order already, and sorting by the few distinct scores is fast.
@@ -149,7 +147,8 @@ impl ClassIndex {
         changes: impl Iterator<Item = &'a JournalEntry>,
     ) -> Vec<(Row, Id)> {
         let summary = &cycle.cluster.summary;
-        let (mut rows, mut neighbors) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut neighbors = Vec::new();
         for change in changes {
             rows.push((change.row, change.node.id));
             let Some((pod, presence)) = &change.pod else { continue };
@@ -230,8 +229,9 @@ impl ClassIndex {
     }
 
     fn diagnose(&self, cycle: Cycle<'_>) -> Diagnosis {
-        let (mut refusals, mut preemption, mut hopeless) =
-            (Refusals::default(), Refusals::default(), true);
+        let mut refusals = Refusals::default();
+        let mut preemption = Refusals::default();
+        let mut hopeless = true;
         for (key, group) in self.groups() {
             let by_counters =
                 || plugins::filter(cycle, group.best(cycle)?.1, &Overlay::default()).err();
@@ -275,7 +275,8 @@ fn has_small_domains(cycle: Cycle<'_>, Count { query, .. }: Count<'_>) -> bool {
 
 impl GroupKey {
     fn describe(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, small_domains: &[bool]) {
-        let (class, unchanged) = (cycle.class, Overlay::default());
+        let class = cycle.class;
+        let unchanged = Overlay::default();
         let nominated = plugins::add_nominated(cycle, node, &unchanged);
         self.refusal = plugins::filter_by_node(cycle, node, &nominated).err();
         self.features.clear();

@@ -12,12 +12,13 @@ use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 
 pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
-    let (key, object) = (&event.object.key, &*event.object);
+    let key = &event.object.key;
+    let object = &*event.object;
     let old = event.before.as_deref();
     let new = (event.event_type != EventType::Deleted).then_some(object);
     let differs =
         |same: fn(&Object, &Object) -> bool| old.zip(new).is_none_or(|(old, new)| !same(old, new));
-    let catch_up = object.hash % CATCH_UP_CHANGES == 0;
+    let catch_up = object.hash.is_multiple_of(CATCH_UP_CHANGES);
     match &*key.resource {
         Pod::RESOURCE => {
             catch_up

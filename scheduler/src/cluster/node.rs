@@ -90,7 +90,8 @@ pub(crate) fn images(node: &Object) -> &[u8] {
 
 /// Whether no filter can distinguish two revisions of a Node.
 pub(crate) fn filters_equally(old: &Object, new: &Object) -> bool {
-    let (a, b) = (&old.facet, &new.facet);
+    let a = &old.facet;
+    let b = &new.facet;
     (&a.labels, &a.amounts, &a.fields) == (&b.labels, &b.amounts, &b.fields)
         && raw::get(&old.bytes, &TAINTS) == raw::get(&new.bytes, &TAINTS)
 }

@@ -161,7 +161,8 @@ impl<'a> Commands<'a> {
         cluster: &Cluster,
         budgets: &Budgets<'_>,
     ) -> Option<Vec<Write>> {
-        let (mut all, mut cleared) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut cleared = Vec::new();
         let earlier = self
             .decision
             .commands

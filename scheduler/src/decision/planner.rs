@@ -161,7 +161,8 @@ impl<'a> Planner<'a> {
     /// Finds a node or victims for the pod. It records the pod's volumes in `taken`, but does not
     /// assume the pod.
     pub(super) fn attempt(&mut self, pod: &Arc<PodInfo>, in_gang: bool) -> Attempt {
-        let (class, explained) = (self.class(pod), self.explained == Some(pod.id));
+        let class = self.class(pod);
+        let explained = self.explained == Some(pod.id);
         if let Some(message) = obstacle::find(pod) {
             if explained {
                 self.explanation =

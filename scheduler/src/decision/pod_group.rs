@@ -85,8 +85,9 @@ impl<'a> Gang<'a> {
         planner: &mut Planner<'_>,
         commands: &mut Commands<'_>,
     ) -> Progress {
-        let (savepoint, taken, binds) =
-            (planner.savepoint(), planner.taken.clone(), commands.binds);
+        let savepoint = planner.savepoint();
+        let taken = planner.taken.clone();
+        let binds = commands.binds;
         let displaced = self.pending.iter().any(|pod| commands.written.contains(&pod.object.key));
         let trial = if displaced { Err(GangFailure::AfterPreemption) } else { self.place(planner) };
         planner.roll_back(savepoint);
@@ -126,7 +127,8 @@ impl<'a> Gang<'a> {
     }
 
     fn place(&self, planner: &mut Planner<'_>) -> Result<Trial, GangFailure> {
-        let (needed, pending) = (self.needed, self.pending.len());
+        let needed = self.needed;
+        let pending = self.pending.len();
         self.object.ok_or(GangFailure::Unschedulable(Obstacle::NoGroup))?;
         if let Some((first, second)) = self.mixed_schedulers {
             return Err(GangFailure::Unschedulable(Obstacle::MixedSchedulers(
@@ -244,7 +246,8 @@ impl<'a> Gang<'a> {
             GangFailure::AfterPreemption => return Progress::Idle,
             GangFailure::Unschedulable(_) | GangFailure::Waits(_) => {}
         }
-        let (message, mut progress) = (self.message(failure), Progress::Idle);
+        let message = self.message(failure);
+        let mut progress = Progress::Idle;
         for pod in &self.pending {
             if commands.refuse(pod, &message, matches!(failure, GangFailure::Waits(_)))
                 == Progress::Wrote

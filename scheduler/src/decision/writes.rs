@@ -108,7 +108,8 @@ pub(super) fn preempt(
     pod: &PodInfo,
     node: &NodeInfo,
 ) -> Option<Vec<Write>> {
-    let (mut value, component) = (victim.value(), &*pod.template.scheduler_name);
+    let mut value = victim.value();
+    let component = &*pod.template.scheduler_name;
     let message = format!("{component}: preempting to accommodate a higher priority pod");
     mark_disrupted(&mut value, PREEMPTED, &message, context.now);
     let deletion = if mark_deleted(victim, &mut value, context.now) {

@@ -32,7 +32,9 @@ pub(super) fn filter_requests(
     node: NodeRef<'_>,
     overlay: &Overlay,
 ) -> Result<(), Reason> {
-    let (mut fits, mut requests, mut exceeds_node) = (true, 0, false);
+    let mut fits = true;
+    let mut requests = 0;
+    let mut exceeds_node = false;
     for (bit, (resource, amount)) in (0..).zip(&class.requests) {
         if *amount > free(node, overlay, resource) {
             fits = false;
@@ -79,7 +81,8 @@ fn percent(part: i64, whole: i64) -> i64 {
 /// Scores the node's utilization with the pod on it, by the profile's strategy.
 pub(super) fn score_fit(class: &Class, node: NodeRef<'_>) -> i64 {
     let shaped = matches!(class.profile.strategy, ScoringStrategy::RequestedToCapacityRatio(_));
-    let (mut sum, mut weights) = (0, 0);
+    let mut sum = 0;
+    let mut weights = 0;
     for (resource, weight) in &class.profile.scored_resources {
         let Some(capacity) = scored_capacity(class, node, resource) else { continue };
         let used = at_most(
@@ -112,7 +115,8 @@ fn interpolate(shape: &[(i64, i64)], utilization: i64) -> i64 {
 /// Scores how the pod changes the balance of the node's resources: 75 means no change. A pod that
 /// requests none of them gets no score.
 pub(super) fn score_balance(class: &Class, node: NodeRef<'_>) -> Option<i64> {
-    let (resources, requests) = (&class.profile.balanced_resources, &class.template.requests);
+    let resources = &class.profile.balanced_resources;
+    let requests = &class.template.requests;
     resources.iter().find(|(resource, _)| requests.get(resource) > 0)?;
     let balance = |with_pod: bool| {
         let shares = resources.iter().filter_map(|(resource, _)| {

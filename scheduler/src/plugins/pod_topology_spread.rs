@@ -56,8 +56,8 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
         }
     }
     let rounded = || costs.iter().map(|cost| cost.map(|cost| (cost + 0.5) as i64));
-    let (lowest, highest) =
-        (rounded().flatten().min().unwrap_or(0), rounded().flatten().fold(1, i64::max));
+    let lowest = rounded().flatten().min().unwrap_or(0);
+    let highest = rounded().flatten().fold(1, i64::max);
     scores.extend(
         rounded()
             .map(|cost| cost.map_or(0, |cost| (highest + lowest - cost) * SCORE_MAX / highest)),

@@ -142,8 +142,8 @@ pub(crate) struct AffinityTerm {
 
 /// Returns the pod's terms of all kinds.
 pub(crate) fn affinity_terms(pod: Pod<'_>) -> Vec<AffinityTerm> {
-    let (affinity, anti_affinity) =
-        (pod.spec().affinity().pod_affinity(), pod.spec().affinity().pod_anti_affinity());
+    let affinity = pod.spec().affinity().pod_affinity();
+    let anti_affinity = pod.spec().affinity().pod_anti_affinity();
     let groups = [
         (
             affinity.required_during_scheduling_ignored_during_execution(),

@@ -165,7 +165,8 @@ impl Choices {
     }
 
     fn change_storage(&mut self, world: &mut TestCluster) {
-        let (name, mode) = (self.of(&["x", "y"]), self.of(&["ReadWriteOnce", "ReadWriteOncePod"]));
+        let name = self.of(&["x", "y"]);
+        let mode = self.of(&["ReadWriteOnce", "ReadWriteOncePod"]);
         let drivers = json!({"drivers": [{"name": "d", "allocatable": {"count": self.below(2)}}]});
         match self.below(5) {
             0 => put_class(world, self.of(&["d", "kubernetes.io/no-provisioner"])),
@@ -211,7 +212,8 @@ const PROFILES: [&str; 4] = [
 ];
 
 fn cluster(seed: u64) -> (TestCluster, Vec<Value>) {
-    let (mut world, mut choices) = (TestCluster::new(), Choices(seed));
+    let mut world = TestCluster::new();
+    let mut choices = Choices(seed);
     let most = choices.of(&[3, 6, 6, 12, 40]);
     for number in 0..=choices.below(most) {
         world.put("nodes", choices.node(&format!("n{number}")));
@@ -246,7 +248,8 @@ proptest! {
     /// `TestCluster::settle` fails if the decisions never stop writing.
     #[test]
     fn gangs_that_preempt_reach_a_fixed_point(seed: u64) {
-        let ((mut world, templates), mut choices) = (cluster(seed), Choices(!seed));
+        let (mut world, templates) = cluster(seed);
+        let mut choices = Choices(!seed);
         for number in 0..2 * world.view().count("nodes", None) {
             let low = running(
                 &format!("low{number}"),

@@ -12,7 +12,8 @@ fn grow(world: &mut TestCluster, nodes: usize) {
 
 /// Creates pods and settles without the plain scheduler. Returns the node visits.
 fn schedule(world: &mut TestCluster, template: &Value, pods: usize) -> usize {
-    let (before, first) = (world.cache.node_visits(), world.view().count("pods", None));
+    let before = world.cache.node_visits();
+    let first = world.view().count("pods", None);
     for name in (first..first + pods).map(|number| json!(format!("p{number}"))) {
         // As in a StatefulSet, each pod has a label of its own.
         let pod = with(template.clone(), &["metadata", "labels", "name"], name.clone());
@@ -83,7 +84,8 @@ fn waiting_pods_add_few_visits_to_later_decisions() {
 #[test]
 fn a_decision_with_many_classes_stops_without_overtaking_a_priority() {
     const NODES: usize = 1_000;
-    let (mut world, classes) = (TestCluster::new(), NODE_VISITS_MAX / NODES);
+    let mut world = TestCluster::new();
+    let classes = NODE_VISITS_MAX / NODES;
     grow(&mut world, NODES);
     for number in 0..=classes {
         world.put("pods", ranked(&format!("p{number:02}"), &format!("{number}m"), 1));

@@ -183,7 +183,8 @@ fn decisions_equal_those_of_kube_scheduler() {
     let mut python = std::process::Command::new("python3");
     let mut script =
         python.args(["-B", CASES]).stdout(Stdio::piped()).spawn().expect("python3 is installed");
-    let (mut comparison, mut clusters) = (Comparison::default(), 0);
+    let mut comparison = Comparison::default();
+    let mut clusters = 0;
     for line in BufReader::new(script.stdout.take().expect("a pipe")).lines() {
         let case: Value = serde_json::from_str(&line.expect("a line")).expect("JSON");
         let mut world = load(&case["cluster"]);
@@ -201,8 +202,8 @@ fn decisions_equal_those_of_kube_scheduler() {
     let Comparison { differences, coverage, .. } = comparison;
     println!("{coverage:#?}");
     assert!(differences.is_empty(), "{}\n`cases.py SEED` prints a cluster", differences.join("\n"));
-    let (filters, scores) =
-        (FILTERS.map(|name| format!("filter {name}")), SCORES.map(|name| format!("score {name}")));
+    let filters = FILTERS.map(|name| format!("filter {name}"));
+    let scores = SCORES.map(|name| format!("score {name}"));
     for what in filters.iter().chain(&scores).map(String::as_str).chain(["message", "victims"]) {
         assert!(coverage.get(what) >= Some(&MIN_PODS), "too few pods cover {what}");
     }

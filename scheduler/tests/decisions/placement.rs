@@ -39,8 +39,10 @@ fn warm_empty_and_foreign_caches_give_the_same_decision() {
         world.put("pods", pod("first", "2"));
         world
     };
-    let (mut ours, mut other) = (build("a", "b"), build("c", "a"));
-    let (mut warm, mut foreign) = (Cache::default(), Cache::default());
+    let mut ours = build("a", "b");
+    let mut other = build("c", "a");
+    let mut warm = Cache::default();
+    let mut foreign = Cache::default();
     let decide = |world: &TestCluster, cache: &mut Cache| {
         scheduler::decide(Context::of(&world.view()), cache)
     };
@@ -411,7 +413,8 @@ fn only_relevant_watch_events_wake_the_scheduler() {
             .for_each(|new| world.put(resource, with(value.clone(), path, new.clone())));
         world.wakes
     };
-    let (n1, texts) = (node("n1", "4"), || [json!("1"), json!("2")]);
+    let n1 = node("n1", "4");
+    let texts = || [json!("1"), json!("2")];
     let gated = spec(pod("gated", "1"), "schedulingGates", json!([{"name": "g"}]));
     assert!(wakes("pods", &bound, &["status", "phase"], [json!("Running"), json!("Pending")]) < 3);
     assert!(wakes("pods", &gated, &["metadata", "labels", "a"], texts()) < 3);

@@ -20,7 +20,8 @@ fn one_command_deletes_the_victim_and_nominates_the_pod() {
     let decision = world.decide();
     assert_eq!(decision.commands.len(), 1);
     world.apply(decision);
-    let (low, high) = (world.pod("low"), world.pod("high"));
+    let low = world.pod("low");
+    let high = world.pod("high");
     assert_eq!(low["metadata"]["deletionGracePeriodSeconds"], 30);
     assert_eq!(
         ["type", "status", "reason"].map(|field| &low["status"]["conditions"][0][field]),

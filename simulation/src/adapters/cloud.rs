@@ -142,7 +142,8 @@ impl SimulatedCloud {
     /// Advances the clock, and carries out the late calls that are due. `revision` is committed.
     pub(crate) fn tick(&self, revision: Revision) {
         let state = &mut *self.lock();
-        (state.tick, state.revision) = (state.tick + 1, state.revision.max(revision));
+        state.tick += 1;
+        state.revision = state.revision.max(revision);
         let now = state.tick;
         let due: Vec<_> = state.late.extract_if(.., |(at, _)| *at <= now).collect();
         due.into_iter().for_each(|(_, change)| change(state));
@@ -411,7 +412,8 @@ impl CloudProvider for SimulatedCloud {
     }
 
     fn delete_instance<'a>(&'a self, cluster: &'a str, id: &'a str) -> Reply<'a, ()> {
-        let (cluster, id) = (cluster.to_owned(), id.to_owned());
+        let cluster = cluster.to_owned();
+        let id = id.to_owned();
         self.change(move |state| state.delete(&cluster, id))
     }
 

@@ -419,7 +419,8 @@ impl File {
                 self.bytes.truncate(self.kept + more);
             }
             _ => {
-                let (mut start, end) = (self.kept, self.bytes.len());
+                let mut start = self.kept;
+                let end = self.bytes.len();
                 while start < end {
                     let next = ((start / BLOCK_BYTES + 1) * BLOCK_BYTES).min(end);
                     if random.chance(500) {

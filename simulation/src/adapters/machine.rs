@@ -151,7 +151,8 @@ impl Machine {
         let stats = running.map(|(sandbox, (id, container))| {
             let mut counters = state.load.of_container(state.world.time(), state.host, id);
             counters.memory_bytes += state.taken(container, Resource::Memory);
-            let (pod_uid, name) = (sandbox.spec.uid.clone(), container.spec.name.clone());
+            let pod_uid = sandbox.spec.uid.clone();
+            let name = container.spec.name.clone();
             ContainerStats { id: id.clone(), pod_uid, name, counters }
         });
         stats.collect()
@@ -323,7 +324,8 @@ impl Machine {
         container.started = Some(rt::wall());
         container.life = state.lives.len();
         container.hog = Hog::read(&container.spec.command, now);
-        let (machine, name) = (state.host, container.spec.name.clone());
+        let machine = state.host;
+        let name = container.spec.name.clone();
         state.load.start(now, machine, id, &sandbox.spec.namespace, &container.spec.command);
         let program = Program::read(&container.spec, &mut state.random, state.rates.crashing);
         state.lives.push(ContainerRun {
@@ -343,7 +345,8 @@ impl Machine {
             u64::from(container.spec.attempt),
         );
         if let Some((after, code)) = program.ends {
-            let (here, id) = (self.clone(), id.to_owned());
+            let here = self.clone();
+            let id = id.to_owned();
             state.world.spawn_on(machine, "program", async move {
                 rt::sleep(after).await;
                 // Random crashes stop with the fault phase.
@@ -387,7 +390,8 @@ impl Machine {
         let ignores_sigterm = state.random.chance(100);
         let takes = if ignores_sigterm { grace } else { state.random.below(2_000.min(grace + 1)) };
         let code = if takes >= grace { 137 } else { 143 };
-        let (machine, id) = (state.host, id.to_owned());
+        let machine = state.host;
+        let id = id.to_owned();
         state.world.spawn_on(machine, "container exit", async move {
             rt::sleep(Duration::from_millis(takes)).await;
             here.end(&id, code, "Error");

@@ -136,7 +136,9 @@ impl Network {
 
     fn depart(&self, from: Node, to: Node, fingerprint: u64) -> Delivery {
         let mut state = self.lock();
-        let (loss, mean, world) = (state.loss, state.mean, state.world.clone());
+        let loss = state.loss;
+        let mean = state.mean;
+        let world = state.world.clone();
         let cut = state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
         let latency = state.latencies.get(&from).max(state.latencies.get(&to)).copied();
         let stream = state
@@ -185,7 +187,8 @@ impl Network {
         inbox: impl FnOnce() -> Option<Inbox<Q, A>> + Send + 'static,
     ) -> impl Future<Output = Result<A, TransportError>> + Send + 'static {
         let (sender, response) = oneshot::channel();
-        let (network, world) = (self.clone(), self.lock().world.clone());
+        let network = self.clone();
+        let world = self.lock().world.clone();
         // A node that was just killed sends nothing.
         if !world.dying(from) {
             world.spawn_on(Node::default(), "wire", async move {

@@ -73,8 +73,9 @@ impl Endpoint {
                 continue;
             };
             let (sender, response) = oneshot::channel();
-            let (addresses, own, address) =
-                (self.addresses.clone(), self.peer.clone(), address.to_owned());
+            let addresses = self.addresses.clone();
+            let own = self.peer.clone();
+            let address = address.to_owned();
             let shown = self.certificate.lock().clone();
             self.addresses.send(here, async move {
                 if !addresses.deliver(here, to, 0, || !sender.is_closed()).await {
@@ -121,13 +122,15 @@ fn session_pair(
     listener: &Listener,
 ) -> ((Session, oneshot::Sender<()>), IncomingSession) {
     let (one, two) = SessionEnd::pair(addresses, dialler, listener.process);
-    let (one, two) = (Connection::new(one), Connection::new(two));
+    let one = Connection::new(one);
+    let two = Connection::new(two);
     let (done, confirmed) = oneshot::channel();
     let session = |peer: Peer, handle: Connection| {
         let at = format!("node {}", handle.there().0);
         Session::new(peer, &at, Arc::new(handle))
     };
-    let (dialled, served) = (session(listener.peer.clone(), one), session(own, two));
+    let dialled = session(listener.peer.clone(), one);
+    let served = session(own, two);
     let served = match certificate {
         Some(certificate) => served.with_certificate(&certificate),
         None => served,

@@ -44,7 +44,9 @@ impl SimulatedStateFile {
     /// Makes the disk writable again.
     pub(crate) fn heal(&self) {
         let mut disk = self.lock();
-        (disk.full, disk.read_only, disk.stalled) = (false, false, false);
+        disk.full = false;
+        disk.read_only = false;
+        disk.stalled = false;
     }
 
     async fn change(&self, content: Option<Vec<u8>>) -> Result<(), StateFileError> {
@@ -68,7 +70,10 @@ impl SimulatedStateFile {
             disk if disk.full && content.is_some() => {
                 return Err(failed("write", ErrorKind::StorageFull, "No space left on device"));
             }
-            disk => (disk.content, disk.changes) = (content, disk.changes + 1),
+            disk => {
+                disk.content = content;
+                disk.changes += 1;
+            }
         }
         rt::sleep(SYNC_TAKES).await;
         Ok(())

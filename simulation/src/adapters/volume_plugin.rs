@@ -64,7 +64,8 @@ impl SimulatedPlugin {
 
     /// What a new agent of this machine gets.
     pub async fn open(&self) -> PluginVolumes {
-        let (boot, records) = (self.lock().boots.to_string(), Arc::new(self.records.clone()));
+        let boot = self.lock().boots.to_string();
+        let records = Arc::new(self.records.clone());
         let plugins = SOURCES.map(|source| Arc::new(Self { source, ..self.clone() }) as Arc<_>);
         let opened = PluginVolumes::open(plugins.into(), records, &boot).await;
         opened.expect("no fault damages the records")
@@ -159,7 +160,8 @@ impl VolumePlugin for SimulatedPlugin {
     }
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
-        let (uid, name) = (&request.pod.metadata.uid, request.name());
+        let uid = &request.pod.metadata.uid;
+        let name = request.name();
         let handle = if request.inline { format!("{uid}_{name}") } else { name.into() };
         let location = Location {
             driver: self.source.into(),

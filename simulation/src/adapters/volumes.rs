@@ -158,7 +158,8 @@ impl VolumeDriver for SimulatedVolumes {
         _: bool,
     ) -> DriverFuture<'a, PathBuf> {
         Box::pin(async move {
-            let (path, pod) = (directory(volume), pod.metadata.uid.clone());
+            let path = directory(volume);
+            let pod = pod.metadata.uid.clone();
             let known = self.lock().published.get(&pod).is_some_and(|paths| paths.contains(&path));
             self.access(!known).await?;
             let state = &mut *self.lock();
@@ -211,7 +212,8 @@ impl VolumeDriver for SimulatedVolumes {
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
         Box::pin(async move {
             self.access(false).await?;
-            let (path, mut state) = (directory(volume), self.lock());
+            let path = directory(volume);
+            let mut state = self.lock();
             if state.published.values().any(|paths| paths.contains(&path)) {
                 let error = injected(ErrorKind::ResourceBusy, "a pod still uses the volume");
                 return Err(VolumeError::from(error).into());

@@ -26,7 +26,8 @@ pub(crate) fn scalings(evidence: &Evidence) -> impl Iterator<Item = Scaling<'_>>
             .changes
             .iter()
             .filter_map(|change| replicas(change.before.as_ref()?).zip(replicas(&change.object)));
-        let ((from, to), value) = (changes.find(|(from, to)| from != to)?, autoscaler.value());
+        let (from, to) = changes.find(|(from, to)| from != to)?;
+        let value = autoscaler.value();
         Some(Scaling {
             autoscaler,
             bounds: number(&value, "/spec/minReplicas")?..=number(&value, "/spec/maxReplicas")?,

@@ -20,7 +20,8 @@ pub struct AppliedCommand {
 
 /// Returns the view of the last entry whose revision is at most `revision`.
 fn at(reference: &Reference, revision: Revision) -> View {
-    let (mut low, mut high) = (0, reference.last + 1);
+    let mut low = 0;
+    let mut high = reference.last + 1;
     while low + 1 < high {
         // Revisions never decrease from one entry to the next.
         let middle = low.midpoint(high);

@@ -104,7 +104,8 @@ pub struct Reference {
 /// Returns an `Added` event for each object of the initial state.
 fn initial_events(begun: &View) -> Vec<Arc<WatchEvent>> {
     let added = |object: &Arc<Object>| {
-        let (revision, time) = (object.revision, begun.time());
+        let revision = object.revision;
+        let time = begun.time();
         Arc::new(WatchEvent {
             event_type: EventType::Added,
             revision,
@@ -122,7 +123,8 @@ impl Reference {
     /// Applies `records` to the initial state.
     #[must_use]
     pub fn fold(begun: &State, records: &[Record]) -> Self {
-        let (mut state, view) = (begun.clone(), begun.view());
+        let mut state = begun.clone();
+        let view = begun.view();
         let events = initial_events(&view);
         let begun = (events.len(), view.revision().0);
         let mut reference = Self { events, begun, last: view.index(), ..Self::default() };

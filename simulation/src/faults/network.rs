@@ -48,10 +48,11 @@ pub(super) const FLAP: Fault = Fault {
     },
     begin: |cluster, step| {
         // At least one cycle must fit.
-        let (network, phase) =
-            (cluster.network().clone(), step.amount.clamp(1, (step.lasts / 2).max(1)));
+        let network = cluster.network().clone();
+        let phase = step.amount.clamp(1, (step.lasts / 2).max(1));
         let Some((one, other)) = step.nodes().zip(step.nodes().skip(1)).next() else { return };
-        let (turns, phase) = (step.lasts / (2 * phase), Duration::from_millis(phase));
+        let turns = step.lasts / (2 * phase);
+        let phase = Duration::from_millis(phase);
         cluster.world().spawn_on(Node::default(), "flap", async move {
             for _ in 0..turns {
                 network.cut(one, other);
@@ -203,8 +204,8 @@ pub(super) const ADDRESS_CHANGE: Fault = Fault {
 
 /// Draws two processes that communicate, so at least one is a member.
 fn draw_pair(random: &mut RandomStream, size: Size) -> Option<Vec<Process>> {
-    let (member, mut other) =
-        (Process::Member(draw_number(random, size.members)), draw_process(random, size));
+    let member = Process::Member(draw_number(random, size.members));
+    let mut other = draw_process(random, size);
     if other == member {
         other = if size.nodes > 0 {
             Process::Agent(draw_number(random, size.nodes))

@@ -133,7 +133,8 @@ pub(super) const STARVE: Fault = Fault {
         Some((vec![draw_process(random, size)], random.between(20, most)))
     },
     begin: |cluster, step| {
-        let (world, step) = (cluster.world().clone(), step.clone());
+        let world = cluster.world().clone();
+        let step = step.clone();
         cluster.world().spawn_on(Node::default(), "starve", async move {
             let node = step.targets[0].node();
             let end = rt::now().after(Duration::from_millis(step.lasts));

@@ -76,7 +76,8 @@ pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer) {
         rt::spawn("api session", async move {
             let Ok(session) = incoming.await else { return };
             while let Ok((sender, receiver)) = session.accept().await {
-                let (api, session) = (api.clone(), session.clone());
+                let api = api.clone();
+                let session = session.clone();
                 rt::spawn("request", async move {
                     let answering = pin!(respond(&api, sender, receiver));
                     // As with a real server, a request ends with its connection.
@@ -185,7 +186,9 @@ impl ApiClient {
     pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> ApiResponse {
         let content_type =
             if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
-        let (method, path, content_type) = (method.into(), path.into(), content_type.into());
+        let method = method.into();
+        let path = path.into();
+        let content_type = content_type.into();
         self.send(ApiRequest { method, path, content_type, body, ..ApiRequest::default() }).await
     }
 
@@ -197,8 +200,9 @@ impl ApiClient {
             self.turn();
             return ApiResponse::Unknown;
         };
-        let (answer, by, ApiRequest { method, path, .. }) =
-            (decode_body(&body), request.by(), request);
+        let answer = decode_body(&body);
+        let by = request.by();
+        let ApiRequest { method, path, .. } = request;
         let call = ApiCall {
             begin: begin.0,
             end: rt::now().0,

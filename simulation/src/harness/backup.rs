@@ -146,8 +146,9 @@ impl fmt::Debug for Backup {
 impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let BackupContents { view, nodes, unconverged, .. } = &*self.0;
-        let (revision, time, objects) =
-            (view.revision().0, view.time().rfc3339(), view.all().count());
+        let revision = view.revision().0;
+        let time = view.time().rfc3339();
+        let objects = view.all().count();
         write!(
             f,
             "revision {revision} of {time}, {objects} objects, {} nodes; {} objects had not \

@@ -239,7 +239,8 @@ impl Harness {
     /// Checks that every rotation has ended, and that all machines and namespaces have only the
     /// newest CA. After a long power-off, each node must have renewed its certificate.
     pub(crate) fn check_certificates(&self, view: &View) -> Result<(), String> {
-        let (newest, members) = (self.newest_authority(), self.members());
+        let newest = self.newest_authority();
+        let members = self.members();
         let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
         let lacks_key =
             |member: &&Node| record["members"][self.member_id(**member).to_string()].is_null();
@@ -284,7 +285,8 @@ impl Harness {
 
 /// The answer if the call succeeds. Otherwise the next call goes to another member.
 async fn call(client: &mut ApiClient, method: &str, verb: &str, body: Value) -> Option<Value> {
-    let (method, path) = (method.into(), format!("/rutter/v1/{verb}"));
+    let method = method.into();
+    let path = format!("/rutter/v1/{verb}");
     let content_type = "application/json".into();
     let request = ApiRequest { method, path, content_type, body, ..ApiRequest::default() };
     match client.bytes(&request).await {

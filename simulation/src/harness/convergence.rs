@@ -180,7 +180,8 @@ pub(crate) fn check_nodes(view: &View, count: usize, exempt: &BTreeSet<Uid>) -> 
 
 /// Checks that a pod runs and that its status matches its machine.
 fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Result<(), String> {
-    let (key, value) = (&pod.key, pod.value());
+    let key = &pod.key;
+    let value = pod.value();
     let status = &value["status"];
     let node = pod.facet.field("spec.nodeName").unwrap_or_default();
     if value["spec"]["containers"].as_array().into_iter().flatten().any(exits) {

@@ -61,7 +61,8 @@ impl IngressPods {
         machines: Vec<(Node, Machine)>,
         clients: ClientFactory,
     ) {
-        let (pods, shared) = (self.clone(), world.clone());
+        let pods = self.clone();
+        let shared = world.clone();
         world.spawn_on(Node::default(), "ingress pods", async move {
             loop {
                 rt::sleep(POLL_INTERVAL).await;
@@ -104,10 +105,8 @@ impl IngressPods {
                 process: None,
             });
             if pod.process.is_none() {
-                let (api, proxy) = (
-                    ProxyApi { node, clients: clients.clone(), requests: 0.into() },
-                    pod.proxy.clone(),
-                );
+                let api = ProxyApi { node, clients: clients.clone(), requests: 0.into() };
+                let proxy = pod.proxy.clone();
                 let (program, task) =
                     abortable(
                         async move { node_ingress::sync::run(&api, &proxy, &proxy, true).await },

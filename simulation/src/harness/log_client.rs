@@ -59,7 +59,9 @@ impl LogClient {
         recorder: &Recorder,
     ) -> Self {
         let random = world.stream(&format!("log client {}", node.0));
-        let (world, endpoints, recorder) = (world.clone(), endpoints.clone(), recorder.clone());
+        let world = world.clone();
+        let endpoints = endpoints.clone();
+        let recorder = recorder.clone();
         Self { node, world, endpoints, recorder, random, known: BTreeMap::new() }
     }
 
@@ -109,11 +111,12 @@ impl LogClient {
             result = LogResult::NotDone;
         }
         self.remember(&operation, &result);
-        let end = Some(self.world.time()).filter(|_| !matches!(result, LogResult::Unknown));
+        let end = (!matches!(result, LogResult::Unknown)).then_some(self.world.time());
         self.world.note("outcome returned", number as u64, end.unwrap_or(0));
         self.recorder.with(|history| {
             let call = &mut history.calls[number];
-            (call.end, call.result) = (end, result.clone());
+            call.end = end;
+            call.result = result.clone();
         });
         result
     }
@@ -147,8 +150,7 @@ impl LogClient {
             (LogOperation::Write(command), LogResult::Outcome(Outcome::Done { first, .. })) => {
                 for (write, revision) in command.writes.iter().zip(first.0..) {
                     let there = matches!(write.change, Change::Put(_));
-                    self.known
-                        .insert(write.key.clone(), Some(Revision(revision)).filter(|_| there));
+                    self.known.insert(write.key.clone(), there.then_some(Revision(revision)));
                 }
             }
             // The known revisions may be stale.

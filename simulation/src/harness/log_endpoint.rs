@@ -56,7 +56,8 @@ impl LogEndpoints {
         let endpoints = self.clone();
         rt::spawn("log endpoint", async move {
             while let Some((request, answer)) = requests.recv().await {
-                let (endpoints, member) = (endpoints.clone(), member.clone());
+                let endpoints = endpoints.clone();
+                let member = member.clone();
                 rt::spawn("request", async move {
                     let response = endpoints.serve(node, &member, request).await;
                     // The caller may have stopped waiting.

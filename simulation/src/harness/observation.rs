@@ -14,8 +14,11 @@ impl Harness {
     pub(crate) fn observe(&self, node: Node) {
         let Some(member) = self.member(node) else { return };
         let view = member.view();
-        let (index, revision, hash) = (view.index(), view.revision(), view.hash());
-        let (time, life) = (self.world.time(), self.world.incarnation(node));
+        let index = view.index();
+        let revision = view.revision();
+        let hash = view.hash();
+        let time = self.world.time();
+        let life = self.world.incarnation(node);
         self.recorder.with(|history| {
             history.observe(ObservedState { time, member: node, life, index, revision, hash })
         });
@@ -75,7 +78,9 @@ impl Harness {
                         .unwrap_or_else(|| "the process is not running".into()),
                 ),
             };
-            let (index, revision, hash) = (view.index(), view.revision().0, view.hash());
+            let index = view.index();
+            let revision = view.revision().0;
+            let hash = view.hash();
             FinalState { member: node, index, revision, hash, unhealthy_reason }
         };
         self.members().into_iter().map(one).collect()

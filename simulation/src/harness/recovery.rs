@@ -98,7 +98,8 @@ impl Harness {
     }
 
     pub(super) fn log_options(&self) -> Options {
-        let (segment_bytes, reserve_bytes) = (self.scenario.segment_bytes, RESERVE_BYTES);
+        let segment_bytes = self.scenario.segment_bytes;
+        let reserve_bytes = RESERVE_BYTES;
         Options { segment_bytes, reserve_bytes, guards_end: true, ..Options::default() }
     }
 
@@ -155,7 +156,8 @@ impl Harness {
         let members = self.members();
         for node in members.iter().copied() {
             self.kill(node, false);
-            let (id, founder) = (self.member_id(node), self.is_founder(node) == Some(true));
+            let id = self.member_id(node);
+            let founder = self.is_founder(node) == Some(true);
             self.lock().recovery.roles.insert(node, Role::Former { id, founder, process: None });
             if are_all_lost {
                 self.empty_machine(node);

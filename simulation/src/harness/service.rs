@@ -94,7 +94,8 @@ impl Probe<'_> {
 
     async fn check_rounds(&self) -> Result<(), String> {
         let term = || self.running().filter_map(|member| member.leading()).max();
-        let (first_term, end) = (term(), rt::now().after(ROUNDS_PERIOD));
+        let first_term = term();
+        let end = rt::now().after(ROUNDS_PERIOD);
         while rt::now() < end {
             let mut members: BTreeSet<Process> =
                 self.members().filter(|member| self.faults.is_healthy(*member)).collect();

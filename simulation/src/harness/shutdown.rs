@@ -10,7 +10,8 @@ impl Harness {
         self.lock().shutdowns.insert(node, sender);
         agent.with_shutdown(receiver).run().await;
 
-        let (harness, life) = (self.clone(), self.world.incarnation(node));
+        let harness = self.clone();
+        let life = self.world.incarnation(node);
         self.world.spawn_on(Node::default(), "agent exit", async move {
             if harness.world.incarnation(node) == life {
                 harness.kill(node, false);

@@ -45,7 +45,8 @@ impl Harness {
     /// Gives the member's disk the free space of the agent's machine for the time `lasts`. Counts
     /// each time that the member finds it full and then takes writes again.
     pub(super) async fn share_disk(self, node: Node, agent: Node, lasts: Duration) {
-        let (end, mut was_full) = (rt::now().after(lasts), false);
+        let end = rt::now().after(lasts);
+        let mut was_full = false;
         while rt::now() < end {
             let free_bytes = usize::try_from(self.hosts[&agent].machine.free_disk_bytes());
             self.devices[&node].set_free_bytes(free_bytes.ok());

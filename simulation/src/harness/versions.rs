@@ -51,7 +51,8 @@ impl Harness {
             }
             inner.versions.stage = UpgradeStage::Running;
         }
-        let (harness, step) = (self.clone(), step.clone());
+        let harness = self.clone();
+        let step = step.clone();
         self.world.spawn_on(Node::default(), "upgrade", async move {
             harness.upgrade_members(&step).await;
             while !harness.raise_format().await {

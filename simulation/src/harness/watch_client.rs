@@ -34,7 +34,8 @@ impl ApiWatcher {
                 rt::sleep(RETRY_DELAY).await;
                 continue;
             };
-            let (resource, label) = (self.resource, self.label);
+            let resource = self.resource;
+            let label = self.label;
             let number = self.watches.begin(ApiWatch {
                 resource,
                 label,

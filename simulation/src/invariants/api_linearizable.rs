@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let (api_calls, reference) = (&evidence.api_calls, &evidence.members.reference);
+    let api_calls = &evidence.api_calls;
+    let reference = &evidence.members.reference;
     let sightings = &evidence.members.history.observed_states;
     if sightings.is_empty() {
         return check_calls(api_calls, reference, bounds(api_calls, reference).into_iter());
@@ -68,8 +69,8 @@ pub fn check_calls(
         let wrong =
             |reason: String| format!("{} {} returned {}: {reason}", one.method, one.path, one.code);
         past.check_call(one, within).map_err(wrong)?;
-        if let Some(first) =
-            continued(&one.path).and_then(|token| pages.get(token)).filter(|_| one.code == 200)
+        if let Some(first) = continued(&one.path).and_then(|token| pages.get(token))
+            && one.code == 200
             && *first != revision(&one.answer)
         {
             return Err(wrong(format!(
@@ -374,7 +375,8 @@ mod tests {
     }
 
     fn call(at: u64, method: &str, path: &str, code: u16, answer: Value) -> ApiCall {
-        let (method, path) = (method.to_owned(), path.to_owned());
+        let method = method.to_owned();
+        let path = path.to_owned();
         ApiCall {
             begin: at * 10,
             end: at * 10 + 5,

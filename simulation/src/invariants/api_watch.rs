@@ -49,7 +49,8 @@ fn expected_event(event: &WatchEvent, watched: &ApiWatch) -> Option<ReceivedEven
     let selects = |object: &Object| {
         watched.label.is_none_or(|(name, value)| object.facet.label(name) == Some(value))
     };
-    let (was, is) = (event.before.as_deref().is_some_and(selects), selects(&event.object));
+    let was = event.before.as_deref().is_some_and(selects);
+    let is = selects(&event.object);
     let what = match event.event_type {
         EventType::Added if is => "ADDED",
         EventType::Modified if is && was => "MODIFIED",

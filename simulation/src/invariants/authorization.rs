@@ -26,7 +26,8 @@ struct Permissions {
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let (mut rights, reference) = (Permissions::default(), &evidence.members.reference);
+    let mut rights = Permissions::default();
+    let reference = &evidence.members.reference;
     // A run may begin with objects, such as those of a backup.
     reference.events[..reference.begun.0].iter().for_each(|event| rights.fold(event));
     for command in &evidence.commands {
@@ -203,7 +204,9 @@ mod tests {
     #[test]
     fn unauthorized_responses_are_found() {
         let returned = |by: &str, path: &str, code| {
-            let (method, path, by) = ("GET".to_owned(), path.to_owned(), by.to_owned());
+            let method = "GET".to_owned();
+            let path = path.to_owned();
+            let by = by.to_owned();
             let api_calls = vec![ApiCall {
                 begin: 0,
                 end: 1,
@@ -216,8 +219,8 @@ mod tests {
             }];
             check(&Evidence { api_calls, ..builder().build() })
         };
-        let (own, other) =
-            ("/api/v1/namespaces/verbs/configmaps/m", "/api/v1/namespaces/beside/configmaps");
+        let own = "/api/v1/namespaces/verbs/configmaps/m";
+        let other = "/api/v1/namespaces/beside/configmaps";
         assert_eq!(returned("bob", own, 200), Ok(()));
         assert_eq!(returned("bob", other, 403), Ok(()));
         assert_eq!(returned("", other, 200), Ok(()));

@@ -26,7 +26,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                     || is_added && machine.instance.id == record.id)
         };
         if let Some(machine) = cloud.machines.iter().find(lives) {
-            let (name, id, revision) = (&node.key.name, &machine.instance.id, event.revision);
+            let name = &node.key.name;
+            let id = &machine.instance.id;
+            let revision = event.revision;
             return Err(format!("node {name} is deleted at revision {revision}, but {id} exists"));
         }
     }

@@ -19,7 +19,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
     let mut sizes: BTreeMap<&str, u32> = BTreeMap::new();
     // The IDs of machines that may have had pods, and of those whose drain was complete.
-    let (mut used, mut drained) = (BTreeSet::new(), BTreeSet::new());
+    let mut used = BTreeSet::new();
+    let mut drained = BTreeSet::new();
     for command in &evidence.commands {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == "nodes") {
             let Some(group) = event.object.facet.label(GROUP_LABEL) else { continue };

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let Some(cloud) = &evidence.cloud else { return Ok(()) };
-    let (mut needed, mut released, mut was_off) = (BTreeSet::new(), BTreeSet::new(), false);
+    let mut needed = BTreeSet::new();
+    let mut released = BTreeSet::new();
+    let mut was_off = false;
     for event in &evidence.members.reference.events {
         let object = &event.object;
         if parts::is_key(&object.key) {

@@ -14,7 +14,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             let node = command.read.get("nodes", "", &node_of(pod));
             let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
             if is_bind && !is_daemon && zone.is_none() {
-                let (key, node, revision) = (&pod.key, node_of(pod), event.revision);
+                let key = &pod.key;
+                let node = node_of(pod);
+                let revision = event.revision;
                 return Err(format!(
                     "{key} is bound at revision {revision} to {node}, which has no zone"
                 ));

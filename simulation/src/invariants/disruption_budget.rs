@@ -26,7 +26,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 let Some(pod) = pod.filter(|pod| {
                     pod.event_type == EventType::Deleted || pod.object.facet.deleting.is_some()
                 }) else {
-                    let (key, revision) = (&event.object.key, event.revision);
+                    let key = &event.object.key;
+                    let revision = event.revision;
                     return Err(format!(
                         "{key} is consumed at revision {revision} for {name}, which is not deleted"
                     ));
@@ -73,7 +74,8 @@ fn check_healthy_pods(
     if left as u64 >= wanted {
         return Ok(());
     }
-    let (key, revision) = (&event.object.key, event.revision);
+    let key = &event.object.key;
+    let revision = event.revision;
     Err(format!(
         "an eviction at revision {revision} leaves {left} healthy pods, but {key} requires {wanted}"
     ))

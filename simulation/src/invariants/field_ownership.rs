@@ -79,7 +79,8 @@ fn check_unforced_apply(
     else {
         return Ok(());
     };
-    let (old, new) = (before.value(), event.object.value());
+    let old = before.value();
+    let new = event.object.value();
     for (field, content) in old["data"].as_object().into_iter().flatten() {
         let changed = &new["data"][field] != content;
         let others = owners(&old, field)
@@ -140,10 +141,12 @@ mod tests {
         let taken = |by: &str, force: bool| {
             let builder = LogBuilder::default().put("a", MAPS, map("ann:1", &[("ann", "k")]));
             let mut evidence = builder.put("a", MAPS, map("ben:1", &[("ben", "k")])).build();
-            let (method, by) = ("PATCH".to_owned(), format!("?fieldManager={by}&force={force}"));
+            let method = "PATCH".to_owned();
+            let by = format!("?fieldManager={by}&force={force}");
             let path = format!("/api/v1/namespaces/{VERBS_NAMESPACE}/configmaps/m{by}");
             let answer = json!({"metadata": {"resourceVersion": "2"}});
-            let (name, by) = (None, String::new());
+            let name = None;
+            let by = String::new();
             evidence.api_calls =
                 vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
             check(&evidence)

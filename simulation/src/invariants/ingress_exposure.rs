@@ -30,7 +30,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 fn named_by_ingresses(view: &View) -> BTreeSet<String> {
     let mut named = BTreeSet::new();
     for ingress in view.list("ingresses.networking.k8s.io", None) {
-        let (namespace, spec) = (&ingress.key.namespace, &ingress.value()["spec"]);
+        let namespace = &ingress.key.namespace;
+        let spec = &ingress.value()["spec"];
         let paths = items(spec, "/rules").iter().flat_map(|rule| items(rule, "/http/paths"));
         let backends = paths.map(|path| &path["backend"]).chain([&spec["defaultBackend"]]);
         named.extend(

@@ -44,7 +44,8 @@ fn check_table(object: &Object) -> Result<(), String> {
 
 fn check_release(view: &View, claim: &Object) -> Result<(), String> {
     let claim = claim.value();
-    let (host, namespace) = (text(&claim, "/spec/host"), text(&claim, "/spec/namespace"));
+    let host = text(&claim, "/spec/host");
+    let namespace = text(&claim, "/spec/namespace");
     let is_active =
         view.get("namespaces", "", namespace).is_none_or(|one| one.facet.deleting.is_none());
     let names_host = view.list("ingresses.networking.k8s.io", Some(namespace)).any(|ingress| {

@@ -48,7 +48,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Applies one event and returns the uid of the affected Job.
 fn fold(all: &mut BTreeMap<u128, JobState>, event: &WatchEvent) -> Option<u128> {
-    let (object, deleted) = (&event.object, event.event_type == EventType::Deleted);
+    let object = &event.object;
+    let deleted = event.event_type == EventType::Deleted;
     if &*object.key.resource == JOBS {
         let uid = object.uid.0;
         if event.event_type == EventType::Added {
@@ -108,9 +109,11 @@ impl JobState {
 
     fn counts(&self) -> Result<(), String> {
         let Some(job) = &self.job else { return Ok(()) };
-        let (key, value) = (&job.key, self.value());
-        let (counted, won, released) =
-            (succeeded(&value), self.won.len() as u64, self.released.len() as u64);
+        let key = &job.key;
+        let value = self.value();
+        let counted = succeeded(&value);
+        let won = self.won.len() as u64;
+        let released = self.released.len() as u64;
         if counted > won {
             return Err(format!("{key} counts {counted} successes, there were {won}"));
         }
@@ -127,7 +130,8 @@ impl JobState {
 
     fn forgets_none(&self) -> Result<(), String> {
         let Some(job) = &self.job else { return Ok(()) };
-        let (counted, won) = (succeeded(&self.value()), self.won.len() as u64);
+        let counted = succeeded(&self.value());
+        let won = self.won.len() as u64;
         if counted == won {
             Ok(())
         } else {
@@ -166,7 +170,8 @@ fn check_created_pod(
     command: &AppliedCommand,
     event: &WatchEvent,
 ) -> Result<(), String> {
-    let (pod, key) = (&event.object, &event.object.key);
+    let pod = &event.object;
+    let key = &event.object.key;
     let owner = pod
         .facet
         .controller()

@@ -68,7 +68,8 @@ fn history(evidence: &LogEvidence, records: &[Record], key: &Key) -> LogHistory 
     });
     for (member, index) in [(1, 3), (2, 3), (1, 4)] {
         let view = evidence.reference.at(index);
-        let (revision, hash) = (view.revision(), view.hash());
+        let revision = view.revision();
+        let hash = view.hash();
         history.observe(ObservedState {
             time: 1,
             member: Node(member),

@@ -104,7 +104,9 @@ mod tests {
         let call = stale.history.calls.last_mut().expect("a read");
         let LogResult::Read(found) = &mut call.result else { panic!("the last call is a read") };
         let past = stale.reference.at(found.index - 1);
-        (found.index, found.revision, found.hash) = (past.index(), past.revision(), past.hash());
+        found.index = past.index();
+        found.revision = past.revision();
+        found.hash = past.hash();
         found.object = past.get("configmaps", "b", "k1").cloned();
         assert!(check(&stale).is_err_and(|found| found.contains("had ended")));
         let mut wrong = good.clone();

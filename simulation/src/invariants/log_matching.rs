@@ -19,7 +19,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         let beside = longest.records.iter().skip(usize::try_from(first).unwrap_or(usize::MAX));
         for (one, two) in log.records.iter().zip(beside) {
             if one != two {
-                let (a, b) = (log.member.0, longest.member.0);
+                let a = log.member.0;
+                let b = longest.member.0;
                 return Err(format!(
                     "index {} differs: member {a} has {one:?}, member {b} has {two:?}",
                     one.index
@@ -32,7 +33,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 
 fn check_log(log: &MemberLog) -> Result<(), String> {
     let member = log.member.0;
-    let (mut term, mut time) = (0, model::revision::Millis(0));
+    let mut term = 0;
+    let mut time = model::revision::Millis(0);
     for (offset, record) in log.records.iter().enumerate() {
         if record.index != log.records[0].index + offset as u64 {
             return Err(format!("member {member} has a hole before index {}", record.index));
@@ -45,7 +47,8 @@ fn check_log(log: &MemberLog) -> Result<(), String> {
                 record.index
             ));
         }
-        (term, time) = (record.term, stamp);
+        term = record.term;
+        time = stamp;
     }
     Ok(())
 }

@@ -21,7 +21,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         {
             continue;
         }
-        let (old, new) = (before.value(), event.object.value());
+        let old = before.value();
+        let new = event.object.value();
         if is(COUNTER) {
             counter(&old, &new).map_err(|reason| {
                 format!("{key} at revision {}: {reason}", revision(&event.object))
@@ -54,7 +55,8 @@ fn counter(old: &Value, new: &Value) -> Result<(), String> {
 fn lease(old: &Value, new: &Value) -> Result<(), String> {
     let transitions = |value: &Value| value["spec"]["leaseTransitions"].as_u64().unwrap_or(0);
     let taken = old["spec"]["holderIdentity"] != new["spec"]["holderIdentity"];
-    let (before, after) = (transitions(old), transitions(new));
+    let before = transitions(old);
+    let after = transitions(new);
     if after == before + u64::from(taken) {
         return Ok(());
     }

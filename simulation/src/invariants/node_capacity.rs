@@ -25,7 +25,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             let node =
                 |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
             let before = event.before.as_deref().map(node).unwrap_or_default();
-            let (pod, name) = (&event.object, node(&event.object));
+            let pod = &event.object;
+            let name = node(&event.object);
             let finished = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
             if event.event_type == EventType::Deleted || finished || name.is_empty() {
                 used.pods.remove(&pod.uid.to_string());
@@ -81,7 +82,8 @@ impl NodeUsage {
 
 fn check_taints(command: &AppliedCommand, pod: &Object, name: &str) -> Result<(), String> {
     let Some(node) = command.read.get("nodes", "", name) else { return Ok(()) };
-    let (node, spec) = (node.value(), pod.value()["spec"].clone());
+    let node = node.value();
+    let spec = pod.value()["spec"].clone();
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let tolerations = list(&spec["tolerations"]);
     for taint in list(&node["spec"]["taints"]) {

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for (pod, value) in ended_by_nodes(evidence) {
-        let (key, message) = (&pod.key, &value["status"]["message"]);
+        let key = &pod.key;
+        let message = &value["status"]["message"];
         if is_true(&value, "Ready") || !is_true(&value, "DisruptionTarget") {
             return Err(format!("{key} is ready or no DisruptionTarget, although: {message}"));
         }

@@ -13,7 +13,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             pod.facet.field("spec.nodeName").unwrap_or_default().to_owned()
         };
         let Some(before) = event.before.as_ref() else { continue };
-        let (was, is) = (node(before), node(&event.object));
+        let was = node(before);
+        let is = node(&event.object);
         if !was.is_empty() && was != is {
             return Err(format!(
                 "{} moves from node {was} to {is:?} at revision {}",

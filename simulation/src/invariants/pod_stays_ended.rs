@@ -18,8 +18,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let ended =
             matches!(change.object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
         while states.next_if(|state| state.revision < change.revision).is_some() {}
-        if let Some(state) =
-            states.peek().filter(|_| ended || change.event_type == EventType::Deleted)
+        if let Some(state) = states.peek()
+            && (ended || change.event_type == EventType::Deleted)
         {
             ends.entry(change.object.uid.to_string()).or_insert((state.time, &change.object.key));
         }
@@ -57,7 +57,9 @@ mod tests {
             let mut evidence = log.build();
             for index in [1, 2] {
                 let view = evidence.members.reference.at(index);
-                let (time, revision, hash) = (10 * index, view.revision(), view.hash());
+                let time = 10 * index;
+                let revision = view.revision();
+                let hash = view.hash();
                 evidence.members.history.observe(ObservedState {
                     time,
                     member: Node(1),

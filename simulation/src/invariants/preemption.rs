@@ -101,7 +101,8 @@ mod tests {
     /// Checks a preemption of `victim`, after `change` has edited the preemptor and the victim that
     /// it writes.
     fn preempt(builder: LogBuilder, change: fn(&mut Value, &mut Value)) -> Result<(), String> {
-        let (mut strong, mut victim) = (pod("strong", "", 500), pod("victim", "n1", 500));
+        let mut strong = pod("strong", "", 500);
+        let mut victim = pod("victim", "n1", 500);
         strong["spec"]["priority"] = 5.into();
         victim["metadata"]["labels"] = json!({"app": "a"});
         let builder = builder.put("a", "pods", strong.clone()).put("a", "pods", victim.clone());

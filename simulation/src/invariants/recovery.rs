@@ -5,11 +5,13 @@ use crate::harness::addresses::WATCH_SELECTORS;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let Some(recovery) = &evidence.recovery else { return Ok(()) };
-    let (floor, before) = (recovery.floor, recovery.revision_before);
+    let floor = recovery.floor;
+    let before = recovery.revision_before;
     if before >= floor {
         return Err(format!("the floor is {floor}, but the cluster had reached revision {before}"));
     }
-    let (generation, before) = (recovery.generation, recovery.generation_before);
+    let generation = recovery.generation;
+    let before = recovery.generation_before;
     if generation <= before {
         return Err(format!("generation {generation} follows generation {before}"));
     }

@@ -22,7 +22,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         }
     }
     for watched in &evidence.history.watches {
-        let (mut through, mut newest) = (watched.from, watched.from);
+        let mut through = watched.from;
+        let mut newest = watched.from;
         for batch in &watched.batches {
             let first = batch.events.first().map_or(batch.through, |event| event.revision);
             if batch.through < through || first <= newest {
@@ -53,7 +54,8 @@ mod tests {
         assert!(check(&gap).is_err_and(|found| found.contains("event number 2")));
         let mut back = good.clone();
         let mut old = back.history.observed_states[0].clone();
-        (old.index, old.revision) = (1, Revision(0));
+        old.index = 1;
+        old.revision = Revision(0);
         back.history.observed_states.push(old);
         assert!(check(&back).is_err_and(|found| found.contains("back to")));
         let mut watcher = good;

@@ -166,11 +166,13 @@ fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), 
     let Some(deployment) = deployment.filter(|_| replicas(&event.object) < replicas(before)) else {
         return Ok(());
     };
-    let (desired, spec) = (replicas(deployment), deployment.value());
+    let desired = replicas(deployment);
+    let spec = deployment.value();
     let sets = command.read.list(SETS, Some(namespace));
     let ours =
         |set: &&Arc<Object>| set.facet.controller().is_some_and(|other| other.uid == owner.uid);
-    let (mut had, mut has) = (0, 0);
+    let mut had = 0;
+    let mut has = 0;
     for set in sets.filter(ours) {
         let value = set.value();
         let sized = &value["metadata"]["annotations"]["deployment.kubernetes.io/desired-replicas"];
@@ -186,7 +188,8 @@ fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), 
     }
     let least = (desired - unavailable(&spec, desired)).min(had);
     if has < least {
-        let (key, at) = (&event.object.key, event.revision);
+        let key = &event.object.key;
+        let at = event.revision;
         return Err(format!(
             "scaling down {key} at revision {at} leaves {has} pods available of {had}, {least} \
              must be kept"

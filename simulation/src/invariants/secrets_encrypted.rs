@@ -42,12 +42,14 @@ fn has_wrong_password(secret: &Value) -> bool {
 }
 
 fn check_log(evidence: &Evidence) -> Result<(), String> {
-    let (mut state, mut keys) = (EncryptionState::default(), BTreeMap::new());
+    let mut state = EncryptionState::default();
+    let mut keys = BTreeMap::new();
     let encoded = encode(PASSWORD.as_bytes());
     // A real cluster's log may have begun in format 1, with plain text.
     let mut is_required = false;
     for event in &evidence.members.reference.events {
-        let (object, key) = (&event.object, &event.object.key);
+        let object = &event.object;
+        let key = &event.object.key;
         if *key == model::cluster::key(state::NAME) {
             state = serde_json::from_slice(&object.bytes).map_err(|error| error.to_string())?;
             is_required = state.plain_text.is_none();

@@ -16,7 +16,8 @@ pub(crate) fn check(evidence: &Evidence) -> Result<(), String> {
         }
         for condition in items(&node.value(), "/status/conditions") {
             if condition["type"] == "Ready" && condition["status"] != "True" {
-                let (name, revision) = (&node.key.name, node.revision.0);
+                let name = &node.key.name;
+                let revision = node.revision.0;
                 return Err(format!(
                     "the healthy node {name} has at revision {revision} {condition}"
                 ));

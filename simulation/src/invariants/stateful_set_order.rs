@@ -30,7 +30,8 @@ fn check_event(view: &View, event: &WatchEvent) -> Result<(), String> {
     let Some(set) = set.filter(|set| set["spec"]["podManagementPolicy"] != "Parallel") else {
         return Ok(());
     };
-    let (key, revision) = (&pod.key, event.revision);
+    let key = &pod.key;
+    let revision = event.revision;
     if event.event_type == EventType::Added {
         let start = set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0);
         let ordinal =

@@ -9,7 +9,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for command in &evidence.commands {
         let mut gain = 0;
         for event in &command.changes {
-            let (account, revision) = (&event.object, event.revision);
+            let account = &event.object;
+            let revision = event.revision;
             if &*account.key.namespace != NAMESPACE || account.facet.label(ACCOUNT).is_none() {
                 continue;
             }

@@ -27,7 +27,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 Some(change) => Some(&change.object),
                 None => read,
             };
-            let (found, wanted) = (data(result), data(event.before.as_ref()));
+            let found = data(result);
+            let wanted = data(event.before.as_ref());
             if found != wanted {
                 return Err(format!(
                     "the undo of revision {} gives {key} the data {found:?}, but it had {wanted:?}",
@@ -41,7 +42,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Returns each undo with the command that it takes back. The workloads undo single commands.
 pub(crate) fn undos(evidence: &Evidence) -> Vec<(&AppliedCommand, &AppliedCommand)> {
-    let (mut by_first_revision, mut undos) = (BTreeMap::new(), Vec::new());
+    let mut by_first_revision = BTreeMap::new();
+    let mut undos = Vec::new();
     for command in &evidence.commands {
         if let Some(named) = revisions(command) {
             let undone = by_first_revision.range(..=*named.start()).next_back();

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 type Objects = BTreeMap<Key, Value>;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let (mut objects, mut events) =
-        (Objects::new(), evidence.members.reference.events.iter().peekable());
+    let mut objects = Objects::new();
+    let mut events = evidence.members.reference.events.iter().peekable();
     for command in &evidence.commands {
         let Some(last) = command.changes.last() else { continue };
         let mut changed = false;
@@ -110,7 +110,8 @@ mod tests {
             "spec": {"claimRef": reference},
             "status": {"phase": "Bound"},
         });
-        let (volume, bound) = (|| (VOLUMES, volume.clone()), |name| claim(name, "Bound"));
+        let volume = || (VOLUMES, volume.clone());
+        let bound = |name| claim(name, "Bound");
         let after = |writes| check(&pending.clone().put_all("s", 0, writes).build());
         assert_eq!(after(vec![volume(), bound("c"), pod("n1")]), Ok(()));
         for (writes, expected) in [

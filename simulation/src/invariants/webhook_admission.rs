@@ -24,7 +24,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 }
 
 fn check_pod(command: &AppliedCommand, pod: &Object) -> Result<(), String> {
-    let (key, revision, value) = (&pod.key, pod.revision, pod.value());
+    let key = &pod.key;
+    let revision = pod.revision;
+    let value = pod.value();
     if &*key.namespace == UNANSWERED || pod.facet.label(REFUSED_LABEL).is_some() {
         return Err(format!("{key} is created at revision {revision}, but no webhook allows it"));
     }

@@ -78,7 +78,8 @@ impl LogClock {
             records.filter_map(|record| Some((record.index, record.entry.as_ref()?))).collect();
         let mut entries = entries.into_iter().peekable();
 
-        let (mut readings, mut time) = (Vec::new(), 0);
+        let mut readings = Vec::new();
+        let mut time = 0;
         for observed in &evidence.history.observed_states {
             let mut has_applied = false;
             while let Some((_, entry)) = entries.next_if(|(index, _)| *index <= observed.index) {

@@ -191,8 +191,10 @@ impl ScenarioFile {
                 self.checkpoint_entries = Some(number(entries, 10, 1 << 40)?)
             }
             ["runtime", "pull", pull, "call", call, "failing", failing, "crashing", crashing] => {
-                let (pull_millis, call_millis) = (millis(pull)?, millis(call)?);
-                let (failing, crashing) = (number(failing, 0, 900)?, number(crashing, 0, 900)?);
+                let pull_millis = millis(pull)?;
+                let call_millis = millis(call)?;
+                let failing = number(failing, 0, 900)?;
+                let crashing = number(crashing, 0, 900)?;
                 self.failure_rates =
                     Some(FailureRates { pull_millis, call_millis, failing, crashing });
             }
@@ -394,7 +396,8 @@ mod tests {
         let settings = settings.expect("the input is valid");
         let faults = |seed| Scenario::drawn(seed, &settings).plan;
         assert!((0..40).flat_map(faults).all(|step| ["stop", "cut"].contains(&step.fault.name)));
-        let (one, two) = (Scenario::drawn(1, &settings), Scenario::drawn(2, &settings));
+        let one = Scenario::drawn(1, &settings);
+        let two = Scenario::drawn(2, &settings);
         assert_eq!(
             (
                 one.size.members,

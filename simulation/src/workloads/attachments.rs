@@ -43,7 +43,8 @@ async fn create_claim(worker: &mut WorkloadClient) {
         _ => json!({"driver": NAME}),
     };
 
-    let (modes, size) = (["ReadWriteOnce"], json!({"storage": "1Gi"}));
+    let modes = ["ReadWriteOnce"];
+    let size = json!({"storage": "1Gi"});
     let spec = json!({
         "accessModes": modes, "capacity": size, "storageClassName": NAME, kind: source,
     });

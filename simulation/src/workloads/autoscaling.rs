@@ -27,10 +27,8 @@ async fn act(worker: &mut WorkloadClient) {
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
     };
-    let (now, ready) = (
-        scale["spec"]["replicas"].as_u64().unwrap_or(0),
-        items(&pods).filter(ready).count() as u64,
-    );
+    let now = scale["spec"]["replicas"].as_u64().unwrap_or(0);
+    let ready = items(&pods).filter(ready).count() as u64;
     // The load is the number of replicas needed, at least one.
     let load = worker.random.between(1, REPLICAS_MAX);
     let wanted =

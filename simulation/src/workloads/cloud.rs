@@ -99,8 +99,8 @@ async fn use_local_volume(worker: &mut WorkloadClient) {
 }
 
 async fn change_service(worker: &mut WorkloadClient) {
-    let (all, name) =
-        (format!("{CORE}/services"), *worker.random.pick(&["left", "right", "other"]));
+    let all = format!("{CORE}/services");
+    let name = *worker.random.pick(&["left", "right", "other"]);
     let ports = json!([{"port": worker.random.between(80, 81), "targetPort": 8_080}]);
     let mut spec = json!({"type": "LoadBalancer", "selector": {"app": SMALL}, "ports": ports});
     if name == "other" {

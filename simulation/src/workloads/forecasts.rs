@@ -41,8 +41,8 @@ async fn act(worker: &mut WorkloadClient) {
         0 | 1 => drain(worker).await,
         2 => roll_out(worker).await,
         _ => {
-            let (name, replicas) =
-                (*worker.random.pick(&["web", "large"]), worker.random.between(1, 7));
+            let name = *worker.random.pick(&["web", "large"]);
+            let replicas = worker.random.between(1, 7);
             let spec = json!({"scale": {"object": format!("deploy/{name}"), "replicas": replicas}});
             let forecast = ask(worker, spec).await;
             scale(worker, name, replicas).await;

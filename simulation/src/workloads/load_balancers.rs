@@ -21,8 +21,10 @@ const PORTS: [u16; 8] = [TAKEN_PORT, TAKEN_PORT, TAKEN_PORT, TAKEN_PORT, 7_001, 
 const EXTRA_PAUSE: Duration = Duration::from_millis(300);
 
 async fn act(worker: &mut WorkloadClient) {
-    let (namespace, app) = (*worker.random.pick(&NAMESPACES), *worker.random.pick(&DEPLOYMENTS));
-    let (all, name) = (format!("/api/v1/namespaces/{namespace}/services"), format!("public-{app}"));
+    let namespace = *worker.random.pick(&NAMESPACES);
+    let app = *worker.random.pick(&DEPLOYMENTS);
+    let all = format!("/api/v1/namespaces/{namespace}/services");
+    let name = format!("public-{app}");
     let one = format!("{all}/{name}");
     let ports: BTreeSet<u16> = (0..2).map(|_| *worker.random.pick(&PORTS)).collect();
     let ports: Value = ports

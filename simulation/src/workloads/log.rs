@@ -40,7 +40,8 @@ pub(crate) async fn create_namespaces(client: &mut LogClient) -> bool {
 
 /// Makes one write to a new key. Returns whether it succeeded.
 pub(crate) async fn probe(client: &mut LogClient) -> bool {
-    let (id, key) = (CommandId(u128::MAX), Key::new(RESOURCE, NAMESPACES[0], "probe"));
+    let id = CommandId(u128::MAX);
+    let key = Key::new(RESOURCE, NAMESPACES[0], "probe");
     client
         .submit(
             id,
@@ -63,8 +64,9 @@ async fn call(client: &mut LogClient, random: &mut RandomStream) {
         return;
     }
     let id = CommandId(u128::from(random.bits()) << 64 | u128::from(random.bits()));
-    let (known, put, blind) =
-        (client.known_revision(&key), Change::Put(body(&key, id)), random.chance(300));
+    let known = client.known_revision(&key);
+    let put = Change::Put(body(&key, id));
+    let blind = random.chance(300);
     let (condition, change) = match (random.below(7), known.flatten()) {
         (0, Some(revision)) if !blind => (Condition::Revision(revision), Change::Delete),
         (0, _) => (Condition::Exists, Change::Delete),

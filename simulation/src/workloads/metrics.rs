@@ -51,7 +51,8 @@ pub(crate) fn autoscaler(percent: u64, max: u64, window_seconds: u64) -> Value {
 }
 
 async fn act(worker: &mut WorkloadClient) {
-    let (path, random) = (format!("{AUTOSCALERS}/busy"), &mut worker.random);
+    let path = format!("{AUTOSCALERS}/busy");
+    let random = &mut worker.random;
     let mut drawn =
         autoscaler(random.between(70, 250), random.between(2, 4), *random.pick(&[0, 60]));
     drawn["spec"]["minReplicas"] = random.between(1, 2).into();

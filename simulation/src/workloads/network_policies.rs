@@ -19,7 +19,8 @@ async fn act(worker: &mut WorkloadClient) {
     let own = format!("/api/v1/namespaces/{namespace}");
     let policies = format!("/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies");
     let name = format!("p{}", worker.random.below(3));
-    let (pod, policy) = (format!("{own}/pods/{name}"), format!("{policies}/{name}"));
+    let pod = format!("{own}/pods/{name}");
+    let policy = format!("{policies}/{name}");
     let relabel = json!({"metadata": {"labels": draw_labels(&mut worker.random)}});
     match worker.random.below(100) {
         0..=39 => {
@@ -102,7 +103,8 @@ fn draw_list(random: &mut RandomStream, draw: impl Fn(&mut RandomStream) -> Valu
 }
 
 fn draw_selector(random: &mut RandomStream) -> Value {
-    let (key, value) = (*random.pick(&["team", "tier"]), *random.pick(&["x", "y"]));
+    let key = *random.pick(&["team", "tier"]);
+    let value = *random.pick(&["x", "y"]);
     match random.below(3) {
         0 => json!({}),
         1 => json!({"matchLabels": {key: value}}),
@@ -129,7 +131,8 @@ fn draw_peer(random: &mut RandomStream) -> Value {
 }
 
 fn draw_port(random: &mut RandomStream) -> Value {
-    let (protocol, number) = (*random.pick(&["TCP", "TCP", "UDP"]), random.between(80, 82));
+    let protocol = *random.pick(&["TCP", "TCP", "UDP"]);
+    let number = random.between(80, 82);
     match random.below(5) {
         0 => json!({"protocol": protocol}),
         1 => json!({"protocol": protocol, "port": number}),

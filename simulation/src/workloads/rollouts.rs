@@ -49,8 +49,8 @@ async fn act(worker: &mut WorkloadClient) {
         80..=87 => delete_pod(worker, namespace).await,
         88..=92 => service(worker, namespace, name).await,
         93..=96 => {
-            let (node, closed) =
-                (worker.random.between(1, worker.nodes), worker.random.chance(500));
+            let node = worker.random.between(1, worker.nodes);
+            let closed = worker.random.chance(500);
             worker.cordon(node, closed).await;
         }
         _ => _ = worker.ask("GET", &one, Value::Null).await,

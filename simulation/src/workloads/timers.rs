@@ -84,7 +84,8 @@ async fn probe_runs(harness: &Harness) -> bool {
         let mut runs = machines.values().flat_map(|machine| machine.lives());
         runs.any(|run| run.container == NAME && run.to.is_none())
     };
-    let (before, limit) = (probes(), if is_running() { SLACK } else { RESTART_MAX });
+    let before = probes();
+    let limit = if is_running() { SLACK } else { RESTART_MAX };
     let probed = || require(probes() > before);
     until(limit, probed).await.is_ok() || !is_running() && until(RESTART_MAX, probed).await.is_ok()
 }
@@ -101,7 +102,8 @@ async fn service_account_token_works(worker: &mut WorkloadClient) -> bool {
 
 /// The token cleaner deletes a new token at once if the log's time is ahead.
 async fn join_token_is_kept(harness: &Harness, worker: &mut WorkloadClient) -> bool {
-    let (name, expires) = ("bootstrap-token-timer0", (rt::wall() + 10 * MINUTE).rfc3339());
+    let name = "bootstrap-token-timer0";
+    let expires = (rt::wall() + 10 * MINUTE).rfc3339();
     let secret = json!({
         "metadata": {"name": name}, "type": "bootstrap.kubernetes.io/token",
         "stringData": {"expiration": expires},

@@ -48,7 +48,8 @@ async fn act(worker: &mut WorkloadClient) {
     let choice = worker.random.below(10);
     let serial = worker.random.below(1 << 40).to_string();
     let stamp = if choice < 2 { NEVER_WRITTEN } else { &serial };
-    let (from, to) = (*worker.random.pick(&accounts), *worker.random.pick(&accounts));
+    let from = *worker.random.pick(&accounts);
+    let to = *worker.random.pick(&accounts);
     let mut objects = vec![changed(from, -1, stamp), changed(to, 1, stamp), secret(&serial)];
     let mut resource = "transactions";
     match choice {

@@ -23,8 +23,8 @@ const PAUSE: Duration = Duration::from_millis(700);
 
 async fn act(worker: &mut WorkloadClient) {
     let ordinal = worker.random.below(REPLICAS_MAX);
-    let (pod, claim) =
-        (format!("{PODS}/store-{ordinal}"), format!("{CLAIMS}/data-store-{ordinal}"));
+    let pod = format!("{PODS}/store-{ordinal}");
+    let claim = format!("{CLAIMS}/data-store-{ordinal}");
     let response = match worker.random.below(10) {
         0 => {
             worker
@@ -76,8 +76,8 @@ fn claim_spec(class: &str, mode: &str) -> Value {
 }
 
 async fn create_set(worker: &mut WorkloadClient) {
-    let (labels, mode) =
-        (json!({"app": "store"}), *worker.random.pick(&["ReadWriteOnce", "ReadWriteOncePod"]));
+    let labels = json!({"app": "store"});
+    let mode = *worker.random.pick(&["ReadWriteOnce", "ReadWriteOncePod"]);
     let spec = json!({
         "replicas": REPLICAS_MAX, "podManagementPolicy": "Parallel",
         "selector": {"matchLabels": labels},
@@ -114,8 +114,8 @@ async fn toggle_scratch_pod(worker: &mut WorkloadClient) -> Option<(u16, Value)>
             .ask("POST", VOLUMES, json!({"metadata": {"name": "scratch"}, "spec": spec}))
             .await;
     }
-    let (mut spec, template) =
-        (pod_spec(), json!({"spec": claim_spec("scratch", "ReadWriteOnce")}));
+    let mut spec = pod_spec();
+    let template = json!({"spec": claim_spec("scratch", "ReadWriteOnce")});
     spec["volumes"] = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": template}}]);
     match worker.ask("POST", PODS, json!({"metadata": {"name": "scratch"}, "spec": spec})).await? {
         (409, _) => worker.ask("DELETE", &format!("{PODS}/scratch"), Value::Null).await,

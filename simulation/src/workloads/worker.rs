@@ -64,9 +64,11 @@ impl WorkloadClient {
     ) -> Self {
         let random = RandomStream::new(scenario.seed, &format!("client {}", node.0));
         let nodes = u64::from(scenario.size.nodes);
-        let (counts, watches, pod_millicores) =
-            (counts.clone(), watches.clone(), scenario.pod_millicores);
-        let (client, log) = (harness.api_client(node), harness.log_client(node));
+        let counts = counts.clone();
+        let watches = watches.clone();
+        let pod_millicores = scenario.pod_millicores;
+        let client = harness.api_client(node);
+        let log = harness.log_client(node);
         Self { client, log, random, counts, watches, pod_millicores, nodes, number: node.0 }
     }
 

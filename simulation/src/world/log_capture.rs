@@ -84,7 +84,8 @@ impl Subscriber for LogCapture {
             CaptureMode::Recent if event.metadata().target().starts_with("openraft") => {}
             CaptureMode::Recent => {
                 let time = self.world.time();
-                let (seconds, micros) = (time / 1_000_000_000, time / 1_000 % 1_000_000);
+                let seconds = time / 1_000_000_000;
+                let micros = time / 1_000 % 1_000_000;
                 let line = format!(
                     "{seconds}.{micros:06} {} {}:{}",
                     event.metadata().level(),

@@ -38,7 +38,8 @@ fn a_killed_node_drops_its_tasks_and_starts_none() {
     }
     let world = World::new(1, Order::Random);
     let ticks = Arc::new(AtomicU64::new(0));
-    let (count, last) = (ticks.clone(), Last(world.clone()));
+    let count = ticks.clone();
+    let last = Last(world.clone());
     world.spawn_on(Node(1), "parent", async move {
         rt::spawn("child", async move {
             let _last = last;
@@ -62,7 +63,8 @@ fn a_killed_node_drops_its_tasks_and_starts_none() {
 #[test]
 fn a_node_that_kills_itself_ends_when_it_yields() {
     let world = World::new(1, Order::Fifo);
-    let (inner, after) = (world.clone(), Arc::new(AtomicU64::new(0)));
+    let inner = world.clone();
+    let after = Arc::new(AtomicU64::new(0));
     let count = after.clone();
     world.spawn_on(Node(1), "suicide", async move {
         inner.kill(Node(1));
@@ -78,7 +80,8 @@ fn a_node_that_kills_itself_ends_when_it_yields() {
 /// 250 ms.
 fn stopped(stop: fn(&World, Node)) -> Nanos {
     let world = World::new(1, Order::Fifo);
-    let (inner, woke) = (world.clone(), Arc::new(AtomicU64::new(0)));
+    let inner = world.clone();
+    let woke = Arc::new(AtomicU64::new(0));
     let when = woke.clone();
     world.spawn_on(Node(1), "sleeper", async move {
         rt::sleep(millis(100)).await;
@@ -127,7 +130,8 @@ fn ring(seed: u64, order: Order) -> Trace {
     let (senders, receivers): (Vec<_>, Vec<_>) =
         (0..3).map(|_| mpsc::unbounded_channel::<u64>()).unzip();
     for (number, mut inbox) in (1..).zip(receivers) {
-        let (inner, senders) = (world.clone(), senders.clone());
+        let inner = world.clone();
+        let senders = senders.clone();
         world.spawn_on(Node(number), "passer", async move {
             while let Some(token) = inbox.recv().await {
                 inner.note("token", token, rt::wall().0);
@@ -149,7 +153,8 @@ fn ring(seed: u64, order: Order) -> Trace {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for order in [Order::Fifo, Order::Random] {
-        let (one, two) = (ring(7, order), ring(7, order));
+        let one = ring(7, order);
+        let two = ring(7, order);
         assert_eq!((one.last_common_checkpoint(&two), one.digest()), (None, two.digest()));
         assert!(one.count() > 6_000);
         assert!(one.last_common_checkpoint(&ring(8, order)).is_some());

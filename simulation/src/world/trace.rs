@@ -28,7 +28,8 @@ pub struct TraceEvent {
 
 impl fmt::Display for TraceEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, nanos) = (self.time / 1_000_000_000, self.time % 1_000_000_000);
+        let seconds = self.time / 1_000_000_000;
+        let nanos = self.time % 1_000_000_000;
         write!(
             f,
             "#{} {seconds}.{nanos:09} node {} {} {:x} {:x}",
@@ -137,7 +138,8 @@ mod tests {
     #[test]
     fn the_first_difference_is_found() {
         assert_eq!(run(9_999).last_common_checkpoint(&run(9_999)), None);
-        let (one, two) = (run(9_999), run(2_345));
+        let one = run(9_999);
+        let two = run(2_345);
         assert_eq!(one.last_common_checkpoint(&two), Some(2_000));
         let first =
             one.windowed().iter().zip(two.windowed()).find(|(a, b)| a != b).map(|(a, _)| a.number);

@@ -30,7 +30,8 @@ pub(crate) struct Stuck {
 impl fmt::Display for Stuck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, task, time, after } = self;
-        let (after, seconds) = (after.as_secs(), time / 1_000_000_000);
+        let after = after.as_secs();
+        let seconds = time / 1_000_000_000;
         write!(
             f,
             "task {task:?} of node {} is stuck: at {seconds} virtual s, one poll has not returned \
@@ -112,7 +113,9 @@ fn wait<T: Send + 'static>(
         } else {
             (Some(time), 0)
         };
-        if let Some((node, task)) = polled.filter(|_| seen.1 >= checks_max) {
+        if let Some((node, task)) = polled
+            && seen.1 >= checks_max
+        {
             return Err(Stuck { node, task, time, after: every * checks_max });
         }
     }

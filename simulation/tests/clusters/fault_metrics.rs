@@ -186,7 +186,8 @@ cases! { each_fault_moves_its_metric:
 }
 
 fn each_fault_moves_its_metric(cluster: &str) {
-    let (mut signals, mut unseen) = (Vec::new(), Vec::new());
+    let mut signals = Vec::new();
+    let mut unseen = Vec::new();
     for (kind, row) in TABLE {
         let (own, times, arguments, signal) = match row {
             Row::Moves(own, arguments, signal) => (own, "at 0s for 60s", arguments, signal),

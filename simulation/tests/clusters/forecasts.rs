@@ -52,7 +52,8 @@ fn happened(app: &str, events: &[&WatchEvent], forecast: &Forecast, spec: &Value
     for event in earlier {
         apply(&mut before, event);
     }
-    let (mut after, mut lowest) = (before.clone(), ready(&before));
+    let mut after = before.clone();
+    let mut lowest = ready(&before);
     for event in later {
         apply(&mut after, event);
         lowest = lowest.min(ready(&after));
@@ -63,8 +64,8 @@ fn happened(app: &str, events: &[&WatchEvent], forecast: &Forecast, spec: &Value
             pods.values().filter(|pod| wanted(pod.facet.field("spec.nodeName").unwrap_or("")));
         pods.map(|pod| pod.uid).collect()
     };
-    let (bound_before, bound_after) =
-        (uids(&before, &|node| !node.is_empty()), uids(&after, &|node| !node.is_empty()));
+    let bound_before = uids(&before, &|node| !node.is_empty());
+    let bound_after = uids(&after, &|node| !node.is_empty());
     Effect {
         ready: [ready(&before), lowest, ready(&after)],
         stopped: bound_before.difference(&bound_after).count(),
@@ -102,7 +103,8 @@ fn compare(seed: u64) -> BTreeSet<String> {
         let field = |name| -> Value {
             serde_json::from_str(record["data"][name].as_str().expect("a text")).expect("JSON")
         };
-        let (spec, response) = (field("spec"), field("response"));
+        let spec = field("spec");
+        let response = field("response");
         let forecast = serde_json::from_value::<Forecast>(response["status"].clone());
         let forecast = forecast.unwrap_or_else(|error| panic!("{error}: {response}"));
         println!("seed {seed}: {}", forecast.sentences.join("\n"));

@@ -16,7 +16,9 @@ fn the_log_of_rollouts_takes_at_most_half_the_bytes_of_version_1() {
     assert!(run.violations.is_empty(), "{:?}", run.violations);
 
     let size = |record: &[u8]| (HEAD + record.len()).next_multiple_of(ALIGN);
-    let (mut state, mut spliced, mut whole) = (State::default(), 0, 0);
+    let mut state = State::default();
+    let mut spliced = 0;
+    let mut whole = 0;
     for record in &run.evidence.members.logs[0].records {
         let Some(mut entry) = record.entry.clone() else { continue };
         let has_begun = state.view().count("deployments.apps", None) > 0 || spliced > 0;

@@ -240,7 +240,8 @@ impl Disk for RealDisk {
         // Some file systems have no size, and the next write reports a failed disk.
         let found = nix::sys::statvfs::fstatvfs(&self.directory).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        let (total_bytes, free_bytes) = (bytes(found.blocks()), bytes(found.blocks_available()));
+        let total_bytes = bytes(found.blocks());
+        let free_bytes = bytes(found.blocks_available());
         (total_bytes > 0).then_some(DiskSpace { total_bytes, free_bytes })
     }
 

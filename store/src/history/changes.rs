@@ -40,7 +40,12 @@ impl History {
         query: &ChangeQuery,
         wanted: &dyn Fn(&RecordedChange) -> bool,
     ) -> Result<Page<RecordedChange>, HistoryError> {
-        let (found, window, author, excluded, dropped, prepared) = Default::default();
+        let found = Default::default();
+        let window = Default::default();
+        let author = Default::default();
+        let excluded = Default::default();
+        let dropped = Default::default();
+        let prepared = Default::default();
         let matches =
             Matches { query, wanted, found, window, bytes: 0, dropped, author, excluded, prepared };
         self.walk(query.after, query.through, matches)
@@ -139,7 +144,8 @@ impl Collector for Matches<'_> {
             return Ok(());
         }
         let revision = posting.revision;
-        let (write, command) = (reader.write_of(revision)?, reader.command_of(revision)?);
+        let write = reader.write_of(revision)?;
+        let command = reader.command_of(revision)?;
         if self.query.selects(&write.key, &command) {
             let event = Arc::new(reader.event_of(revision, &write)?);
             self.visit(RecordedChange { event, command: Arc::new(command) });

@@ -59,7 +59,8 @@ impl Scope {
     /// Returns the key, if the scope is one object.
     #[must_use]
     pub fn key(&self) -> Option<Key> {
-        let (resource, namespace) = (self.resource.clone()?, self.namespace.clone()?);
+        let resource = self.resource.clone()?;
+        let namespace = self.namespace.clone()?;
         Some(Key { resource, namespace, name: self.name.clone()? })
     }
 

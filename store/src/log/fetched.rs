@@ -29,7 +29,8 @@ impl Excerpt {
     pub fn decode(bytes: &[u8], end: u64, chain: ChainHash) -> Option<Self> {
         // All errors mean that the bytes are not the wanted entries.
         let (header, start) = SegmentHeader::read("", bytes).ok()??;
-        let (mut entries, mut last) = (VecDeque::new(), header.chain);
+        let mut entries = VecDeque::new();
+        let mut last = header.chain;
         scan("", bytes, start, header.batch, &mut |head, offset| {
             let entry = head.frame(frame::payload(head, &bytes[offset..]));
             last = last.then(&entry);
@@ -50,7 +51,8 @@ impl Excerpt {
         let mut batch = Vec::with_capacity(self.bytes());
         let head = |(entry, chain): &(Frame, ChainHash)| {
             let Frame { index, term, leader, time, kind, flags, .. } = *entry;
-            let (time, chain) = (time.0, *chain);
+            let time = time.0;
+            let chain = *chain;
             FrameHeader { length: 0, batch: 1, kind, flags, index, term, leader, time, chain }
         };
         for entry in &self.entries {
@@ -101,7 +103,8 @@ impl Reader {
     /// Stops at an entry that cannot be read. Returns `None` if that is the last one.
     #[must_use]
     pub fn excerpt(&self, indexes: Range<u64>, bytes_max: usize) -> Option<Excerpt> {
-        let (mut entries, mut bytes) = (VecDeque::new(), 0);
+        let mut entries = VecDeque::new();
+        let mut bytes = 0;
         for index in indexes.rev() {
             // The receiver asks another member for the rest.
             let Ok(Some(entry)) = self.entry_and_chain(index) else { break };
@@ -136,7 +139,8 @@ impl Reader {
     /// # Errors
     /// If the disk fails. The entries are not added then.
     pub fn save_excerpt(&self, excerpt: &Excerpt) -> Result<(), LogError> {
-        let (entries, bytes) = (excerpt.indexes(), excerpt.encode());
+        let entries = excerpt.indexes();
+        let bytes = excerpt.encode();
         let name = format!("fetched-{:020}-{:020}.log", entries.start, entries.end);
         remove_if_present(&*self.disk, UNFINISHED)?;
         self.disk.create(UNFINISHED)?;

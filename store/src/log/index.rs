@@ -216,7 +216,9 @@ impl LogIndex {
         };
         self.put(head, &entry.payload);
         self.now.next = entry.index + 1;
-        (self.now.term, self.now.leader, self.now.chain) = (entry.term, entry.leader, chain);
+        self.now.term = entry.term;
+        self.now.leader = entry.leader;
+        self.now.chain = chain;
         // Raft's own entries have no timestamp.
         self.now.time = if entry.time.0 > 0 { entry.time.0 } else { self.now.time };
         self.recent_bytes += entry.payload.len();
@@ -356,7 +358,9 @@ impl LogIndex {
             {
                 damage.warn();
             }
-            (file.offsets, file.used, file.damage) = (Some(offsets), self.clock, damage);
+            file.offsets = Some(offsets);
+            file.used = self.clock;
+            file.damage = damage;
         }
 
         files.retain(|file| file.offsets.is_some());

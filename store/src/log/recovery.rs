@@ -124,7 +124,8 @@ fn read_headers(
 ) -> Result<LogIndex, LogError> {
     let mut log_index = LogIndex::default();
     for pair in sequences.windows(2) {
-        let (sequence, following) = (pair[0], pair[1]);
+        let sequence = pair[0];
+        let following = pair[1];
         match read_header(disk, &name(sequence)) {
             Ok(segment) => push(&mut log_index, sequence, segment)?,
             Err(error) if error.lost() => {
@@ -220,7 +221,9 @@ fn read_last(
                 offsets.push(offset as u64);
                 last_heads.push(*head);
                 now.next = head.index + 1;
-                (now.term, now.leader, now.chain) = (head.term, head.leader, head.chain);
+                now.term = head.term;
+                now.leader = head.leader;
+                now.chain = head.chain;
                 now.time = if head.time > 0 { head.time } else { now.time };
             }
             Kind::Vote => now.vote = frame::payload(head, &bytes[offset..]).to_vec(),
@@ -234,8 +237,10 @@ fn read_last(
                 last_heads.truncate(offsets.at.len());
                 // The frame carries the term, time and hash of the last remaining entry.
                 now.next = next;
-                (now.term, now.leader, now.time, now.chain) =
-                    (head.term, head.leader, head.time, head.chain);
+                now.term = head.term;
+                now.leader = head.leader;
+                now.time = head.time;
+                now.chain = head.chain;
             }
             Kind::Purge => now.purged = now.purged.max(Some(position)),
             Kind::Footer | Kind::Segment => {}

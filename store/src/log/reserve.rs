@@ -71,7 +71,8 @@ impl Log {
             self.reader.disk.release(name)?;
         }
         let mut log_index = self.reader.log_index();
-        (log_index.reserve.until, log_index.reserve.is_short) = (0, false);
+        log_index.reserve.until = 0;
+        log_index.reserve.is_short = false;
         Ok(())
     }
 

@@ -124,7 +124,8 @@ mod tests {
         let log = Log::open(Arc::new(disk.clone()), options).expect("opens");
         let append = |index: u64, term: u64| {
             let payload = format!("entry {index} of term {term};").into();
-            let (time, kind) = (Millis(index), Kind::Normal);
+            let time = Millis(index);
+            let kind = Kind::Normal;
             let entry = Frame { index, term, leader: 0, time, kind, flags: 0, payload };
             log.append(&[entry]).and_then(|()| log.flush()).expect("appends");
         };

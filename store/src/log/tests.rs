@@ -135,7 +135,8 @@ fn truncated_entries_never_come_back() {
 
 #[test]
 fn the_chain_hash_does_not_depend_on_how_entries_were_appended() {
-    let (one, two) = (MemoryDisk::default(), MemoryDisk::default());
+    let one = MemoryDisk::default();
+    let two = MemoryDisk::default();
     let log = filled(&one, 20);
     log.truncate_after(Some(9)).expect("truncates");
     log.append(&entries(10..20, 1)).expect("appends");

@@ -44,7 +44,8 @@ fn closed(bytes: &[u8], from: usize) -> bool {
 /// Whether a sector that overlaps `from..to` has only zeros from `start` on.
 fn hole(bytes: &[u8], start: usize, from: usize, to: usize) -> bool {
     (from / SECTOR_BYTES..to.div_ceil(SECTOR_BYTES)).any(|sector| {
-        let (first, end) = (sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES);
+        let first = sector * SECTOR_BYTES;
+        let end = (sector + 1) * SECTOR_BYTES;
         bytes[first.max(start)..end.min(bytes.len())].iter().all(|byte| *byte == 0)
     })
 }

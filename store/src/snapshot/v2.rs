@@ -30,7 +30,9 @@ pub(super) fn object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
 pub(super) fn outcome(parts: &mut Decoder<'_>) -> Result<StoredOutcome, Malformed> {
     let tag = parts.take(1)?[0];
     let write = parts.u32()?;
-    let (a, b, error) = (parts.u64()?, parts.u64()?, parts.text()?);
+    let a = parts.u64()?;
+    let b = parts.u64()?;
+    let error = parts.text()?;
     let refused = |refusal| Ok(StoredOutcome::Refused { write, refusal });
     match tag {
         0 => Ok(StoredOutcome::Done { first: Revision(a), last: Revision(b) }),

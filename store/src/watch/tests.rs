@@ -147,8 +147,10 @@ fn only_a_watcher_behind_the_ring_gets_revision_too_old() {
 #[test]
 fn a_batch_wakes_only_matching_watchers_and_each_once() {
     let hub = Hub::default();
-    let (matters, other) = (Arc::new(Count::default()), Arc::new(Count::default()));
-    let (wake, wake_other) = (Waker::from(matters.clone()), Waker::from(other.clone()));
+    let matters = Arc::new(Count::default());
+    let other = Arc::new(Count::default());
+    let wake = Waker::from(matters.clone());
+    let wake_other = Waker::from(other.clone());
     let pods =
         (0..1_000).map(|_| hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory"));
     let mut pods: Vec<Watcher> = pods.collect();
@@ -205,7 +207,8 @@ fn idle_topics_release_expired_events() {
 
 #[test]
 fn a_topic_releases_what_its_only_watcher_has_read_and_a_second_watcher_still_gets_it() {
-    let (hub, all) = (Hub::default(), filter("pods", "", "", ""));
+    let hub = Hub::default();
+    let all = filter("pods", "", "", "");
     let mut first = hub.watch(all.clone(), Revision(0)).expect("in memory");
     let event = pod(1, "a", "p", "n1");
     hub.publish(std::slice::from_ref(&event), Revision(1));

@@ -40,11 +40,14 @@ pub(crate) async fn run(
         }
         connections.push(connection);
     }
-    let (start, cost) = (rt::now(), ServerCpu::start(admin, &load.pids).await);
+    let start = rt::now();
+    let cost = ServerCpu::start(admin, &load.pids).await;
     let end = start.after(Duration::from_secs(load.seconds));
     let mut loops = Vec::new();
     for (client, connection) in connections.into_iter().enumerate() {
-        let (operation, size, namespace) = (load.operation, load.size, load.namespace.clone());
+        let operation = load.operation;
+        let size = load.size;
+        let namespace = load.namespace.clone();
         loops.push(rt::spawn("api client", async move {
             let iteration = Iteration {
                 namespace: &namespace,

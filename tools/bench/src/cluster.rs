@@ -124,7 +124,8 @@ impl Cluster {
         for running in &mut self.running {
             running.restart()?;
         }
-        let (config, port) = (self.layout.kubeconfig(), self.layout.api_port + 1);
+        let config = self.layout.kubeconfig();
+        let port = self.layout.api_port + 1;
         while !operator::ready(&config, port).await {
             for running in &mut self.running {
                 running.check()?;

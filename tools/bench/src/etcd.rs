@@ -102,8 +102,9 @@ impl Etcd {
         for _ in 0..clients {
             connections.push(EtcdClient::connect(leader).await?);
         }
-        let (start, meter, salt) =
-            (rt::now(), process::CpuMeter::start(&self.pids()), rt::random());
+        let start = rt::now();
+        let meter = process::CpuMeter::start(&self.pids());
+        let salt = rt::random();
         let end = start.after(Duration::from_secs(seconds));
         let loops = connections.into_iter().enumerate().map(|(number, client)| {
             rt::spawn("etcd client", async move {

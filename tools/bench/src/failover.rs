@@ -48,13 +48,16 @@ pub(crate) async fn run(cluster: &mut Cluster, config: &FailoverConfig) -> Resul
     let stop = Arc::new(AtomicBool::new(false));
     let mut writers = Vec::new();
     for number in 0..config.writers {
-        let (members, stop, size) = (members.clone(), stop.clone(), config.size);
+        let members = members.clone();
+        let stop = stop.clone();
+        let size = config.size;
         let task =
             async move { Writer { members: &members, number, size, stop: &stop }.run().await };
         writers.push(rt::spawn("writer", task));
     }
     let watcher = {
-        let (members, stop) = (members.clone(), stop.clone());
+        let members = members.clone();
+        let stop = stop.clone();
         rt::spawn("watcher", async move { watcher::watch(&members, &stop).await })
     };
     let mut kills = Vec::new();
@@ -137,7 +140,8 @@ async fn evaluate(
     let stored: BTreeMap<&str, &Value> =
         items.filter_map(|item| Some((item.pointer("/metadata/name")?.as_str()?, item))).collect();
     let counters = results.iter().map(|writer| &writer.counter);
-    let (mut lost, mut twice) = (0, 0);
+    let mut lost = 0;
+    let mut twice = 0;
     for counter in counters {
         let value = stored.get(counter.name.as_str()).map_or(0, |object| writer::value(object));
         lost += counter.acknowledged.saturating_sub(value);

@@ -46,7 +46,8 @@ pub(crate) struct HistoryBench {
 
 pub(crate) async fn run(bench: &HistoryBench) -> Result<Value, Failure> {
     let directory = ScratchDir::create()?;
-    let (bench, path) = (*bench, directory.path().to_owned());
+    let bench = *bench;
+    let path = directory.path().to_owned();
     let measured = rt::blocking("bench history", move || measure(bench, &path)).await;
     measured.map_err(|_| Failure::new("the benchmark was stopped", "run it again"))?
 }
@@ -66,7 +67,8 @@ fn measure(bench: HistoryBench, path: &Path) -> Result<Value, Failure> {
     }
     moments.pop();
 
-    let (present, log_bytes) = (recording.view(), recording.log_bytes());
+    let present = recording.view();
+    let log_bytes = recording.log_bytes();
     let (cpu_us, history) = recording.restart()?;
     let each = |total: u64| round(ratio(total as f64, present.revision().0 as f64));
     let past = Past { history: &history, present: &present, now: present.time(), ..cluster.past() };
@@ -98,7 +100,9 @@ impl Moment {
     fn of(view: &View) -> Self {
         let pod_count = view.count(Pod::RESOURCE, None);
         let pods = view.list(Pod::RESOURCE, None).step_by(pod_count / OBJECTS_AT_MOMENT + 1);
-        let (revision, time, hash) = (view.revision(), view.time(), view.hash());
+        let revision = view.revision();
+        let time = view.time();
+        let hash = view.hash();
         Self { revision, time, hash, pod_count, pods: pods.cloned().collect() }
     }
 }
@@ -147,8 +151,8 @@ fn lists(history: &History, moments: &[Moment]) -> Result<Value, Failure> {
     let [mut pods, mut whole]: [Measurement; 2] = Default::default();
     // In this order no view is built from a later one of the same run.
     for moment in moments.iter().step_by(WHOLE_VIEW_INTERVAL) {
-        let (point, scopes) =
-            (Point::Revision(moment.revision), [Scope::resource(Pod::RESOURCE, None)]);
+        let point = Point::Revision(moment.revision);
+        let scopes = [Scope::resource(Pod::RESOURCE, None)];
         let view = timed(&mut pods, || history.scoped_view(point, &scopes))?;
         check(
             view.is_some_and(|view| view.count(Pod::RESOURCE, None) == moment.pod_count),

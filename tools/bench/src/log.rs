@@ -83,7 +83,9 @@ async fn run_rounds(
     etcd: Option<&Etcd>,
     log: &LogBench,
 ) -> Result<Rounds, Failure> {
-    let (mut ours, mut peers, mut dropped) = (Vec::new(), Vec::new(), 0);
+    let mut ours = Vec::new();
+    let mut peers = Vec::new();
+    let mut dropped = 0;
     while ours.len() < log.rounds {
         eprintln!("round {} of {}", ours.len() + 1, log.rounds);
         // Alternate the order, because the first run affects the second.

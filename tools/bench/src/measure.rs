@@ -74,7 +74,8 @@ pub(crate) fn parse_clients(text: &str) -> Result<usize, String> {
 /// Medians over the rounds, with minimum and maximum for the noisiest values.
 pub(crate) fn summary(rounds: &[Measurement]) -> Value {
     let all = |of: fn(&Measurement) -> f64| rounds.iter().map(of).collect::<Vec<_>>();
-    let (rates, p99s) = (all(Measurement::rate), all(|m| m.percentile(99.0) as f64));
+    let rates = all(Measurement::rate);
+    let p99s = all(|m| m.percentile(99.0) as f64);
     let cpus: Option<Vec<f64>> = rounds.iter().map(Measurement::cpu_us_per_op).collect();
     let cpu = |of: fn(Vec<f64>) -> f64| cpus.clone().map(|cpus| round(of(cpus)));
     json!({

@@ -125,7 +125,8 @@ impl Operation {
 }
 
 fn mixed(iteration: &Iteration<'_>) -> BenchRequest {
-    let (round, step) = (iteration.number / 20, iteration.number % 20);
+    let round = iteration.number / 20;
+    let step = iteration.number % 20;
     match step {
         3 => Operation::Page.request(iteration),
         1 | 6 | 11 | 16 => Operation::Patch.request(iteration),

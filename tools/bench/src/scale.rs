@@ -63,7 +63,8 @@ async fn measure(
     let real_node = if has_real_node { Some(RealNode::start(cluster).await?) } else { None };
     let run = ScaleRun::prepare(flags, plan, cluster, real_node.as_ref()).await?;
 
-    let (mut results, mut stopped) = (Vec::new(), None);
+    let mut results = Vec::new();
+    let mut stopped = None;
     for phase in flags.phases() {
         let (mut result, failure) = run.measure(phase).await;
         result["phase"] = phase.name().into();

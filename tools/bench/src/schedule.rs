@@ -80,7 +80,8 @@ async fn run_case(cluster: &Cluster, case: &Case, percent: usize) -> Result<Valu
     let began = rt::now();
     trial.set_up().await?;
     let set_up = rt::now().since(began);
-    let (shape, pods) = (case.measured.0, trial.scaled(case.measured.1));
+    let shape = case.measured.0;
+    let pods = trial.scaled(case.measured.1);
     let mut result = match case.method {
         Method::Idle => json!({"empty": empty, "full": trial.idle().await?}),
         Method::Release => trial.release(shape, pods).await?,
@@ -117,7 +118,8 @@ impl Trial<'_> {
     /// Creates namespaces, nodes and existing pods.
     async fn set_up(&mut self) -> Result<(), Failure> {
         let case = self.case;
-        let (nodes, namespaces) = (self.scaled(case.nodes), self.scaled(case.namespaces));
+        let nodes = self.scaled(case.nodes);
+        let namespaces = self.scaled(case.namespaces);
         for name in (0..namespaces).map(namespace_name).chain([MEASURED.into(), "warm-up".into()]) {
             create(&mut self.connection, "/api/v1/namespaces", &objects::namespace(&name)).await?;
         }
@@ -169,7 +171,8 @@ impl Trial<'_> {
             pod["spec"]["schedulerName"] = MEASURED.into();
             (pods_path(MEASURED), pod)
         };
-        let (cpu, began) = (CpuMeter::start(&self.cluster.pids()), rt::now());
+        let cpu = CpuMeter::start(&self.cluster.pids());
+        let began = rt::now();
         create_all(&self.client, pods, &pod).await?;
         let creation = throughput(pods, rt::now().since(began), &cpu).await;
         let mut result = self
@@ -188,7 +191,8 @@ impl Trial<'_> {
     ) -> Result<Value, Failure> {
         let bound = BoundPods::watch(&mut self.connection, MEASURED).await?;
         let revision = settle(&mut self.connection).await?;
-        let (cpu, began) = (CpuMeter::start(&self.cluster.pids()), rt::now());
+        let cpu = CpuMeter::start(&self.cluster.pids());
+        let began = rt::now();
         create(&mut self.connection, path, trigger).await?;
         match select(pin!(bound.wait(pods)), pin!(churn(&self.client, self.case.churn))).await {
             Either::Left((result, _)) => result?,

@@ -29,8 +29,9 @@ pub(crate) async fn run(
         .pids()
         .first()
         .ok_or_else(|| Failure::new("no member is running", "measure again"))?;
-    let (empty, written, disk) =
-        (settled_memory(pid).await, process::written(pid), disk_usage(dir));
+    let empty = settled_memory(pid).await;
+    let written = process::written(pid);
+    let disk = disk_usage(dir);
     let clients = CLIENTS.min(objects.max(1));
     let load = Load {
         clients: clients as u64,
@@ -49,8 +50,8 @@ pub(crate) async fn run(
         ));
     }
     let full = settled_memory(pid).await;
-    let (written, disk) =
-        (process::written(pid).saturating_sub(written), disk_usage(dir).saturating_sub(disk));
+    let written = process::written(pid).saturating_sub(written);
+    let disk = disk_usage(dir).saturating_sub(disk);
     let restart = cluster.restart_all().await?;
     let after = match cluster.pids().first() {
         Some(pid) => settled_memory(*pid).await,
@@ -74,7 +75,8 @@ pub(crate) async fn run(
 /// Waits until the resident memory has settled, and returns it.
 async fn settled_memory(pid: u32) -> u64 {
     let started = rt::now();
-    let (mut last, mut still) = (process::resident(pid), 0);
+    let mut last = process::resident(pid);
+    let mut still = 0;
     while still < SETTLED_POLLS && rt::now().since(started) < SETTLE_MAX {
         rt::sleep(SETTLE_POLL).await;
         let now = process::resident(pid);

@@ -12,10 +12,8 @@ const TOKEN_SECONDS: u64 = 24 * 60 * 60;
 /// Creates the account, its role and its binding, and returns a token.
 pub(crate) async fn create(admin: &ApiClient, namespace: &str) -> Result<String, Failure> {
     let mut connection = admin.connect().await?;
-    let (core, rbac) = (
-        format!("/api/v1/namespaces/{namespace}"),
-        format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}"),
-    );
+    let core = format!("/api/v1/namespaces/{namespace}");
+    let rbac = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}");
     let accounts = format!("{core}/serviceaccounts");
     let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"];
     let rules = json!([{

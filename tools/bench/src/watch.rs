@@ -91,7 +91,9 @@ pub(crate) async fn run(
     let full = resident(&load.pids);
     let each = |(empty, full): (u64, u64)| full.saturating_sub(empty) / load.watchers.max(1) as u64;
     let resident_per_watcher = empty.zip(full).map(each);
-    let (start, cost, salt) = (rt::now(), ServerCpu::start(admin, &load.pids).await, rt::random());
+    let start = rt::now();
+    let cost = ServerCpu::start(admin, &load.pids).await;
+    let salt = rt::random();
     let mut total = Measurement::default();
     let mut sent = 0;
     for number in 0..load.rate * load.seconds {

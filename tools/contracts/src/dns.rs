@@ -47,8 +47,8 @@ pub async fn check(dns: &impl DnsFixture) {
     let resolve = |name| dns.resolve(&format!("{name}.shop.svc.cluster.local"));
     let answers =
         || ["old", "new", "db-0.db"].map(|name| resolve(name).expect("the server answers"));
-    let (old, new) =
-        (["10.96.0.7", "NameError", "10.244.9.7"], ["NameError", "10.96.0.8", "10.244.9.8"]);
+    let old = ["10.96.0.7", "NameError", "10.244.9.7"];
+    let new = ["NameError", "10.96.0.8", "10.244.9.8"];
     dns.remove().await.expect("nothing runs yet");
     assert_eq!(
         dns.apply(&DnsInputs { range: None, ..inputs("old", 7) }).await.expect("succeeds"),

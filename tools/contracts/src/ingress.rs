@@ -75,7 +75,8 @@ pub async fn apply(fixture: &impl IngressFixture, config: &ProxyConfig) {
 
 async fn check_routes(fixture: &impl IngressFixture) {
     let [a, b, c] = fixture.endpoints();
-    let (mut config, long) = (ProxyConfig::default(), format!("/{}", "-".repeat(511)));
+    let mut config = ProxyConfig::default();
+    let long = format!("/{}", "-".repeat(511));
     let deep = "/-".repeat(256);
     for path in [HOSTILE, "/(.*)$';", "/caf%C3%A9", "/api", &long, &deep] {
         add_route(&mut config, "web.test", path, true, &[a]);
@@ -173,7 +174,8 @@ async fn check_guards_and_fallbacks(
 ) {
     let [a, b, c] = fixture.endpoints();
     let mut config = ProxyConfig::default();
-    let (local, other) = ([127, 0, 0, 0], [10, 0, 0, 0]);
+    let local = [127, 0, 0, 0];
+    let other = [10, 0, 0, 0];
     let [local, other] = [local, other].map(|first| AddressRange::new(first.into(), 8));
     for (path, allowed, denied) in [
         ("/allowed", vec![other, local], vec![other]),
@@ -285,7 +287,8 @@ async fn check_changes_under_load(
         config
     };
     apply(fixture, &config(0)).await;
-    let (done, last) = (&Cell::new(false), &[const { Cell::new(None) }; CLIENTS]);
+    let done = &Cell::new(false);
+    let last = &[const { Cell::new(None) }; CLIENTS];
     let load = join_all((0..CLIENTS).map(|client| async move {
         while !done.get() {
             last[client].set(Some(

@@ -105,7 +105,8 @@ pub fn check(fixture: &mut dyn ProxyFixture) {
 
 /// The userspace proxy is exempt from this part.
 pub fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
-    let (ready, unready) = (&json!({"ready": true}), &json!({"ready": false}));
+    let ready = &json!({"ready": true});
+    let unready = &json!({"ready": false});
     let draining = &json!({"ready": false, "serving": true, "terminating": true});
     // The spec and the pods' conditions; then the pods behind the cluster IP and the node port.
     let cases: [(Value, _, &[usize], &[usize]); 6] = [
@@ -125,7 +126,8 @@ pub fn check_cluster_ips_and_node_ports(fixture: &dyn ProxyFixture) {
 }
 
 fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
-    let (ready, unready) = (&json!({"ready": true}), &json!({"ready": false}));
+    let ready = &json!({"ready": true});
+    let unready = &json!({"ready": false});
     let draining = &json!({"ready": false, "serving": true, "terminating": true});
     let cluster = &json!({});
     let local = &json!({"externalTrafficPolicy": "Local", "healthCheckNodePort": HEALTH_CHECK});

@@ -63,7 +63,8 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
         check_lost_claim(storage, volume).await;
     }
 
-    let (path, other_path) = (publish(volume, "first").await, publish(other, "neighbor").await);
+    let path = publish(volume, "first").await;
+    let other_path = publish(other, "neighbor").await;
     storage.write(&path, "data");
     storage.write(&other_path, "other");
     assert_eq!(publish(volume, "first").await, path, "publishing is idempotent");

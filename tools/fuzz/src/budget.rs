@@ -44,10 +44,12 @@ unsafe impl GlobalAlloc for Counted {
 
 /// Runs the target and panics if the input exceeds a limit.
 pub fn within(run: fn(&[u8]), bytes: &[u8]) {
-    let (before, allocated) = (micros(), ALLOCATED.load(Relaxed));
+    let before = micros();
+    let allocated = ALLOCATED.load(Relaxed);
     PEAK.store(allocated, Relaxed);
     run(bytes);
-    let (took, peak) = (micros() - before, PEAK.load(Relaxed).saturating_sub(allocated));
+    let took = micros() - before;
+    let peak = PEAK.load(Relaxed).saturating_sub(allocated);
     let length = bytes.len() as u64;
     let micros_max = MILLIS * 1_000 + MICROS_A_BYTE * length;
     let memory_max = MEMORY + MEMORY_A_BYTE * bytes.len();

@@ -19,8 +19,10 @@ pub fn grown(bytes: &[u8]) -> Option<Vec<u8>> {
     let borders: Vec<usize> = (0..bytes.len())
         .filter(|at| *at == 0 || border(bytes[*at - 1]) || border(bytes[*at]))
         .collect();
-    let (one, other) = (borders[next(borders.len())], borders[next(borders.len())]);
-    let (start, end) = (one.min(other), one.max(other).max(one + 1).min(bytes.len()));
+    let one = borders[next(borders.len())];
+    let other = borders[next(borders.len())];
+    let start = one.min(other);
+    let end = one.max(other).max(one + 1).min(bytes.len());
     let unit = &bytes[start..end];
     let mut out = bytes[..start].to_vec();
     let mut count = 0;

@@ -243,7 +243,9 @@ fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
     let predicates =
         functions.iter().map(|(name, _)| *name).filter(|name| !functions.contains(&(name, false)));
     let comparing: BTreeSet<&str> = COMPARING.split(' ').chain(predicates).collect();
-    let (kinds, mut unused, mut errors) = (kinds_by_literal(), allowed.clone(), Vec::new());
+    let kinds = kinds_by_literal();
+    let mut unused = allowed.clone();
+    let mut errors = Vec::new();
     let is_exempt = |path: &str| EXEMPT.iter().any(|folder| path.starts_with(folder));
     for source in sources.iter().filter(|source| !is_exempt(&source.path)) {
         let path = source.path.as_str();
@@ -273,7 +275,9 @@ fn kinds_by_literal() -> BTreeMap<String, &'static str> {
         .skip(1);
     let literals = rows.flat_map(|row| {
         let cells: Vec<&str> = row.split('\t').collect();
-        let (group, kind, plural) = (cells[0], cells[2], cells[3]);
+        let group = cells[0];
+        let kind = cells[2];
+        let plural = cells[3];
         [kind, plural, &format!("{plural}.{group}")]
             .map(|name| (format!("{name:?}"), kind))
             .into_iter()
@@ -359,8 +363,8 @@ impl Source {
         if matches!(self.text(at, -1), "." | "let") {
             return None;
         }
-        if let Some(value) =
-            self.definitions.get(name).filter(|_| matches!(self.qualifier(at), None | Some("Self")))
+        if let Some(value) = self.definitions.get(name)
+            && matches!(self.qualifier(at), None | Some("Self"))
         {
             return self.literal(*value, sources);
         }
@@ -392,7 +396,8 @@ impl Source {
     /// Whether the token, or a tuple or struct around it, is an operand of a comparison, a pattern
     /// or a row of a table.
     fn is_compared(&self, at: usize, comparing: &BTreeSet<&str>) -> bool {
-        let (mut start, mut end) = (at, at);
+        let mut start = at;
+        let mut end = at;
         loop {
             while matches!(self.text(start, -1), "::" | "&" | "*") || self.text(start, 0) == "::" {
                 start -= 1;

@@ -17,6 +17,8 @@ mod recursion;
 #[cfg(test)]
 mod repository;
 #[cfg(test)]
+mod statements;
+#[cfg(test)]
 mod string_errors;
 #[cfg(test)]
 mod string_paths;

@@ -93,7 +93,9 @@ fn has_string_error(code: &[Token], aliases: &BTreeSet<&str>) -> bool {
 
 /// The last token of the second type argument. `arguments` begins after the `<`.
 fn error_type<'a>(arguments: &[&'a str]) -> Option<&'a str> {
-    let (mut depth, mut commas, mut last) = (0, 0, None);
+    let mut depth = 0;
+    let mut commas = 0;
+    let mut last = None;
     for (at, &text) in arguments.iter().enumerate() {
         match text {
             ">" if arguments[..at].ends_with(&["-"]) => {}

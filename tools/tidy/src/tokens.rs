@@ -13,7 +13,9 @@ pub struct Token {
 /// Returns the tokens of `code`, without comments and `#[cfg(test)]` items.
 pub fn tokens(mut code: &str) -> Vec<Token> {
     let mut tokens: Vec<Token> = Vec::new();
-    let (mut line, mut open, mut test_item) = (1, Vec::<usize>::new(), None);
+    let mut line = 1;
+    let mut open = Vec::<usize>::new();
+    let mut test_item = None;
     while !code.is_empty() {
         let at = tokens.len();
         if code.starts_with("#[cfg(test)]") {

@@ -230,7 +230,10 @@ fn method_name(field: &str) -> String {
 fn constants(kinds: &str, full: &str) -> String {
     let mut rows = kinds.lines().map(|row| row.split('\t').collect::<Vec<_>>());
     let row = rows.find(|row| row.get(11) == Some(&full)).expect("kinds.tsv lists each of KINDS");
-    let (group, version, kind, plural) = (row[0], row[1], row[2], row[3]);
+    let group = row[0];
+    let version = row[1];
+    let kind = row[2];
+    let plural = row[3];
     let (api_version, resource) = match group {
         "" => (version.to_owned(), plural.to_owned()),
         _ => (format!("{group}/{version}"), format!("{plural}.{group}")),

@@ -144,7 +144,8 @@ fn claims_and_resizes_are_checked_but_other_updates_are_not() {
             .is_err()
     );
     let pods = cluster(json!({"type": "Container", "max": {"cpu": "1"}}));
-    let (old, big) = (pod(&json!({"limits": {"cpu": "1"}})), pod(&json!({"limits": {"cpu": "2"}})));
+    let old = pod(&json!({"limits": {"cpu": "1"}}));
+    let big = pod(&json!({"limits": {"cpu": "2"}}));
     assert!(
         pods.admit_and_validate(&[&PLUGIN], "pods", "resize", Some(&old), &mut big.clone())
             .is_err()

@@ -126,8 +126,8 @@ pub(super) fn host_ports(pod: PodParts<'_>) -> Option<Violation> {
         return None;
     }
     let all: BTreeSet<String> = pod.containers().flat_map(ports).collect();
-    let (uses, what) =
-        (plural("uses", "use", bad.len()), plural("hostPort", "hostPorts", all.len()));
+    let uses = plural("uses", "use", bad.len());
+    let what = plural("hostPort", "hostPorts", all.len());
     let detail = format!(
         "{} {uses} {what} {}",
         describe_containers(&bad),
@@ -157,7 +157,8 @@ pub(super) fn host_probes(pod: PodParts<'_>) -> Option<Violation> {
     }
     let bad: Vec<&str> = bad.into_iter().collect();
     let all: BTreeSet<&str> = pod.containers().flat_map(hosts).collect();
-    let (uses, what) = (plural("uses", "use", bad.len()), "probe or lifecycle host");
+    let uses = plural("uses", "use", bad.len());
+    let what = "probe or lifecycle host";
     let what = if all.len() == 1 { what.to_owned() } else { format!("{what}s") };
     violation(
         "probe or lifecycle host",

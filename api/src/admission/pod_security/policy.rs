@@ -76,8 +76,8 @@ impl NamespacePolicies {
             LevelVersion { level, version }
         };
         let enforce = read("enforce", SecurityLevel::Restricted);
-        let (audit, warn) =
-            (read("audit", SecurityLevel::Privileged), read("warn", SecurityLevel::Privileged));
+        let audit = read("audit", SecurityLevel::Privileged);
+        let warn = read("warn", SecurityLevel::Privileged);
         (Self { enforce, audit, warn }, causes)
     }
 }
@@ -91,8 +91,8 @@ fn minor(text: &str) -> Option<u32> {
 }
 
 fn invalid(label: &str, value: &str, detail: &str) -> Cause {
-    let (message, field) =
-        (format!("Invalid value: {value:?}: {detail}"), format!("metadata.labels[{label}]"));
+    let message = format!("Invalid value: {value:?}: {detail}");
+    let field = format!("metadata.labels[{label}]");
     Cause { reason: "FieldValueInvalid", message, field }
 }
 

@@ -14,7 +14,8 @@ pub(super) fn kind<'a>(
     context: EvaluationContext<'a>,
 ) -> Result<Option<&'a Kind>, String> {
     let Some(named) = named.present() else { return Ok(None) };
-    let (api_version, name) = (named.api_version(), named.kind());
+    let api_version = named.api_version();
+    let name = named.kind();
     let found = context.kinds.by_api_version(api_version, name);
     found.map(|kind| Some(&**kind)).ok_or_else(|| {
         let core = if api_version.contains('/') { "" } else { "/" };

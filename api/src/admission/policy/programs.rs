@@ -36,7 +36,8 @@ impl PolicyPrograms {
             }
             other => (other, compile(mutation.apply_configuration().expression())),
         };
-        let (validations, annotations) = (spec.validations(), spec.audit_annotations());
+        let validations = spec.validations();
+        let annotations = spec.audit_annotations();
         let mutations = MutatingAdmissionPolicySpec::new(json).mutations();
         Self {
             variables,

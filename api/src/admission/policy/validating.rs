@@ -83,7 +83,8 @@ fn invoke(
     let object = &evaluation.request.attributes.object;
     let Some(params) = evaluation.begin(object, params, budgets)? else { return Ok(()) };
     let bindings = &evaluation.bindings(object, &params);
-    let (spec, programs) = (evaluation.policy.spec(), evaluation.programs);
+    let spec = evaluation.policy.spec();
+    let programs = evaluation.programs;
     let budget = &mut budgets.expressions;
 
     for (index, validation) in spec.validations().iter().enumerate() {

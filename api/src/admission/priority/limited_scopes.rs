@@ -15,7 +15,8 @@ const EXEMPT_NAMESPACE: &str = "kube-system";
 
 /// The reason why a pod, or a pod of this template, may not be created.
 pub(super) fn check(request: &AdmissionRequest<'_>, pod: &Value) -> Option<String> {
-    let (namespace, spec) = (request.namespace, Pod::new(pod).spec());
+    let namespace = request.namespace;
+    let spec = Pod::new(pod).spec();
     let enforced = request.cluster.get(Namespace::RESOURCE, "", namespace);
     if namespace == EXEMPT_NAMESPACE || !enforced.is_some_and(|it| pod_security::is_enforced(&it)) {
         return None;
@@ -49,7 +50,8 @@ fn selects_other_namespaces(spec: PodSpec<'_>, own: &str) -> bool {
                 selector.json()["matchLabels"]["kubernetes.io/metadata.name"] != own
             })
     };
-    let (near, far) = (spec.affinity().pod_affinity(), spec.affinity().pod_anti_affinity());
+    let near = spec.affinity().pod_affinity();
+    let far = spec.affinity().pod_anti_affinity();
     let required = near.required_during_scheduling_ignored_during_execution().iter();
     let required = required.chain(far.required_during_scheduling_ignored_during_execution());
     let preferred = near.preferred_during_scheduling_ignored_during_execution().iter();

@@ -45,7 +45,8 @@ struct Scanner<'a> {
 
 impl Scanner<'_> {
     fn text(&mut self) -> Result<(), SyntaxError> {
-        let (mut open, mut next) = (Vec::new(), Expected::Value);
+        let mut open = Vec::new();
+        let mut next = Expected::Value;
         loop {
             self.space();
             if next == Expected::After && open.is_empty() {

@@ -75,7 +75,8 @@ pub fn around_items(
     meta: &[u8],
     length: usize,
 ) -> Result<(Vec<u8>, &'static [u8]), Status> {
-    let (mut out, list_meta) = (ReverseWriter::new(ENVELOPE_BYTES), plans().list_meta);
+    let mut out = ReverseWriter::new(ENVELOPE_BYTES);
+    let list_meta = plans().list_meta;
     message(&mut out, list_meta, &mut read(meta, list_meta).map_err(encoding_error)?);
     out.close(1, 0);
     out.head(2, out.written() + length);

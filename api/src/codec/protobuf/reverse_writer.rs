@@ -43,7 +43,8 @@ impl ReverseWriter {
     }
 
     pub(crate) fn varint(&mut self, mut number: u64) {
-        let (mut digits, mut count) = ([0_u8; 10], 0);
+        let mut digits = [0_u8; 10];
+        let mut count = 0;
         loop {
             // The mask leaves seven bits, so the cast is exact.
             digits[count] = (number & 0x7f) as u8;

@@ -70,7 +70,8 @@ impl FieldSeed {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
-            let (mut inner, mut step) = (plan, None);
+            let mut inner = plan;
+            let mut step = None;
             for at in path {
                 let found = inner.steps[usize::from(*at)];
                 if let FieldType::Message(number) = found.kind {
@@ -191,7 +192,8 @@ impl<'de> Visitor<'de> for FieldSeed {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         match (self.shape, self.kind) {
             (Shape::Map, kind) => {
-                let (value, mut entries) = (self.of(kind), Vec::new());
+                let value = self.of(kind);
+                let mut entries = Vec::new();
                 while let Some(FieldName(name)) = map.next_key()? {
                     if let Some(node) = map.next_value_seed(value)? {
                         entries.push((name, node));

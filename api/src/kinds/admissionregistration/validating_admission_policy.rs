@@ -104,9 +104,11 @@ pub(crate) fn validate_shared(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, path) = (&value["spec"], "spec");
+    let spec = &value["spec"];
+    let path = "spec";
     validate_shared(spec, errors);
-    let (checks, notes) = (items(spec, "validations"), items(spec, "auditAnnotations"));
+    let checks = items(spec, "validations");
+    let notes = items(spec, "auditAnnotations");
     if checks.is_empty() && notes.is_empty() {
         for field in ["validations", "auditAnnotations"] {
             errors.required(
@@ -133,7 +135,8 @@ fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
     if text(check, "expression").trim().is_empty() {
         errors.required(child_path(path, "expression"), "expression is not specified");
     }
-    let (message, made) = (text(check, "message"), text(check, "messageExpression"));
+    let message = text(check, "message");
+    let made = text(check, "messageExpression");
     if !made.is_empty() && made.trim().is_empty() {
         errors.invalid_text(
             child_path(path, "messageExpression"),
@@ -151,14 +154,16 @@ fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_audit_annotations(value: &Value, errors: &mut FieldErrors) {
-    let (list, field) = (items(&value["spec"], "auditAnnotations"), "spec.auditAnnotations");
+    let list = items(&value["spec"], "auditAnnotations");
+    let field = "spec.auditAnnotations";
     if list.len() > AUDIT_ANNOTATIONS_MAX {
         let detail = format!("must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations");
         errors.invalid(field, &value["spec"]["auditAnnotations"], &detail);
     }
     let mut seen = BTreeSet::new();
     for (index, note) in list.iter().enumerate() {
-        let (path, key) = (format!("{field}[{index}]"), text(note, "key"));
+        let path = format!("{field}[{index}]");
+        let key = text(note, "key");
         let whole = format!("{}/{key}", text(&value["metadata"], "name"));
         invalid_each(&child_path(&path, "key"), &whole, names::qualified(&whole), errors);
         let source = text(note, "valueExpression").trim();

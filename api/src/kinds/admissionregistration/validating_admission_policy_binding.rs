@@ -64,7 +64,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         // Kubernetes' message has this misspelled path.
         validate_match_resources(&spec["matchResources"], "spec.matchResouces", errors);
     }
-    let (field, actions) = ("spec.validationActions", texts(spec, "validationActions"));
+    let field = "spec.validationActions";
+    let actions = texts(spec, "validationActions");
     let mut seen = BTreeSet::new();
     for (index, action) in actions.iter().enumerate() {
         one_of(&format!("{field}[{index}]"), action, &["Audit", "Deny", "Warn"], errors);
@@ -85,7 +86,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 /// Validates `spec.paramRef`.
 pub(crate) fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
-    let (path, name) = ("spec.paramRef", text(parameters, "name"));
+    let path = "spec.paramRef";
+    let name = text(parameters, "name");
     let both = !name.is_empty() && parameters["selector"].is_object();
     if !name.is_empty() {
         invalid_each(&child_path(path, "name"), name, names::path_segment(name), errors);

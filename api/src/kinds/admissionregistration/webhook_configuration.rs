@@ -137,7 +137,8 @@ fn validate_fully_qualified_name(name: &str, path: &str, errors: &mut FieldError
 
 /// Validates a webhook's `clientConfig`.
 pub(crate) fn validate_client_config(client: &Value, path: &str, errors: &mut FieldErrors) {
-    let (url, service) = (&client["url"], &client["service"]);
+    let url = &client["url"];
+    let service = &client["service"];
     if url.is_string() == service.is_object() {
         errors.required(path, "exactly one of url or service is required");
     } else if let Some(url) = url.as_str() {
@@ -288,7 +289,9 @@ fn validate_resources(rule: &Value, path: &str, errors: &mut FieldErrors) {
     if resources.is_empty() {
         errors.required(path, "");
     }
-    let (mut whole, mut every, mut plain) = (BTreeSet::new(), BTreeSet::new(), false);
+    let mut whole = BTreeSet::new();
+    let mut every = BTreeSet::new();
+    let mut plain = false;
     for (index, both) in resources.iter().enumerate() {
         let field = format!("{path}[{index}]");
         if both.is_empty() {
@@ -331,7 +334,8 @@ fn validate_resources(rule: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 pub(crate) fn validate_match_conditions(value: &Value, path: &str, errors: &mut FieldErrors) {
-    let (field, list) = (child_path(path, "matchConditions"), items(value, "matchConditions"));
+    let field = child_path(path, "matchConditions");
+    let list = items(value, "matchConditions");
     if list.len() > CONDITIONS_MAX {
         errors.too_many(field.as_str(), list.len() as u64, CONDITIONS_MAX as u64);
     }

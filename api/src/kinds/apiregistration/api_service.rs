@@ -137,8 +137,10 @@ fn default(spec: &mut Value) {
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];
-    let (group, version) = (text(spec, "group"), text(spec, "version"));
-    let (name, wanted) = (text(&value["metadata"], "name"), format!("{version}.{group}"));
+    let group = text(spec, "group");
+    let version = text(spec, "version");
+    let name = text(&value["metadata"], "name");
+    let wanted = format!("{version}.{group}");
     if !name.is_empty() && name != wanted {
         let detail = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
         errors.invalid_text("metadata.name", name, &detail);

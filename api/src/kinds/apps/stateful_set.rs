@@ -90,7 +90,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     match text(strategy, "type") {
         "RollingUpdate" => {
             let path = "spec.updateStrategy.rollingUpdate";
-            let (rolling, field) = (&strategy["rollingUpdate"], format!("{path}.maxUnavailable"));
+            let rolling = &strategy["rollingUpdate"];
+            let field = format!("{path}.maxUnavailable");
             not_negative(rolling, path, &["partition"], errors);
             let max = &rolling["maxUnavailable"];
             workload::validate_int_or_percent(max, &field, errors);

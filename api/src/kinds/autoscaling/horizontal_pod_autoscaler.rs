@@ -115,7 +115,8 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
 
 /// `least` is the lowest allowed `minReplicas`.
 fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
-    let (fewest, max) = (&spec["minReplicas"], number(spec, "maxReplicas"));
+    let fewest = &spec["minReplicas"];
+    let max = number(spec, "maxReplicas");
     if fewest.as_i64().is_some_and(|fewest| fewest < min) {
         let detail = format!("must be greater than or equal to {min}");
         errors.invalid("spec.minReplicas", fewest, &detail);
@@ -188,7 +189,8 @@ fn validate_scaling_rules(rules: &Value, path: &str, errors: &mut FieldErrors) {
     for (index, policy) in policies.iter().enumerate() {
         let path = format!("{path}.policies[{index}]");
         one_of(&child_path(&path, "type"), text(policy, "type"), &["Percent", "Pods"], errors);
-        let (value, period) = (number(policy, "value"), number(policy, "periodSeconds"));
+        let value = number(policy, "value");
+        let period = number(policy, "periodSeconds");
         if value <= 0 {
             errors.invalid(child_path(&path, "value"), &value.into(), "must be greater than zero");
         }
@@ -235,7 +237,8 @@ fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_metric_source(field_name: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
-    let (goal, field) = (&source["target"], child_path(path, "target"));
+    let goal = &source["target"];
+    let field = child_path(path, "target");
     if field_name == "object" {
         validate_reference(
             &source["describedObject"],
@@ -266,7 +269,8 @@ fn validate_metric_source(field_name: &str, source: &Value, path: &str, errors: 
         errors.required(child_path(path, "container"), "must specify a container");
     }
     validate_metric_target(goal, &field, errors);
-    let (value, average) = (!goal["value"].is_null(), !goal["averageValue"].is_null());
+    let value = !goal["value"].is_null();
+    let average = !goal["averageValue"].is_null();
     let share = !goal["averageUtilization"].is_null();
     match field_name {
         "object" if !value && !average => {
@@ -338,8 +342,8 @@ pub fn source_field(metric: &Value) -> &'static str {
 fn targets_cell(value: &Value) -> String {
     let shown = elements(&value["spec"]["metrics"]).iter().enumerate().map(|(index, metric)| {
         let field = source_field(metric);
-        let (target, current) =
-            (&metric[field]["target"], &value["status"]["currentMetrics"][index][field]["current"]);
+        let target = &metric[field]["target"];
+        let current = &value["status"]["currentMetrics"][index][field]["current"];
         let mut forms = [("averageUtilization", "%"), ("averageValue", "")].into_iter();
         let (form, unit) = forms.find(|(form, _)| !target[form].is_null()).unwrap_or(("value", ""));
         let amount = |of: &Value| {

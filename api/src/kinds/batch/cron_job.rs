@@ -108,7 +108,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 /// Validates `spec.schedule`.
 fn validate_schedule(spec: &Value, errors: &mut FieldErrors) {
-    let (expression, zone) = (text(spec, "schedule"), spec["timeZone"].as_str());
+    let expression = text(spec, "schedule");
+    let zone = spec["timeZone"].as_str();
     if expression.is_empty() {
         errors.required("spec.schedule", "");
     } else if expression.contains("TZ") {

@@ -121,10 +121,8 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     validate_completion_mode(spec, path, errors);
     policies::validate(spec, path, errors);
     pod::validation::validate_template(&spec["template"], &format!("{path}.template"), errors);
-    let (field, policy) = (
-        format!("{path}.template.spec.restartPolicy"),
-        text(&spec["template"]["spec"], "restartPolicy"),
-    );
+    let field = format!("{path}.template.spec.restartPolicy");
+    let policy = text(&spec["template"]["spec"], "restartPolicy");
     if matches!(policy, "Always" | "") {
         errors.required(field, "valid values: \"OnFailure\", \"Never\"");
     } else if !matches!(policy, "OnFailure" | "Never") {
@@ -193,7 +191,8 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
 /// The pods' host names must be valid. The selector must be the generated one, unless
 /// `manualSelector` is set.
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
-    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
+    let spec = &value["spec"];
+    let name = text(&value["metadata"], "name");
     let completions = number(spec, "completions");
     if text(spec, "completionMode") == "Indexed" && completions > 0 {
         let host = format!("{name}-{}", completions - 1);
@@ -238,9 +237,11 @@ fn validate_update(old_job: &Value, new: &Value, errors: &mut FieldErrors) {
         errors.invalid("spec.completions", &new["completions"], detail);
     }
     immutable(&old["selector"], &new["selector"], "spec.selector", errors);
-    let (before, after) = (&old["template"], &new["template"]);
+    let before = &old["template"];
+    let after = &new["template"];
     if is_template_mutable(old_job) {
-        let (before, after) = (without_mutable_fields(before), without_mutable_fields(after));
+        let before = without_mutable_fields(before);
+        let after = without_mutable_fields(after);
         immutable(&before, &after, "spec.template.spec", errors);
     } else {
         immutable(before, after, "spec.template", errors);

@@ -166,9 +166,11 @@ fn validate_signer_name(name: &str, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
-    let (mut seen, field) = (BTreeSet::new(), "status.conditions");
+    let mut seen = BTreeSet::new();
+    let field = "status.conditions";
     for (index, condition) in items(status, "conditions").iter().enumerate() {
-        let (path, kind) = (format!("{field}[{index}]"), text(condition, "type"));
+        let path = format!("{field}[{index}]");
+        let kind = text(condition, "type");
         if kind.is_empty() {
             errors.required(child_path(&path, "type"), "");
         }
@@ -196,7 +198,8 @@ fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
 /// Decisions cannot be removed. Only `/approval` may approve or deny, and only `/status` may set
 /// the certificate, once.
 fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut FieldErrors) {
-    let (before, after) = (&old["status"], &new["status"]);
+    let before = &old["status"];
+    let after = &new["status"];
     let of = |status: &Value, kind: &str| -> Vec<Value> {
         items(status, "conditions")
             .iter()
@@ -212,7 +215,8 @@ fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut Fie
     }
     if subresource != "approval" {
         for kind in ["Approved", "Denied"] {
-            let (before, after) = (of(before, kind), of(after, kind));
+            let before = of(before, kind);
+            let after = of(after, kind);
             if after.len() > before.len() {
                 let detail = format!("updates may not add a condition of type {kind:?}");
                 errors.forbidden("status.conditions", &detail);
@@ -246,7 +250,8 @@ fn validate_certificate(encoded: &str, errors: &mut FieldErrors) {
         let rest = &pem[start + begin.len()..];
         rest.split("-----").next().unwrap_or_default().to_owned()
     });
-    let (mut any, mut other) = (false, None);
+    let mut any = false;
+    let mut other = None;
     for block in &mut blocks {
         any = true;
         if block != "CERTIFICATE" {

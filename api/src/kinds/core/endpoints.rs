@@ -45,7 +45,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         }
         for list in lists {
             for (index, endpoint) in items(subset, list).iter().enumerate() {
-                let (path, ip) = (format!("{path}.{list}[{index}]"), text(endpoint, "ip"));
+                let path = format!("{path}.{list}[{index}]");
+                let ip = text(endpoint, "ip");
                 ip::validate_legacy(ip, &format!("{path}.ip"), errors);
                 optional_name(endpoint, "hostname", &path, names::label, errors);
                 optional_name(endpoint, "nodeName", &path, names::subdomain, errors);

@@ -88,8 +88,8 @@ const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
 /// Validates an event in the format of `kind`.
 fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     let event = CONVERSION.storage_form(kind, value);
-    let (namespace, about) =
-        (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
+    let namespace = text(&event["metadata"], "namespace");
+    let about = text(&event["involvedObject"], "namespace");
     let mismatch = |errors: &mut FieldErrors| {
         errors.invalid_text("involvedObject.namespace", about, "does not match event.namespace");
     };
@@ -165,7 +165,8 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     if kind.group.is_empty() {
         return;
     }
-    let (old, new) = (CONVERSION.storage_form(kind, old), CONVERSION.storage_form(kind, new));
+    let old = CONVERSION.storage_form(kind, old);
+    let new = CONVERSION.storage_form(kind, new);
     if old["series"] != new["series"] {
         validate_series(&new, errors);
     }

@@ -37,7 +37,8 @@ fn default(value: &mut Value) {
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, limit) in items(spec, "limits").iter().enumerate() {
-        let (path, kind) = (format!("spec.limits[{index}]"), text(limit, "type"));
+        let path = format!("spec.limits[{index}]");
+        let kind = text(limit, "type");
         let details = names::qualified(kind);
         let valid = details.is_empty();
         invalid_each(&format!("{path}.type"), kind, details, errors);

@@ -84,7 +84,8 @@ fn validate_finalizers(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_status(new: &Value, errors: &mut FieldErrors) {
-    let (phase, field) = (text(&new["status"], "phase"), "status.Phase");
+    let phase = text(&new["status"], "phase");
+    let field = "status.Phase";
     if new["metadata"]["deletionTimestamp"].is_null() {
         if phase != "Active" {
             let detail = "may only be 'Active' if `deletionTimestamp` is empty";

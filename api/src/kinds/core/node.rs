@@ -158,8 +158,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (at, taint) in items(spec, "taints").iter().enumerate() {
         let path = format!("spec.taints[{at}]");
-        let (key, value, effect) =
-            (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
+        let key = text(taint, "key");
+        let value = text(taint, "value");
+        let effect = text(taint, "effect");
         invalid_each(&format!("{path}.key"), key, names::qualified(key), errors);
         invalid_each(&format!("{path}.value"), value, names::label_value(value), errors);
         if effect.is_empty() {

@@ -98,7 +98,8 @@ pub fn bound_claim(volume: &Value) -> Option<Key> {
 /// `claimRef` cancels the request at once, without waiting for the controller.
 #[must_use]
 pub fn reclaim_node(volume: &Value) -> Option<&str> {
-    let (spec, status) = (&volume["spec"], &volume["status"]);
+    let spec = &volume["spec"];
+    let status = &volume["status"];
     let due = matches!(text(status, "phase"), "Released" | "Failed")
         && matches!(text(spec, "persistentVolumeReclaimPolicy"), "Delete" | "Recycle")
         && !text(&spec["claimRef"], "uid").is_empty()

@@ -98,7 +98,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     for source in
         ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object())
     {
-        let (reference, path) = (&spec[source], child_path("spec", source));
+        let reference = &spec[source];
+        let path = child_path("spec", source);
         require_text(reference, "name", &path, errors);
         require_text(reference, "kind", &path, errors);
         let group = text(reference, "apiGroup");
@@ -148,7 +149,8 @@ pub(crate) fn validate_volume_mode(spec: &Value, errors: &mut FieldErrors) {
 /// The spec is immutable, except for a bound claim's requests and attributes class. Volume name and
 /// storage class may be set once.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (&old["spec"], &new["spec"]);
+    let before = &old["spec"];
+    let after = &new["spec"];
     let bound = text(&new["status"], "phase") == "Bound";
     let kept = |spec: &Value| {
         let mut spec = spec.clone();

@@ -92,7 +92,8 @@ fn validate_resource_name(name: &str, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_scopes(spec: &Value, errors: &mut FieldErrors) {
-    let (field, scopes) = ("spec.scopes", texts(spec, "scopes"));
+    let field = "spec.scopes";
+    let scopes = texts(spec, "scopes");
     let shown = &spec["scopes"];
     for scope in &scopes {
         if !SCOPES.contains(scope) {
@@ -115,7 +116,8 @@ fn validate_scopes(spec: &Value, errors: &mut FieldErrors) {
 fn validate_scope_selector(selector: &Value, errors: &mut FieldErrors) {
     for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
         let path = format!("spec.scopeSelector.matchExpressions[{index}]");
-        let (scope, values) = (text(expression, "scopeName"), items(expression, "values"));
+        let scope = text(expression, "scopeName");
+        let values = items(expression, "values");
         if !SCOPES.contains(&scope) {
             errors.invalid_text(format!("{path}.scopeName"), scope, "unsupported scope");
         }

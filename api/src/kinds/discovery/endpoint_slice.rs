@@ -97,7 +97,8 @@ fn validate_hints(hints: &Value, list: &str, path: &str, errors: &mut FieldError
     }
     let mut seen = BTreeSet::new();
     for (index, hint) in hints.iter().enumerate() {
-        let (path, name) = (format!("{path}[{index}].name"), text(hint, "name"));
+        let path = format!("{path}[{index}].name");
+        let name = text(hint, "name");
         if !seen.insert(name) {
             errors.duplicate(path.as_str(), &name.into());
         }
@@ -151,7 +152,8 @@ fn validate_ports(value: &Value, errors: &mut FieldErrors) {
     }
     let mut seen = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
-        let (path, name) = (format!("ports[{index}]"), text(port, "name"));
+        let path = format!("ports[{index}]");
+        let name = text(port, "name");
         name_or_empty(port, "name", &path, names::label, errors);
         if !seen.insert(name) {
             errors.duplicate(format!("{path}.name"), &name.into());

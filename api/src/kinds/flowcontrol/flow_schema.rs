@@ -53,8 +53,10 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
-    let (field, precedence) = ("spec.matchingPrecedence", number(spec, "matchingPrecedence"));
+    let spec = &value["spec"];
+    let name = text(&value["metadata"], "name");
+    let field = "spec.matchingPrecedence";
+    let precedence = number(spec, "matchingPrecedence");
     if precedence <= 0 {
         errors.invalid(field, &precedence.into(), "must be a positive value");
     }
@@ -96,7 +98,8 @@ fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
     for (index, subject) in items(rule, "subjects").iter().enumerate() {
         validate_subject(subject, &format!("{path}.subjects[{index}]"), errors);
     }
-    let (resources, others) = (items(rule, "resourceRules"), items(rule, "nonResourceRules"));
+    let resources = items(rule, "resourceRules");
+    let others = items(rule, "nonResourceRules");
     if resources.is_empty() && others.is_empty() {
         errors.required(
             path,
@@ -179,7 +182,8 @@ fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_verbs(rule: &Value, path: &str, errors: &mut FieldErrors) {
-    let (field, verbs) = (child_path(path, "verbs"), texts(rule, "verbs"));
+    let field = child_path(path, "verbs");
+    let verbs = texts(rule, "verbs");
     if verbs.is_empty() {
         errors.required(field, "verbs must contain at least one value");
     } else if verbs.contains(&"*") {
@@ -212,7 +216,8 @@ fn validate_wildcard_list(
 }
 
 fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
-    let (field, list) = (child_path(path, "namespaces"), texts(rule, "namespaces"));
+    let field = child_path(path, "namespaces");
+    let list = texts(rule, "namespaces");
     if list.is_empty() && rule["clusterScope"] != true {
         let detail =
             "resource rules that are not cluster scoped must supply at least one namespace";
@@ -234,7 +239,8 @@ fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_urls(rule: &Value, path: &str, errors: &mut FieldErrors) {
-    let (field, list) = (child_path(path, "nonResourceURLs"), texts(rule, "nonResourceURLs"));
+    let field = child_path(path, "nonResourceURLs");
+    let list = texts(rule, "nonResourceURLs");
     if list.is_empty() {
         errors.required(field, "nonResourceURLs must contain at least one value");
     } else if list.contains(&"*") {

@@ -45,7 +45,8 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
+    let spec = &value["spec"];
+    let name = text(&value["metadata"], "name");
     let kind = text(spec, "type");
     if (name == "exempt") != (kind == "Exempt") {
         errors.invalid_text(
@@ -54,7 +55,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
             "type must be 'Exempt' if and only if name is 'exempt'",
         );
     }
-    let (limited, exempt) = (&spec["limited"], &spec["exempt"]);
+    let limited = &spec["limited"];
+    let exempt = &spec["exempt"];
     match kind {
         "Exempt" => {
             if limited.is_object() {
@@ -103,7 +105,8 @@ fn validate_limited(limited: &Value, errors: &mut FieldErrors) {
         let detail = "if specified, must be a non-negative integer";
         errors.invalid(child_path(path, "borrowingLimitPercent"), &borrowed.into(), detail);
     }
-    let (response, path) = (&limited["limitResponse"], "spec.limited.limitResponse");
+    let response = &limited["limitResponse"];
+    let path = "spec.limited.limitResponse";
     let queuing = &response["queuing"];
     match text(response, "type") {
         "Reject" if queuing.is_object() => {
@@ -122,7 +125,9 @@ fn validate_limited(limited: &Value, errors: &mut FieldErrors) {
 
 fn validate_queuing(queuing: &Value, path: &str, errors: &mut FieldErrors) {
     let of = |field: &str| number(queuing, field);
-    let (length, queues, hand) = (of("queueLengthLimit"), of("queues"), of("handSize"));
+    let length = of("queueLengthLimit");
+    let queues = of("queues");
+    let hand = of("handSize");
     if length <= 0 {
         errors.invalid(child_path(path, "queueLengthLimit"), &length.into(), "must be positive");
     }

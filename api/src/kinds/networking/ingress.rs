@@ -98,7 +98,8 @@ fn validate_host(host: &str, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
-    let (http_path, field) = (text(entry, "path"), format!("{path}.path"));
+    let http_path = text(entry, "path");
+    let field = format!("{path}.path");
     match text(entry, "pathType") {
         "" => {
             errors.required(format!("{path}.pathType"), "pathType must be specified");
@@ -137,7 +138,8 @@ fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
-    let (service, resource) = (&backend["service"], &backend["resource"]);
+    let service = &backend["service"];
+    let resource = &backend["resource"];
     match (service.is_object(), resource.is_object()) {
         (true, true) => {
             errors.invalid_text(path, "", "cannot set both resource and service backends")
@@ -146,8 +148,8 @@ fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
         (false, true) => validate_reference(resource, &format!("{path}.resource"), errors),
         (true, false) => {
             require_name(service, "name", &format!("{path}.service"), names::label, errors);
-            let (name, number) =
-                (text(&service["port"], "name"), number(&service["port"], "number"));
+            let name = text(&service["port"], "name");
+            let number = number(&service["port"], "number");
             if !name.is_empty() && number != 0 {
                 errors.invalid_text(path, "", "cannot set both port name & port number");
             } else if !name.is_empty() {

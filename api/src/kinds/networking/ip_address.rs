@@ -30,7 +30,8 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    let (parent, path) = (&spec["parentRef"], "spec.parentRef");
+    let parent = &spec["parentRef"];
+    let path = "spec.parentRef";
     if !parent.is_object() {
         errors.required(path, "");
         return;

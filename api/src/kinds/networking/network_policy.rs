@@ -73,7 +73,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     optional_one_of(port, "protocol", path, &PROTOCOLS, errors);
-    let (start, end) = (&port["port"], &port["endPort"]);
+    let start = &port["port"];
+    let end = &port["endPort"];
     let field = format!("{path}.endPort");
     match (start, end.as_i64()) {
         (Value::Null, Some(_)) => {

@@ -27,7 +27,8 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn validate_create(spec: &Value, errors: &mut FieldErrors) {
-    let (path, ranges) = ("spec.cidrs", texts(spec, "cidrs"));
+    let path = "spec.cidrs";
+    let ranges = texts(spec, "cidrs");
     if ranges.is_empty() {
         errors.required(path, "at least one CIDR required");
         return;
@@ -53,7 +54,8 @@ fn validate_create(spec: &Value, errors: &mut FieldErrors) {
 
 /// The only allowed change is adding a CIDR of the second IP family.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (texts(old, "cidrs"), texts(new, "cidrs"));
+    let before = texts(old, "cidrs");
+    let after = texts(new, "cidrs");
     if before.len() == after.len() || (before.len() == 1 && after.len() == 2) {
         for (index, (before, after)) in before.iter().zip(&after).enumerate() {
             if before != after {

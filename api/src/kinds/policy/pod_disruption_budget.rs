@@ -46,7 +46,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         errors.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }
     for field_name in ["minAvailable", "maxUnavailable"] {
-        let (count, field) = (&spec[field_name], child_path("spec", field_name));
+        let count = &spec[field_name];
+        let field = child_path("spec", field_name);
         if count.as_i64().is_some_and(|pods| pods < 0) {
             errors.invalid(field, count, "must be greater than or equal to 0");
         } else if let Some(share) = count.as_str() {

@@ -73,8 +73,9 @@ fn validate(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
 }
 
 fn validate_subject(subject: &Value, path: &str, namespaced: bool, errors: &mut FieldErrors) {
-    let (kind, name, group) =
-        (text(subject, "kind"), text(subject, "name"), text(subject, "apiGroup"));
+    let kind = text(subject, "kind");
+    let name = text(subject, "name");
+    let group = text(subject, "apiGroup");
     if name.is_empty() {
         errors.required(format!("{path}.name"), "");
     }
@@ -112,7 +113,9 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 
 /// `rbac.RoleRef{APIGroup:…, Kind:…, Name:…}`.
 fn format_role_ref(role: &Value) -> String {
-    let (group, kind, name) = (text(role, "apiGroup"), text(role, "kind"), text(role, "name"));
+    let group = text(role, "apiGroup");
+    let kind = text(role, "kind");
+    let name = text(role, "name");
     format!("rbac.RoleRef{{APIGroup:{group:?}, Kind:{kind:?}, Name:{name:?}}}")
 }
 

@@ -52,7 +52,8 @@ pub(crate) fn validate_selectors(value: &Value, path: &str, errors: &mut FieldEr
 }
 
 pub(crate) fn validate_opaque_config(config: &Value, path: &str, errors: &mut FieldErrors) {
-    let (opaque, path) = (&config["opaque"], child_path(path, "opaque"));
+    let opaque = &config["opaque"];
+    let path = child_path(path, "opaque");
     if !opaque.is_object() {
         errors.required(path, "");
         return;

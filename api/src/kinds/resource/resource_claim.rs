@@ -59,7 +59,8 @@ fn default_device_request(request: &mut Value) {
 }
 
 fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
-    let (devices, path) = (&spec["devices"], child_path(path, "devices"));
+    let devices = &spec["devices"];
+    let path = child_path(path, "devices");
     let mut names: BTreeSet<String> = BTreeSet::new();
     for request in items(devices, "requests") {
         names.insert(text(request, "name").to_owned());
@@ -119,7 +120,8 @@ fn validate_request_names(
 
 fn validate_request(request: &Value, path: &str, errors: &mut FieldErrors) {
     require_name(request, "name", path, names::label, errors);
-    let (exact, others) = (&request["exactly"], items(request, "firstAvailable"));
+    let exact = &request["exactly"];
+    let others = items(request, "firstAvailable");
     match (exact.is_object(), others.is_empty()) {
         (false, true) => errors.required(path, EXACTLY),
         (true, false) => invalid_formatted(path, "null", EXACTLY, errors),
@@ -148,7 +150,8 @@ fn validate_request(request: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_device_request(wanted: &Value, path: &str, errors: &mut FieldErrors) {
     require_name(wanted, "deviceClassName", path, names::subdomain, errors);
     device_class::validate_selectors(wanted, path, errors);
-    let (mode, count) = (text(wanted, "allocationMode"), number(wanted, "count"));
+    let mode = text(wanted, "allocationMode");
+    let count = number(wanted, "count");
     match mode {
         "All" if count != 0 => {
             let detail = "must not be specified when allocationMode is 'All'";
@@ -194,8 +197,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_status(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (&old["status"], &new["status"]);
-    let (users, field) = (items(after, "reservedFor"), "status.reservedFor");
+    let before = &old["status"];
+    let after = &new["status"];
+    let users = items(after, "reservedFor");
+    let field = "status.reservedFor";
     if users.len() > USERS_MAX {
         errors.too_many(field, users.len() as u64, USERS_MAX as u64);
     }

@@ -79,7 +79,8 @@ fn validate_pool(pool: &Value, errors: &mut FieldErrors) {
             invalid_each("spec.pool.name", part, names::subdomain(part), errors);
         }
     }
-    let (count, generation) = (number(pool, "resourceSliceCount"), number(pool, "generation"));
+    let count = number(pool, "resourceSliceCount");
+    let generation = number(pool, "generation");
     if count <= 0 {
         errors.invalid(
             child_path(path, "resourceSliceCount"),

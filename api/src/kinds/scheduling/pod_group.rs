@@ -68,8 +68,8 @@ fn status(group: &Value) -> &str {
 /// PodGroupWorkloadExists).
 fn check_template_exists(request: &AdmissionRequest<'_>, group: &Value) -> Result<(), Status> {
     let reference = &group["spec"]["podGroupTemplateRef"]["workload"];
-    let (name, template) =
-        (text(reference, "workloadName"), text(reference, "podGroupTemplateName"));
+    let name = text(reference, "workloadName");
+    let template = text(reference, "podGroupTemplateName");
     if request.old.is_some() || name.is_empty() || template.is_empty() {
         return Ok(());
     }
@@ -88,7 +88,8 @@ fn check_template_exists(request: &AdmissionRequest<'_>, group: &Value) -> Resul
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    let (reference, path) = (&spec["podGroupTemplateRef"], "spec.podGroupTemplateRef");
+    let reference = &spec["podGroupTemplateRef"];
+    let path = "spec.podGroupTemplateRef";
     if reference["workload"].is_object() {
         let path = child_path(path, "workload");
         require_name(&reference["workload"], "workloadName", &path, names::subdomain, errors);

@@ -51,7 +51,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
-    let (name, priority) = (text(&value["metadata"], "name"), number(value, "value"));
+    let name = text(&value["metadata"], "name");
+    let priority = number(value, "value");
     if name.starts_with("system-") {
         if !SYSTEM_CLASSES.contains(&(name, priority)) {
             let detail = "priority class names with 'system-' prefix are reserved for system use \

@@ -27,13 +27,15 @@ pub const STRATEGY: Strategy = Strategy {
 const TEMPLATES_MAX: u64 = 8;
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    let (controller, path) = (&spec["controllerRef"], "spec.controllerRef");
+    let controller = &spec["controllerRef"];
+    let path = "spec.controllerRef";
     if controller.is_object() {
         optional_name(controller, "apiGroup", path, names::subdomain, errors);
         require_name(controller, "kind", path, names::path_segment, errors);
         require_name(controller, "name", path, names::path_segment, errors);
     }
-    let (templates, path) = (items(spec, "podGroupTemplates"), "spec.podGroupTemplates");
+    let templates = items(spec, "podGroupTemplates");
+    let path = "spec.podGroupTemplates";
     match templates.len() as u64 {
         0 => errors.required(path, ""),
         1..=TEMPLATES_MAX => {}
@@ -54,7 +56,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 pub(super) fn validate_group(spec: &Value, path: &str, errors: &mut FieldErrors) {
     optional_one_of(spec, "disruptionMode", path, &["Pod", "PodGroup"], errors);
     optional_name(spec, "priorityClassName", path, names::subdomain, errors);
-    let (policy, path) = (&spec["schedulingPolicy"], child_path(path, "schedulingPolicy"));
+    let policy = &spec["schedulingPolicy"];
+    let path = child_path(path, "schedulingPolicy");
     let count_path = child_path(&path, "gang.minCount");
     match (
         policy["basic"].is_object(),

@@ -35,7 +35,8 @@ const NODE_ID_BYTES_MAX: usize = 256;
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, driver) in items(spec, "drivers").iter().enumerate() {
-        let (path, name) = (format!("spec.drivers[{index}]"), text(driver, "name"));
+        let path = format!("spec.drivers[{index}]");
+        let name = text(driver, "name");
         validate_driver_name(name, &child_path(&path, "name"), errors);
         let id = require_text(driver, "nodeID", &path, errors);
         if id.len() > NODE_ID_BYTES_MAX {

@@ -105,7 +105,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         let mut seen = BTreeSet::new();
         for (inner, expression) in items(term, "matchLabelExpressions").iter().enumerate() {
             let path = format!("allowedTopologies[{index}].matchLabelExpressions[{inner}]");
-            let (key, values) = (text(expression, "key"), texts(expression, "values"));
+            let key = text(expression, "key");
+            let values = texts(expression, "values");
             let mut known = BTreeSet::new();
             if values.is_empty() {
                 errors.required(child_path(&path, "values"), "");

@@ -56,14 +56,16 @@ impl<'a> Attachable<'a> {
     /// CSI volume, and may be absent.
     #[must_use]
     pub fn of(volume: PersistentVolume<'a>, driver: CSIDriver<'_>) -> Option<Self> {
-        let (spec, name) = (volume.spec(), volume.metadata().name());
+        let spec = volume.spec();
+        let name = volume.metadata().name();
         if let Some(flex) = spec.flex_volume().present() {
             let unique_name = format!("flexvolume-{}/{name}", flex.driver());
             return Some(Self { attacher: FLEX_ATTACHER, handle: name.into(), unique_name });
         }
 
         let unique_name = if let Some(csi) = spec.csi().present() {
-            let (attacher, handle) = (csi.driver(), csi.volume_handle());
+            let attacher = csi.driver();
+            let handle = csi.volume_handle();
             let unique_name = format!("kubernetes.io/csi/{attacher}^{handle}");
             if driver.spec().attach_required() != Some(false) {
                 return Some(Self { attacher, handle: handle.into(), unique_name });
@@ -115,8 +117,10 @@ const COLUMNS: &[Column] = &[
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     require_text(spec, "attacher", "spec", errors);
-    let (source, path) = (&spec["source"], "spec.source");
-    let (volume, inline) = (&source["persistentVolumeName"], &source["inlineVolumeSpec"]);
+    let source = &spec["source"];
+    let path = "spec.source";
+    let volume = &source["persistentVolumeName"];
+    let inline = &source["inlineVolumeSpec"];
     let exactly = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match (volume.is_null(), inline.is_null()) {
         (true, true) => errors.required(path, exactly),

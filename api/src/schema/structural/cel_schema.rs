@@ -75,7 +75,8 @@ pub(super) fn field_path(mut node: &SchemaNode, mut rest: &str) -> Option<String
 
 /// Splits `text` after the `']` that ends a quoted name, and removes the name's escapes.
 fn split_quoted(text: &str) -> Option<(String, &str)> {
-    let (mut name, mut rest) = (String::new(), text.chars());
+    let mut name = String::new();
+    let mut rest = text.chars();
     loop {
         name.push(match rest.next()? {
             '\'' => return Some((name, rest.as_str().strip_prefix(']')?)),

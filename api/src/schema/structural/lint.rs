@@ -85,7 +85,8 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
 
 /// Checks `type`.
 fn check_type(schema: &Value, level: SchemaPosition, path: &str, errors: &mut FieldErrors) {
-    let (kind, embedded) = (text(schema, "type"), flag(schema, "x-kubernetes-embedded-resource"));
+    let kind = text(schema, "type");
+    let embedded = flag(schema, "x-kubernetes-embedded-resource");
     let preserves = flag(schema, "x-kubernetes-preserve-unknown-fields");
     let at = format!("{path}.type");
     let object = "must be object if x-kubernetes-embedded-resource is true";

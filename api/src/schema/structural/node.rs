@@ -167,7 +167,9 @@ fn limits(source: &Value, path: &str, parser: &mut SchemaParser<'_>, depth: usiz
         })
         .collect()
     };
-    let (all_of, any_of, one_of) = (several("allOf"), several("anyOf"), several("oneOf"));
+    let all_of = several("allOf");
+    let any_of = several("anyOf");
+    let one_of = several("oneOf");
     let not = source["not"].is_object();
     let not = not
         .then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), parser, depth + 1)));

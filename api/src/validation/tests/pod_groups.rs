@@ -8,7 +8,8 @@ fn group(policy: &Value) -> Value {
 
 #[test]
 fn a_group_has_one_policy_that_never_changes() {
-    let (basic, gang) = (json!({"basic": {}}), json!({"gang": {"minCount": 2}}));
+    let basic = json!({"basic": {}});
+    let gang = json!({"gang": {"minCount": 2}});
     for (policy, invalid) in [
         (&basic, ""),
         (&gang, ""),

@@ -64,7 +64,8 @@ fn a_terminal_state_cannot_change() {
             },
         })
     };
-    let (ended, runs) = (pod(json!({"terminated": {"exitCode": 1}})), pod(json!({"running": {}})));
+    let ended = pod(json!({"terminated": {"exitCode": 1}}));
+    let runs = pod(json!({"running": {}}));
     let through = |old: &Value, new: &Value| {
         update(kind("Pod"), &read("Pod", old.clone()), &read("Pod", new.clone()), "status")
     };

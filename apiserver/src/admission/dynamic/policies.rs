@@ -26,7 +26,8 @@ impl DynamicAdmission<'_> {
         mutations: &mut Mutations,
     ) -> Result<bool, Status> {
         let pass = &self.loaded.configuration.mutating;
-        let (mut effort, mut changed) = (Effort::inline(), false);
+        let mut effort = Effort::inline();
+        let mut changed = false;
         for matched in pass.matching_policies(attributes, self.view, &self.kinds)? {
             let name = matched.policy.name.clone();
             let only = mutations.policy_reinvocations.remove(&name);
@@ -64,7 +65,8 @@ impl DynamicAdmission<'_> {
         attributes: &Attributes,
     ) -> Result<(), Status> {
         let pass = &self.loaded.configuration.validating;
-        let (mut effort, mut denial) = (Effort::inline(), None);
+        let mut effort = Effort::inline();
+        let mut denial = None;
         let mut annotations = BTreeMap::new();
         let record = &self.request.origin.admission;
         for matched in pass.matching_policies(attributes, self.view, &self.kinds)? {
@@ -102,7 +104,8 @@ impl DynamicAdmission<'_> {
             return Ok(true);
         }
 
-        let (own, mut effort) = (webhook.clone(), Effort::inline());
+        let own = webhook.clone();
+        let mut effort = Effort::inline();
         let result = self.evaluate(attributes, &mut effort, move |request, context| {
             own.conditions.hold(request, context)
         });
@@ -121,7 +124,8 @@ impl DynamicAdmission<'_> {
         inline: &mut Effort,
         work: impl Fn(&Attributes, EvaluationContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let (state, kinds) = (self.request.state.clone(), self.kinds.clone());
+        let state = self.request.state.clone();
+        let kinds = self.kinds.clone();
         // As in `ResourceRequest::view_of_rights`.
         let rights = self.request.draft.as_ref().map(|_| state.member().view());
         let run = move |view: &View, attributes: &Attributes, effort: &Effort| {
@@ -141,7 +145,8 @@ impl DynamicAdmission<'_> {
             }
         }
 
-        let (view, attributes) = (self.view.clone(), attributes.clone());
+        let view = self.view.clone();
+        let attributes = attributes.clone();
         let threads = &self.request.state.expressions;
         threads
             .run(&self.request.holder, inline, move |effort| run(&view, &attributes, effort))

@@ -73,7 +73,8 @@ fn check_owner(
     }
     let known =
         cluster.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
-    let (uid, known) = (owner["uid"].as_str().unwrap_or_default(), known.uid.to_string());
+    let uid = owner["uid"].as_str().unwrap_or_default();
+    let known = known.uid.to_string();
     Ok((uid != known).then(|| format!("node {node} UID mismatch: expected {uid} got {known}")))
 }
 

@@ -82,7 +82,8 @@ fn bound_pod(view: &View, node: &str, spec: &TokenSpec) -> Result<Value, Status>
         return refuse("node requested token bound to a pod scheduled on a different node");
     }
 
-    let (annotations, volumes) = (Pod::FIELD.metadata().annotations(), Pod::FIELD.spec().volumes());
+    let annotations = Pod::FIELD.metadata().annotations();
+    let volumes = Pod::FIELD.spec().volumes();
     let mut parts = json!({"metadata": {"namespace": spec.namespace, "name": bound.name}});
     annotations.set(&mut parts, annotations.decode(pod));
     if is_mirror(&parts) {

@@ -118,7 +118,8 @@ impl RbacAuthorizer {
         (group, resource): (&str, &str),
     ) -> ReadableNames {
         self.with_index(view, |index| {
-            let (mut seen, mut names) = (BTreeSet::new(), BTreeSet::new());
+            let mut seen = BTreeSet::new();
+            let mut names = BTreeSet::new();
             let grants = index.grants(user, namespace);
             let grants = grants.filter(|(_, grant)| seen.insert((grant.cluster_role, &grant.role)));
             let roles = grants.filter_map(|(scope, grant)| index.rules(scope, grant));
@@ -169,7 +170,8 @@ impl RbacIndex {
     }
 
     fn insert_object(&mut self, object: &Object) {
-        let (key, value) = (&object.key, object.value());
+        let key = &object.key;
+        let value = object.value();
         if matches!(&*key.resource, ROLES | CLUSTER_ROLES) {
             let roles = self.roles.entry((*key.namespace).into()).or_default();
             roles.insert((*key.name).into(), Rule::all_of(&value).into());
@@ -276,9 +278,11 @@ impl Subjects {
 
 /// The subjects of a binding, each with Kubernetes' "allowed by" message.
 fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
-    let (namespace, name) = (&*object.key.namespace, &*object.key.name);
+    let namespace = &*object.key.namespace;
+    let name = &*object.key.name;
     let role = &binding["roleRef"];
-    let (role_kind, role_name) = (text(role, "kind"), text(role, "name"));
+    let role_kind = text(role, "kind");
+    let role_name = text(role, "name");
     let (kind, binding_name) = match namespace {
         "" => ("ClusterRoleBinding", name.to_owned()),
         namespace => ("RoleBinding", format!("{name}/{namespace}")),

@@ -72,7 +72,8 @@ impl Inputs {
 
     async fn changed(&self, state: &ServerState, name: &str) {
         let (namespace, service, _) = service_of(&self.server.address);
-        let (parts, mut leadership) = (api::parts::key(), state.member().leadership());
+        let parts = api::parts::key();
+        let mut leadership = state.member().leadership();
         loop {
             let revision = state.member().view().revision();
             if Self::read(state, name).is_none_or(|(_, new)| new != *self) {
@@ -128,7 +129,8 @@ async fn check(state: &ServerState, api: &RemoteApi, inputs: &Inputs) -> bool {
     let path = format!("/openapi/v3{}", api.root());
     let is_json = |body: Bytes| serde_json::from_slice::<IgnoredAny>(&body).is_ok().then_some(body);
     refresh(state, api, path, &mut documents.openapi_v3, is_json).await;
-    let (group, version) = (api.group.clone(), api.version.clone());
+    let group = api.group.clone();
+    let version = api.version.clone();
     let own_part = move |body: Bytes| {
         Some(Arc::new(Excerpt::of(&serde_json::from_slice(&body).ok()?, &group, &version)))
     };

@@ -31,7 +31,8 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// Runs while an aggregated API server may have content. It is active only on the leader.
 pub(super) async fn run(state: &ServerState) {
     let permits = &Semaphore::new(AGGREGATED_DELETIONS_MAX);
-    let (mut running, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut running = BTreeSet::new();
+    let mut tasks = FuturesUnordered::new();
     let mut leadership = state.member().leadership();
     loop {
         let view = state.member().view();
@@ -79,7 +80,8 @@ fn is_waiting(state: &ServerState, namespace: &Object) -> bool {
 /// Repeats the deletion until the condition says that it is complete. It starts after a pause, in
 /// which the servers learn that they must refuse new objects.
 async fn empty(state: &ServerState, namespace: Arc<Object>, permits: &Semaphore) -> Arc<Object> {
-    let (key, name) = (&namespace.key, &*namespace.key.name);
+    let key = &namespace.key;
+    let name = &*namespace.key.name;
     let newest = || {
         let found = state.member().view().get_key(key).cloned();
         found.filter(|found| found.uid == namespace.uid && is_waiting(state, found))
@@ -162,7 +164,8 @@ fn condition<'a>(
 }
 
 async fn delete_content(state: &ServerState, namespace: &str) -> Progress {
-    let (routes, mut progress) = (state.routes(), Progress::default());
+    let routes = state.routes();
+    let mut progress = Progress::default();
     for api in routes.with_content() {
         let resources = match resources(state, api).await {
             Ok(resources) => resources,

@@ -151,7 +151,8 @@ proptest! {
 
         let held = |flow| server.seats(|claim| claim.flow == flow);
         let held: Vec<usize> = (0..widths.len() as u64).map(held).collect();
-        let (least, most) = (held.iter().min().unwrap(), held.iter().max().unwrap());
+        let least = held.iter().min().unwrap();
+        let most = held.iter().max().unwrap();
         prop_assert!(most - least <= 10, "{:?}", held);
     }
 }

@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// # Errors
 /// 400 for an invalid selector, and the errors of `with_past`.
 pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
-    let (kind, target) = (request.kind.clone(), request.target.clone());
+    let kind = request.kind.clone();
+    let target = request.target.clone();
     let content = if &*kind.plural == "versions" { Content::Included } else { Content::Omitted };
     if verb == "get" {
         let item = with_past(request, move |past| {
@@ -104,7 +105,9 @@ fn encode(past: Past<'_>, kind: &Kind, namespace: &str, item: &impl Serialize) -
 
     // The encoders send an object unchanged if it starts with its `apiVersion`.
     let bytes = format!("{{\"apiVersion\":\"{API_VERSION}\",{}", &item.to_string()[1..]).into();
-    let (revision, created) = (revision.unwrap_or(past.present.revision()), past.now);
-    let (uid, facet) = (Uid::default(), Arc::default());
+    let revision = revision.unwrap_or(past.present.revision());
+    let created = past.now;
+    let uid = Uid::default();
+    let facet = Arc::default();
     Arc::new(Object { key, uid, created, revision, bytes, hole: (0, 0), facet, hash: 0 })
 }

@@ -37,7 +37,8 @@ pub async fn resolve_mark(
     user: &UserInfo,
     target: &RequestInfo,
 ) -> Result<Revision, Status> {
-    let (namespace, name) = (target.namespace.clone(), target.name.clone());
+    let namespace = target.namespace.clone();
+    let name = target.name.clone();
     read(state, user, move |past| moment::resolve(past, &namespace, &name)).await
 }
 
@@ -52,8 +53,10 @@ async fn read<T: Send + 'static>(
 
     let present = consistency::newest(state).await?;
     let member = state.member();
-    let (kinds, now) = (state.kinds(&present), member.now());
-    let (state, user) = (state.clone(), user.clone());
+    let kinds = state.kinds(&present);
+    let now = member.now();
+    let state = state.clone();
+    let user = user.clone();
     let answered = member.read_history(move |history| {
         let access = CallerAccess::new(&state, &user, history, &present);
         let result =

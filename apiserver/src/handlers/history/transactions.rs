@@ -46,7 +46,8 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
             let view = consistency::newest(&request.state).await?;
             return Ok((Plan::apply(&request.state.kinds(&view), spec.apply.clone())?, view));
         };
-        let (user, namespace) = (request.user.name.clone(), request.target.namespace.clone());
+        let user = request.user.name.clone();
+        let namespace = request.target.namespace.clone();
         let planned = with_past(request, move |past| {
             let plan = undo::plan(past, Caller { user: &user, namespace: &namespace }, &undo)?;
             Ok((plan, Arc::new(past.present.clone())))
@@ -63,7 +64,8 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
 pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Status> {
     let (name, spec): (_, RestoreSpec) = read(request).await?;
     let plan = || {
-        let (spec, namespace) = (spec.clone(), request.target.namespace.clone());
+        let spec = spec.clone();
+        let namespace = request.target.namespace.clone();
         with_past(request, move |past| {
             Ok((undo::restore::plan(past, &namespace, &spec)?, Arc::new(past.present.clone())))
         })

@@ -29,7 +29,8 @@ pub(super) async fn evaluate(
     validate(request, review, own, local)?;
     let spec = &review["spec"];
     let user = if own { request.user.clone() } else { subject(spec) };
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     let fields = selector_fields(&resource["fieldSelector"]);
     let attributes = if path.is_object() {
         AuthorizationAttributes {
@@ -102,7 +103,8 @@ fn validate(
 ) -> Result<(), Status> {
     let mut errors = FieldErrors::default();
     let spec = &review["spec"];
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     if resource.is_object() && path.is_object() {
         let reason = "cannot be specified in combination with resourceAttributes";
         errors.invalid("spec.nonResourceAttributes", path, reason);

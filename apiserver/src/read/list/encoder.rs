@@ -27,11 +27,13 @@ pub async fn respond(
     objects: Vec<Arc<Object>>,
     pace: Pace<Holder>,
 ) -> Result<Response, Status> {
-    let (kind, version) = (&request.kind, VersionEncoder::of(request));
+    let kind = &request.kind;
+    let version = VersionEncoder::of(request);
     let items = Items { objects: objects.into_iter(), pace };
     let mut response = match request.format {
         ResponseFormat::Json => {
-            let (kind, api_version) = (json!(&*kind.list_kind), json!(kind.api_version()));
+            let api_version = json!(kind.api_version());
+            let kind = json!(&*kind.list_kind);
             let empty = format!(
                 r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{meta},"items":[]}}"#
             );
@@ -39,7 +41,8 @@ pub async fn respond(
             return Ok(items.json(&empty, "items", move |object| version.bytes(object)).await);
         }
         ResponseFormat::Table(meta_version) => {
-            let (include, now) = (IncludeObject::of(request)?, object::table_time(request));
+            let include = IncludeObject::of(request)?;
+            let now = object::table_time(request);
             let empty = object::table(request, meta_version, meta, &[]).to_string();
             let row = move |object: &Object| {
                 to_bytes(&object::row(&version, meta_version, include, object, now))
@@ -95,7 +98,8 @@ impl Items {
     ) -> Response {
         let array = format!("\"{field}\":[");
         let end = empty.rfind(&array).expect("the list has the array") + array.len();
-        let (mut head, tail) = (empty.as_bytes()[..end].to_vec(), format!("{}\n", &empty[end..]));
+        let mut head = empty.as_bytes()[..end].to_vec();
+        let tail = format!("{}\n", &empty[end..]);
         let size = self.objects.as_slice().iter().try_fold(empty.len(), |size, object| {
             Some(size + object.bytes.len() + 1).filter(|size| *size <= WHOLE_LIST_BYTES_MAX)
         });
@@ -143,7 +147,8 @@ impl Items {
         mut self,
         encode: impl Fn(&Object) -> Result<Vec<u8>, Status>,
     ) -> Result<Vec<Bytes>, Status> {
-        let (mut chunks, mut chunk) = (Vec::new(), Vec::new());
+        let mut chunks = Vec::new();
+        let mut chunk = Vec::new();
         for object in self.objects {
             self.pace.step().await;
             chunk.extend_from_slice(&encode(&object)?);

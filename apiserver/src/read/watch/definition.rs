@@ -29,7 +29,8 @@ impl DefinitionWatch {
             .get(&kind.group, &kind.version, &kind.plural)
             .map(|now| now.defined);
         // A definition's name equals the resource name of its objects.
-        let (resource, name) = (Some(DEFINITIONS.into()), Some((*kind.resource).into()));
+        let resource = Some(DEFINITIONS.into());
+        let name = Some((*kind.resource).into());
         let interest = WatchFilter { resource, name, ..WatchFilter::default() };
         // If the definition cannot be watched, end the watch; the client will reconnect.
         let watch = request

@@ -3,7 +3,7 @@
 use crate::limits::{ENCODED_EVENTS_BYTES_MAX, ENCODED_EVENTS_MAX};
 use bytes::Bytes;
 use model::revision::Revision;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn a_frame_is_made_once_for_all_and_bounded() {
         let formats = EncodedEventCache::default();
-        let (one, other) = (formats.for_format("a".into()), formats.for_format("a".into()));
+        let one = formats.for_format("a".into());
+        let other = formats.for_format("a".into());
         assert!(Arc::ptr_eq(&one, &other) && !Arc::ptr_eq(&one, &formats.for_format("b".into())));
         let key = (Revision(7), "ADDED", 0);
         let first = one.get(key, || Bytes::from_static(b"x"));

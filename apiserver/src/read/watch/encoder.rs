@@ -39,8 +39,9 @@ impl EventEncoder {
     /// # Errors
     /// 400 for an unknown `includeObject`, 500 if the kind does not support the negotiated format.
     pub(super) fn of(request: &ResourceRequest) -> Result<Self, Status> {
-        let (format, kind, include) =
-            (request.format, request.kind.clone(), IncludeObject::of(request)?);
+        let format = request.format;
+        let kind = request.kind.clone();
+        let include = IncludeObject::of(request)?;
         let protobuf =
             matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
                 .then(|| ProtobufEncoder::of(request));

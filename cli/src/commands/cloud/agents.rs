@@ -22,7 +22,9 @@ pub(super) async fn supervise(dir: &CloudDir, node_flags: &[String]) -> Result<(
             tasks.retain(|id, _| published.borrow().machines.values().any(|each| each.id == *id));
             for (name, machine) in &published.borrow().machines {
                 tasks.entry(machine.id.clone()).or_insert_with(|| {
-                    let (dir, name, flags) = (dir.clone(), name.clone(), node_flags.to_vec());
+                    let dir = dir.clone();
+                    let name = name.clone();
+                    let flags = node_flags.to_vec();
                     let agent = MachineAgent { dir, name, flags, process: None };
                     rt::spawn("machine", agent.run(machine.id.clone(), published.subscribe()))
                 });
@@ -74,7 +76,8 @@ impl MachineAgent {
     async fn step(&mut self, machine: &LocalMachine) -> Result<(), Failure> {
         match (machine.power, &mut self.process) {
             (Power::Running, None) => {
-                let (members, token) = (machine.members.join(","), machine.token.clone());
+                let members = machine.members.join(",");
+                let token = machine.token.clone();
                 let flags = &self.flags;
                 let spec = ProcessSpec::node(&self.dir.0, &self.name, &members, flags, token);
                 self.process = Some(ChildProcess::start(ProcessSpec { log: self.log(), ..spec })?);

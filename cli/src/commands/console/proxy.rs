@@ -77,7 +77,8 @@ impl ConsoleProxy {
         // Each connection of the browser has its own to the cluster.
         let kept = Arc::new(tokio::sync::Mutex::new(None::<Connection>));
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-            let (proxy, kept) = (self.clone(), kept.clone());
+            let proxy = self.clone();
+            let kept = kept.clone();
             async move {
                 let mut kept = kept.lock().await;
                 let mut response = proxy.answer(&mut kept, request).await.unwrap_or_else(refusal);
@@ -169,7 +170,8 @@ async fn relay(browser: OnUpgrade, cluster: OnUpgrade) {
     // After the upgrade there is no way to report an error. The page connects again.
     let Ok(browser) = browser.await else { return };
     let Ok(cluster) = cluster.await else { return };
-    let (mut browser, mut cluster) = (TokioIo::new(browser), TokioIo::new(cluster));
+    let mut browser = TokioIo::new(browser);
+    let mut cluster = TokioIo::new(cluster);
     let _ = tokio::io::copy_bidirectional(&mut browser, &mut cluster).await;
 }
 

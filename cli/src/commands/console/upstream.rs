@@ -174,7 +174,8 @@ impl Upstream {
 
     /// Returns false if the last login is too recent.
     fn begin_login(&self) -> bool {
-        let (mut state, now) = (self.lock(), rt::now());
+        let mut state = self.lock();
+        let now = rt::now();
         let is_due = now.since(state.logged_in) >= LOGIN_INTERVAL_MIN;
         if is_due {
             state.logged_in = now;

@@ -27,7 +27,8 @@ async fn start_agent(member: &RunningMember, view: &View, node: &Object) -> Resu
         Endpoint::dial(&control::recovery::fork::node_identity(&member.authority(), node)?)?;
     let pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", &node.key.name);
     let pods: Vec<_> = pods.map(|pod| pod.value()).collect();
-    let (node, members) = (node.value(), vec![member.link().to_string()]);
+    let node = node.value();
+    let members = vec![member.link().to_string()];
     let agent =
         node::hollow::agent(Node::new(&node), &pods, members, Arc::new(endpoint), None).await;
     rt::spawn("hollow node", agent.run());

@@ -73,7 +73,9 @@ pub(super) async fn run(
         return Ok(());
     }
     let mut target = cluster.target()?;
-    let (mut from, mut after, mut shown) = (flags.from, None, 0_u64);
+    let mut from = flags.from;
+    let mut after = None;
+    let mut shown = 0_u64;
     loop {
         let mut page = fetch_page(&target, from, flags.to, after).await;
         if page.is_err() && follow {

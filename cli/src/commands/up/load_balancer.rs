@@ -22,7 +22,8 @@ pub(crate) async fn serve(listener: TcpListener, members: Vec<SocketAddr>) {
             rt::sleep(CONNECT_WAIT).await;
             continue;
         };
-        let (members, preferred) = (members.clone(), preferred.clone());
+        let members = members.clone();
+        let preferred = preferred.clone();
         rt::spawn("load balancer connection", async move {
             forward(client, &members, &preferred).await
         });

@@ -197,7 +197,8 @@ mod tests {
     #[test]
     fn a_large_log_is_emptied_and_its_end_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, older) = (dir.path().join("m1.log"), dir.path().join("m1.log.1"));
+        let path = dir.path().join("m1.log");
+        let older = dir.path().join("m1.log.1");
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&path);
         let mut log = log.expect("opens");
         for length in [LOG_BYTES_MAX - 100, 3 * LOG_BYTES_MAX] {

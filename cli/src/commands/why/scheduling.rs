@@ -13,7 +13,8 @@ pub(super) fn sections(Scheduling { revision, placement }: &Scheduling) -> Vec<S
     let share = |some: usize| format!("{some} of {} at revision {revision}", placement.nodes.len());
     let mut sections = vec![preemption(placement).map(|line| escape(&line) + "\n").collect()];
     if !feasible.is_empty() {
-        let (share, scores) = (share(feasible.len()), scores(&feasible));
+        let share = share(feasible.len());
+        let scores = scores(&feasible);
         sections.push(format!("Feasible nodes ({share}), best first:\n{scores}"));
     }
     if !refused.is_empty() {

@@ -89,7 +89,8 @@ struct Publisher {
 
 impl Publisher {
     fn step(&mut self, log: &ViewBuilder, sessions: usize) {
-        let (events, through) = (std::mem::take(&mut self.events), log.view().revision());
+        let events = std::mem::take(&mut self.events);
+        let through = log.view().revision();
         finish(self.feed.advance(sessions, through, |objects| objects.apply(&events)));
     }
 
@@ -128,8 +129,11 @@ proptest! {
             (0..40_u8, 0..4_u8, 0..16_u8, prop::option::weighted(0.8, any::<u32>())), 1..400),
         reads_every in prop::sample::select(vec![1, 7, 150]),
     ) {
-        let (mut log, mut members) = (ViewBuilder::default(), <[Publisher; 2]>::default());
-        let (mut copy, mut start, mut leader) = (NodeCopy::new(), SharedStart::Nothing, 0);
+        let mut log = ViewBuilder::default();
+        let mut members = <[Publisher; 2]>::default();
+        let mut copy = NodeCopy::new();
+        let mut start = SharedStart::Nothing;
+        let mut leader = 0;
         for (number, (action, kind, name, value)) in actions.into_iter().enumerate() {
             let (key, value) = change(kind, name, value);
             let events = write(&mut log, key, value);
@@ -152,7 +156,8 @@ proptest! {
             members[leader].step(&log, 1);
             let (position, _) = read(&members[leader].feed, &mut copy, start);
             start = SharedStart::Position(position);
-            let (mut fresh, mut expected) = (Publisher::default(), NodeCopy::new());
+            let mut fresh = Publisher::default();
+            let mut expected = NodeCopy::new();
             fresh.reset(&log);
             read(&fresh.feed, &mut expected, SharedStart::Nothing);
             prop_assert_eq!(&copy, &expected);
@@ -162,7 +167,8 @@ proptest! {
 
 #[test]
 fn a_node_that_keeps_up_does_not_wait_while_frames_are_encoded() {
-    let (mut log, mut member) = (ViewBuilder::default(), Publisher::default());
+    let mut log = ViewBuilder::default();
+    let mut member = Publisher::default();
     let start = SharedStart::Position(member.feed.head());
     let (key, value) = change(1, 0, Some(1));
     member.events = write(&mut log, key, value);
@@ -175,8 +181,10 @@ fn a_node_that_keeps_up_does_not_wait_while_frames_are_encoded() {
 
 #[test]
 fn a_new_leader_sends_differences_to_objects_of_the_former_one() {
-    let (mut log, mut copy) = (ViewBuilder::default(), NodeCopy::new());
-    let (mut former, mut new) = (Publisher::default(), Publisher::default());
+    let mut log = ViewBuilder::default();
+    let mut copy = NodeCopy::new();
+    let mut former = Publisher::default();
+    let mut new = Publisher::default();
     let key = Key::new(SLICES, "ns", "s");
     write(&mut log, key.clone(), Some(slice(100, u32::MAX)));
     former.reset(&log);
@@ -193,8 +201,9 @@ fn a_new_leader_sends_differences_to_objects_of_the_former_one() {
 
 #[test]
 fn one_endpoints_readiness_costs_few_bytes_and_an_unneeded_change_none() {
-    let (mut log, mut member, mut copy) =
-        (ViewBuilder::default(), Publisher::default(), NodeCopy::new());
+    let mut log = ViewBuilder::default();
+    let mut member = Publisher::default();
+    let mut copy = NodeCopy::new();
     let mut start = SharedStart::Nothing;
     let mut send = |(key, value)| {
         member.events = write(&mut log, key, value);

@@ -77,7 +77,8 @@ pub(super) fn template_matches(configuration: &Configuration, view: &View, key: 
     owner.is_some_and(|owner| {
         let metadata = ReplicaSet::FIELD.spec().template().metadata().decode(owner);
         let pod = serde_json::json!({"metadata": metadata});
-        let (labels, old_labels) = (Labels::Object(&pod), Labels::None);
+        let labels = Labels::Object(&pod);
+        let old_labels = Labels::None;
         let target = Target { action, namespace: &key.namespace, name: "", labels, old_labels };
         configuration.could_apply(&target, view)
     })
@@ -90,7 +91,8 @@ pub(super) fn of_write(
     author: Author<'_>,
     write: &Write,
 ) -> Option<Question> {
-    let (view, key) = (context.view, &write.key);
+    let view = context.view;
+    let key = &write.key;
     if EXEMPT.contains(&&*key.resource) || accounts::is_exempt(author.controller) {
         return None;
     }
@@ -100,7 +102,8 @@ pub(super) fn of_write(
         action == Action::Create && &*key.resource == Pod::RESOURCE && reviews_pods(context);
 
     let question = || {
-        let (key, user) = (key.clone(), accounts::user(author.controller));
+        let key = key.clone();
+        let user = accounts::user(author.controller);
         Question { action, key, user, old: old.cloned(), new: new.cloned(), is_unfinished }
     };
     // The answers of a decision also say which of its new objects fit into the quotas.

@@ -27,7 +27,8 @@ pub fn record(
     let mut stopped = Vec::new();
 
     for (OpenQuestion { question, digest }, review) in reviews {
-        let (key, action) = (&question.key, question.action);
+        let key = &question.key;
+        let action = question.action;
         if action == Action::Create && stopped.contains(&key.resource) {
             continue;
         }

@@ -9,7 +9,8 @@ use model::object::key::Key;
 use std::sync::Arc;
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
-    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let key = &object.key;
+    let value = diagnosis.inquiry.decode(object);
     conditions::examine(diagnosis, object);
     let service = APIService::new(&value).spec().service().present();
     let Some(service) = service.filter(|_| diagnosis.problem.is_some()) else { return Vec::new() };

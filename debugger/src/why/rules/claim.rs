@@ -12,7 +12,8 @@ const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
+    let key = &object.key;
+    let value = inquiry.decode(object);
     let claim = PersistentVolumeClaim::new(&value);
     let volume = Key::new(PersistentVolume::RESOURCE, "", claim.spec().volume_name());
     let class = Key::new(StorageClass::RESOURCE, "", claim.spec().storage_class_name());

@@ -49,7 +49,8 @@ fn report_if(
     let conditions = conditions.as_array().into_iter().flatten().map(Condition::new);
     let bad: Vec<_> = conditions.filter(|one| is_bad(*one)).take(WHY_NAMES_MAX).collect();
     for condition in &bad {
-        let (name, status) = (condition.r#type(), condition.status().as_str());
+        let name = condition.r#type();
+        let status = condition.status().as_str();
         let details = [condition.message(), condition.reason()];
         let details = diagnosis.quote(details.iter().find(|text| !text.is_empty()).unwrap_or(&""));
         diagnosis.report(&object.key, problem, format!("has {name}={status}{details}"));

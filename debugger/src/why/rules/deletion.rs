@@ -30,7 +30,8 @@ const BUILT_IN: [&str; 6] = [
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
+    let key = &object.key;
+    let value = inquiry.decode(object);
     let metadata = AnyObject::new(&value).metadata();
     let grace = metadata.deletion_grace_period_seconds().unwrap_or(0).unsigned_abs();
     let due = object.facet.deleting().unwrap_or_default();
@@ -78,7 +79,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
 
 /// Returns the objects that must go or act first.
 fn awaited(diagnosis: &Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
-    let (inquiry, key) = (diagnosis.inquiry, &object.key);
+    let inquiry = diagnosis.inquiry;
+    let key = &object.key;
     match &*key.resource {
         Namespace::RESOURCE => {
             let resources = inquiry.past.present.resources();

@@ -16,7 +16,8 @@ use std::sync::Arc;
 const DERIVED_TAINTS: &str = "node.kubernetes.io/";
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
-    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let key = &object.key;
+    let value = diagnosis.inquiry.decode(object);
     let spec = Node::new(&value).spec();
     let pods = diagnosis.inquiry.pods_on(&key.name);
 
@@ -67,7 +68,8 @@ fn state_budgets(diagnosis: &mut Diagnosis<'_>, pods: &[Arc<Object>]) {
             if budget.status().disruptions_allowed().unwrap_or(0) == 0
                 && selector.is_some_and(|selector| selector.matches(&pod.facet))
             {
-                let (namespace, pod) = (&pod.key.namespace, inquiry.name(&pod.key));
+                let namespace = &pod.key.namespace;
+                let pod = inquiry.name(&pod.key);
                 let text = format!("in {namespace} allows no eviction of {pod}");
                 return diagnosis.state(&object.key, text);
             }

@@ -26,10 +26,13 @@ const CRASH_LOOP: &str = "CrashLoopBackOff";
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
-    let (pod, age) = (Pod::new(&value), inquiry.since(object.created));
+    let key = &object.key;
+    let value = inquiry.decode(object);
+    let pod = Pod::new(&value);
+    let age = inquiry.since(object.created);
     let used = relate_references(diagnosis, &key.namespace, &value);
-    let (status, node) = (pod.status(), pod.spec().node_name());
+    let status = pod.status();
+    let node = pod.spec().node_name();
 
     if status.phase() == PodPhase::Succeeded {
         diagnosis.state(key, "has completed");
@@ -155,7 +158,8 @@ fn claims(diagnosis: &mut Diagnosis<'_>, used: &BTreeSet<Key>) -> Vec<Arc<Object
 
 /// Names the gates or the scheduler for which an unbound pod waits.
 fn state_what_it_awaits(diagnosis: &mut Diagnosis<'_>, key: &Key, pod: Pod<'_>) {
-    let (gates, scheduler) = (pod.spec().scheduling_gates(), pod.spec().scheduler_name());
+    let gates = pod.spec().scheduling_gates();
+    let scheduler = pod.spec().scheduler_name();
     if !gates.is_empty() {
         let names = enumerate(gates.iter().map(|gate| gate.name()));
         diagnosis.state(key, format!("has the scheduling gate {names}"));
@@ -185,7 +189,9 @@ fn has_failed(container: ContainerStatus<'_>, now: Millis) -> bool {
 }
 
 fn report_container(diagnosis: &mut Diagnosis<'_>, pod: &Object, container: ContainerStatus<'_>) {
-    let (key, name, waiting) = (&pod.key, container.name(), container.state().waiting());
+    let key = &pod.key;
+    let name = container.name();
+    let waiting = container.state().waiting();
     let reason = waiting.reason();
     if reason != CRASH_LOOP && !STARTING.contains(&reason) {
         let problem = if reason.contains("Image") { Problem::Image } else { Problem::Start };
@@ -218,19 +224,23 @@ fn report_container(diagnosis: &mut Diagnosis<'_>, pod: &Object, container: Cont
 }
 
 fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) {
-    let (inquiry, key, status) = (diagnosis.inquiry, &object.key, pod.status());
+    let inquiry = diagnosis.inquiry;
+    let key = &object.key;
+    let status = pod.status();
     let containers = status.init_container_statuses().iter().chain(status.container_statuses());
     let mut running = containers.filter(|one| one.state().running().present().is_some());
 
     if let Some(container) = running.find(|container| container.ready() != Some(true)) {
         let warning = inquiry.newest_warning(object, &["Unhealthy"]).unwrap_or_default();
-        let (name, details) = (container.name(), diagnosis.quote(&warning));
+        let name = container.name();
+        let details = diagnosis.quote(&warning);
         let text = format!("runs, but container {name} is not ready{details}");
         diagnosis.report(key, Problem::Probe, text);
         add_output(diagnosis, key, name, false);
     } else if status.phase() == PodPhase::Pending {
         let warning = inquiry.newest_warning(object, &[]).unwrap_or_default();
-        let (node, details) = (pod.spec().node_name(), diagnosis.quote(&warning));
+        let node = pod.spec().node_name();
+        let details = diagnosis.quote(&warning);
         let age = inquiry.since(object.created);
         let text = format!("has not started on node {node} after {age}{details}");
         diagnosis.report(key, Problem::Start, text);
@@ -240,7 +250,8 @@ fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) 
 }
 
 fn add_output(diagnosis: &mut Diagnosis<'_>, key: &Key, name: &str, previous: bool) {
-    let (namespace, pod) = (key.namespace.to_string(), key.name.to_string());
+    let namespace = key.namespace.to_string();
+    let pod = key.name.to_string();
     diagnosis.container = Some(Container { namespace, pod, name: name.into(), previous });
     let arguments = ["-c", name, "--previous"];
     let arguments = if previous { &arguments[..] } else { &arguments[..2] };

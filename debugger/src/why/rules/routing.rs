@@ -19,8 +19,10 @@ pub(super) fn examine_service(
     object: &Arc<Object>,
 ) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
-    let (service, spec) = (Service::new(&value), Service::new(&value).spec());
+    let key = &object.key;
+    let value = inquiry.decode(object);
+    let service = Service::new(&value);
+    let spec = Service::new(&value).spec();
     if spec.r#type() == ServiceType::ExternalName {
         diagnosis.state(key, format!("is another name for {}", spec.external_name()));
         return Vec::new();
@@ -76,7 +78,8 @@ pub(super) fn examine_ingress(
     object: &Arc<Object>,
 ) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
+    let key = &object.key;
+    let value = inquiry.decode(object);
     let spec = Ingress::new(&value).spec();
     let paths = spec.rules().iter().flat_map(|rule| rule.http().paths());
     let backends = paths.map(|path| path.backend()).chain([spec.default_backend()]);
@@ -114,7 +117,8 @@ pub(super) fn examine_ingress(
 }
 
 fn unknown_port(service: Service<'_>, backend: IngressServiceBackend<'_>) -> Option<String> {
-    let (name, number) = (backend.port().name(), backend.port().number());
+    let name = backend.port().name();
+    let number = backend.port().number();
     let is_wanted = |port: ServicePort<'_>| match name {
         "" => port.port() == number,
         _ => port.name() == name,
@@ -175,7 +179,8 @@ fn check_ports(diagnosis: &mut Diagnosis<'_>, key: &Key, service: Service<'_>, p
 
 /// Names the NetworkPolicies that limit the connections to `pod`, and reports a closed target port.
 fn check_policies(diagnosis: &mut Diagnosis<'_>, service: Service<'_>, pod: &Object) {
-    let (inquiry, namespace) = (diagnosis.inquiry, &*pod.key.namespace);
+    let inquiry = diagnosis.inquiry;
+    let namespace = &*pod.key.namespace;
     let policies = inquiry.list(NetworkPolicy::RESOURCE, Some(namespace));
     let policies = network_policy::read(policies.map(|policy| inquiry.decode(policy)));
     let mut limiting: Vec<(Key, Vec<PolicyRule>)> = Vec::new();

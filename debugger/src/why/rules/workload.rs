@@ -30,7 +30,8 @@ struct Counts {
 }
 
 pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
-    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let key = &object.key;
+    let value = diagnosis.inquiry.decode(object);
     let pods = pods_to_examine(diagnosis, object, &value);
     let Counts { wanted, ready, updated } = counts(key, &value);
 
@@ -61,7 +62,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
 }
 
 pub(super) fn examine_job(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Vec<Arc<Object>> {
-    let (key, value) = (&object.key, diagnosis.inquiry.decode(object));
+    let key = &object.key;
+    let value = diagnosis.inquiry.decode(object);
     let pods = pods_to_examine(diagnosis, object, &value);
     let job = Job::new(&value);
 
@@ -91,7 +93,8 @@ pub(super) fn examine_cron_job(
     object: &Arc<Object>,
 ) -> Vec<Arc<Object>> {
     let inquiry = diagnosis.inquiry;
-    let (key, value) = (&object.key, inquiry.decode(object));
+    let key = &object.key;
+    let value = inquiry.decode(object);
     relate_template(diagnosis, key, &value);
     let spec = CronJob::new(&value).spec();
     if spec.suspend() == Some(true) {
@@ -145,7 +148,8 @@ fn counts(key: &Key, value: &Value) -> Counts {
         };
     }
     // The other kinds have these fields too. Only a Deployment must update all its pods.
-    let (spec, status) = (Deployment::new(value).spec(), Deployment::new(value).status());
+    let spec = Deployment::new(value).spec();
+    let status = Deployment::new(value).status();
     let wanted = spec.replicas().unwrap_or(1);
     let is_deployment = &*key.resource == Deployment::RESOURCE;
     let updated = if is_deployment { status.updated_replicas().unwrap_or(0) } else { wanted };

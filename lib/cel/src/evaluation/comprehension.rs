@@ -42,7 +42,8 @@ impl<'a> Evaluation<'_, 'a> {
         range: &Value<'a>,
         results: &mut Results<'a>,
     ) -> Result<(), Error> {
-        let (outer, has_two) = (self.locals.len(), comprehension.variables == 2);
+        let outer = self.locals.len();
+        let has_two = comprehension.variables == 2;
         if let Value::Map(map) = range {
             for (key, value) in map.entries() {
                 self.locals.truncate(outer);

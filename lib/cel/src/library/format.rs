@@ -122,7 +122,8 @@ fn precision(clause: &str) -> Result<(usize, &str), Error> {
 }
 
 fn integer(verb: char, number: i128) -> String {
-    let (sign, size) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+    let sign = if number < 0 { "-" } else { "" };
+    let size = number.unsigned_abs();
     match verb {
         'b' => format!("{sign}{size:b}"),
         'o' => format!("{sign}{size:o}"),

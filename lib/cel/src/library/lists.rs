@@ -86,7 +86,8 @@ fn has_item(
     other: &Value<'_>,
     meter: &mut Meter,
 ) -> Result<bool, Error> {
-    let (list, other) = (list.as_list()?, other.as_list()?);
+    let list = list.as_list()?;
+    let other = other.as_list()?;
     for at in 0..list.len() {
         meter.charge(1)?;
         if contains(other, &list.get(at, meter)?, meter)? == (place == Place::Inside) {
@@ -146,7 +147,9 @@ fn sum<'a>(only: &[Value<'a>], meter: &mut Meter) -> Evaluated<'a> {
 }
 
 fn slice<'a>(all: &[Value<'a>], meter: &mut Meter) -> Evaluated<'a> {
-    let (list, start, end) = (all[0].as_list()?, all[1].as_int()?, all[2].as_int()?);
+    let list = all[0].as_list()?;
+    let start = all[1].as_int()?;
+    let end = all[2].as_int()?;
     let invalid = |reason: &str| Error::failed(format!("cannot slice({start}, {end}), {reason}"));
     let (Ok(from), Ok(to)) = (usize::try_from(start), usize::try_from(end)) else {
         return Err(invalid("negative indexes not supported"));

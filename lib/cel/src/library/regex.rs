@@ -65,7 +65,9 @@ fn find_all<'a>(
     limit: usize,
     meter: &mut Meter,
 ) -> Result<Value<'a>, Error> {
-    let (mut matches, mut from, mut previous_end) = (Vec::new(), 0, None);
+    let mut matches = Vec::new();
+    let mut from = 0;
+    let mut previous_end = None;
     while matches.len() < limit
         && let Some(found) = pattern.find(text, from, meter)?
     {

@@ -51,7 +51,9 @@ pub(super) fn limit(argument: Option<&Value<'_>>) -> Result<usize, Error> {
 }
 
 fn replace<'a>(all: &[Value<'a>], meter: &mut Meter) -> Evaluated<'a> {
-    let (text, old, new) = (all[0].as_str()?, all[1].as_str()?, all[2].as_str()?);
+    let text = all[0].as_str()?;
+    let old = all[1].as_str()?;
+    let new = all[2].as_str()?;
     let count = text.matches(old).take(limit(all.get(3))?).count();
     meter.charge(count as u64 / 2)?;
     meter.allocate_bytes(text.len().saturating_add(count.saturating_mul(new.len())))?;
@@ -59,7 +61,9 @@ fn replace<'a>(all: &[Value<'a>], meter: &mut Meter) -> Evaluated<'a> {
 }
 
 fn split<'a>(all: &[Value<'a>], meter: &mut Meter) -> Evaluated<'a> {
-    let (text, separator, limit) = (all[0].as_str()?, all[1].as_str()?, limit(all.get(2))?);
+    let text = all[0].as_str()?;
+    let separator = all[1].as_str()?;
+    let limit = limit(all.get(2))?;
     let mut parts = Vec::new();
     let mut rest = Some(text).filter(|text| !text.is_empty() || !separator.is_empty());
     while let Some(text) = rest.filter(|_| parts.len() < limit) {

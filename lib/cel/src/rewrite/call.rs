@@ -14,7 +14,8 @@ use cel_interpreter::common::ast::{CallExpr, Expr, LiteralValue};
 
 impl<'r> Rewriter<'r> {
     pub(super) fn call(&mut self, id: u64, call: &'r CallExpr) -> Rewritten {
-        let (name, arguments) = (call.func_name.trim_start_matches('.'), &call.args[..]);
+        let name = call.func_name.trim_start_matches('.');
+        let arguments = &call.args[..];
         let Some(receiver) = call.target.as_deref() else {
             return self.global(id, name, arguments);
         };
@@ -112,7 +113,8 @@ impl<'r> Rewriter<'r> {
                 return Err(self.error(parsed[0].id, &format!("invalid {name} argument")));
             }
         }
-        let (method, function) = (method.map(|(name, _)| *name), function.map(|one| one.body));
+        let method = method.map(|(name, _)| *name);
+        let function = function.map(|one| one.body);
         Ok(Node::Call { method, function, arguments })
     }
 

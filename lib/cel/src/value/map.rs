@@ -156,7 +156,8 @@ pub(crate) fn unescape(name: &str) -> Cow<'_, str> {
         return word.into();
     }
 
-    let (mut plain, mut rest) = (String::new(), name);
+    let mut plain = String::new();
+    let mut rest = name;
     while let Some(at) = rest.find('_') {
         plain += &rest[..at];
         rest = &rest[at..];

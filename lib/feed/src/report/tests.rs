@@ -37,7 +37,8 @@ fn text(write: Option<Write>) -> Value {
 #[test]
 fn a_node_writes_the_status_of_its_own_pods_only() {
     let (view, objects) = view(&[("pods", pod("n1"))]);
-    let (key, uid) = (objects[0].key.clone(), objects[0].uid.to_string());
+    let key = objects[0].key.clone();
+    let uid = objects[0].uid.to_string();
     let reported = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
     let written = text(update_status(&view, "n1", &key, &uid, reported.clone()).expect("allowed"));
     assert_eq!(written["status"]["phase"], "Running");
@@ -110,7 +111,8 @@ fn a_pod_never_leaves_a_final_phase() {
     let mut failed = pod("n1");
     failed["status"] = json!({"phase": "Failed", "reason": "DeadlineExceeded"});
     let (view, objects) = view(&[("pods", failed)]);
-    let (key, uid) = (objects[0].key.clone(), objects[0].uid.to_string());
+    let key = objects[0].key.clone();
+    let uid = objects[0].uid.to_string();
     let report = json!({"phase": "Pending", "message": "starts", "podIP": "10.0.0.2"});
     let written = text(update_status(&view, "n1", &key, &uid, report).expect("allowed"));
     assert_eq!(
@@ -182,7 +184,8 @@ fn a_report_through_an_excerpt_equals_that_through_the_whole_pod() {
     pod["status"] = status("terminated");
     pod["status"]["initContainerStatuses"] = container("sidecar", "terminated");
     let (view, objects) = view(&[("pods", pod)]);
-    let (old, uid) = (&objects[0], objects[0].uid.to_string());
+    let old = &objects[0];
+    let uid = objects[0].uid.to_string();
 
     let report = |status| update_status(&view, "n1", &old.key, &uid, status);
     assert!(report(status("running")).is_err(), "the container does not restart");
@@ -317,7 +320,8 @@ fn registration_enforces_node_restriction() {
 #[test]
 fn a_status_with_invalid_fields_is_rejected() {
     let (view, objects) = view(&[("pods", pod("n1"))]);
-    let (key, uid) = (objects[0].key.clone(), objects[0].uid.to_string());
+    let key = objects[0].key.clone();
+    let uid = objects[0].uid.to_string();
     for bad in
         [json!({"podIPs": "10.0.0.1"}), json!({"phase": 7}), json!({"podIPs": [{"ip": "nowhere"}]})]
     {

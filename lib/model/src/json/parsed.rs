@@ -145,7 +145,9 @@ impl<'de> Visitor<'de> for ValueSeed {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<ParsedValue, A::Error> {
-        let (inner, mut items, mut duplicates) = (self.inner()?, Vec::new(), Vec::new());
+        let inner = self.inner()?;
+        let mut items = Vec::new();
+        let mut duplicates = Vec::new();
         while let Some(ParsedValue(item)) = list.next_element_seed(inner)? {
             let at = items.len();
             let capacity = STRICT_ERRORS_MAX - duplicates.len();
@@ -161,7 +163,9 @@ impl<'de> Visitor<'de> for ValueSeed {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedValue, A::Error> {
-        let (inner, mut fields, mut duplicates) = (self.inner()?, Map::new(), Vec::new());
+        let inner = self.inner()?;
+        let mut fields = Map::new();
+        let mut duplicates = Vec::new();
         while let Some(name) = map.next_key::<String>()? {
             let ParsedValue(field) = map.next_value_seed(inner)?;
             let capacity = STRICT_ERRORS_MAX - duplicates.len();

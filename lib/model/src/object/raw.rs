@@ -44,7 +44,8 @@ pub(super) fn take_name<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Consumes one value. Returns `None` at the end of an array.
 pub(super) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (mut at, mut depth) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     // These loops index the slice, because test builds do not inline `get` and would spend most of
     // a bind there.
     while at < rest.len() {
@@ -86,7 +87,8 @@ fn closing_quote(text: &[u8], mut at: usize) -> usize {
 const fn plain_bytes(word: [u8; 8]) -> usize {
     const ONES: u64 = u64::MAX / 0xff;
     let word = u64::from_le_bytes(word);
-    let (quotes, backslashes) = (word ^ (ONES * b'"' as u64), word ^ (ONES * b'\\' as u64));
+    let quotes = word ^ (ONES * b'"' as u64);
+    let backslashes = word ^ (ONES * b'\\' as u64);
     // The lowest zero byte is the first whose highest bit the subtraction turns on.
     let zeros =
         (quotes.wrapping_sub(ONES) & !quotes) | (backslashes.wrapping_sub(ONES) & !backslashes);

@@ -27,7 +27,8 @@ impl LazyEntry {
         if record.first() != Some(&Format::V1.0) {
             return Err(RecordError::Damaged("its parts cannot be found".into()));
         }
-        let (mut commands, mut writes) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut writes = Vec::new();
         for mut command in v1::decode(record)?.commands {
             let first = writes.len();
             writes.append(&mut command.writes);

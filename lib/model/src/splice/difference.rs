@@ -30,7 +30,8 @@ struct Search<'a> {
 impl Search<'_> {
     /// Compares two values, which are slices of the two texts.
     fn pair(&mut self, old: &[u8], new: &[u8], depth: usize) {
-        let (old_start, new_start) = (offset(self.old, old), offset(self.new, new));
+        let old_start = offset(self.old, old);
+        let new_start = offset(self.new, new);
         let new_end = new_start + new.len();
         if new_end > self.done {
             self.keep_around(old_start, new_start);
@@ -67,7 +68,8 @@ impl Search<'_> {
     /// Keeps the run of equal bytes around these two offsets, as far as no piece covers it yet.
     fn keep_around(&mut self, old_at: usize, new_at: usize) {
         let covered = self.done.saturating_sub(new_at);
-        let (old_at, new_at) = (old_at + covered, new_at + covered);
+        let old_at = old_at + covered;
+        let new_at = new_at + covered;
         let Some((old_before, old_after)) = self.old.split_at_checked(old_at) else { return };
         let new_before = self.new[self.done..new_at].iter().rev();
         let before = old_before.iter().rev().zip(new_before).take_while(|(a, b)| a == b).count();
@@ -77,7 +79,8 @@ impl Search<'_> {
         }
 
         self.insert_until(new_at - before);
-        let (from, keep) = (narrow(old_at - before), narrow(before + after));
+        let from = narrow(old_at - before);
+        let keep = narrow(before + after);
         self.pieces.push(Piece { from, keep, insert: 0 });
         self.done = new_at + after;
     }

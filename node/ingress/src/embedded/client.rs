@@ -48,7 +48,10 @@ impl ClientState {
     pub(super) fn new(ip: IpAddr, tls: bool, slot: Slot, open: watch::Receiver<()>) -> Self {
         let address =
             HeaderValue::try_from(ip.to_string()).expect("an IP address is a valid header value");
-        let (draining, in_flight, answered, transferred) = Default::default();
+        let draining = Default::default();
+        let in_flight = Default::default();
+        let answered = Default::default();
+        let transferred = Default::default();
         Self { ip, address, tls, draining, in_flight, answered, transferred, slot, _open: open }
     }
 
@@ -61,7 +64,8 @@ impl ClientState {
 
     /// Completes when the connection has had no request, or has transferred nothing, for too long.
     pub(super) async fn expired(&self) {
-        let (mut idle, mut silent) = (Duration::ZERO, Duration::ZERO);
+        let mut idle = Duration::ZERO;
+        let mut silent = Duration::ZERO;
         while idle < IDLE_TIMEOUT && silent < SILENCE_TIMEOUT {
             rt::sleep(CHECK_INTERVAL).await;
             let busy = self.answered.swap(false, Relaxed) || self.in_flight.load(Relaxed) > 0;

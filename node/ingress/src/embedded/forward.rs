@@ -160,13 +160,15 @@ async fn deliver(
             tracing::warn!(?host, %endpoint, %error, "request failed: the client gets 502");
             return Err(502.into());
         };
-        ((head, body), idle_max) = (again, Duration::ZERO);
+        (head, body) = again;
+        idle_max = Duration::ZERO;
     }
 }
 
 async fn tunnel((client, endpoint): (OnUpgrade, OnUpgrade), request: ActiveRequest) {
     let Ok((client, endpoint)) = try_join(client, endpoint).await else { return };
-    let (mut client, mut endpoint) = (TokioIo::new(client), TokioIo::new(endpoint));
+    let mut client = TokioIo::new(client);
+    let mut endpoint = TokioIo::new(endpoint);
     select(
         pin!(tokio::io::copy_bidirectional(&mut client, &mut endpoint)),
         pin!(request.client.slot.run(request.client.expired())),

@@ -52,7 +52,8 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
 
 /// A route's value is its backend, its address ranges and its redirect, separated by colons.
 fn files(input: &RenderInput<'_>) -> Vec<(String, String)> {
-    let (mut strict, mut lenient) = (String::new(), String::new());
+    let mut strict = String::new();
+    let mut lenient = String::new();
     for route in &input.routes {
         let ranges = route.ranges.as_deref().unwrap_or("all");
         let scheme = if route.redirect { "https" } else { "any" };
@@ -94,7 +95,8 @@ fn retry_through(
     protocol: &str,
 ) -> String {
     let count = endpoints.len();
-    let (first, last) = (endpoints[0], endpoints[count - 1]);
+    let first = endpoints[0];
+    let last = endpoints[count - 1];
     format!(
         "  http-request set-var(txn.turn) \
          var(proc.{backend},0),add(1),mod({count}),set-var(proc.{backend})
@@ -113,7 +115,8 @@ fn retry_through(
 /// keeps some connections for the addresses that have few.
 fn settings(RenderInput { listen, version, .. }: &RenderInput<'_>) -> String {
     let ListenAddresses { http, https, connections_max } = listen;
-    let (crowded, share) = (connections_max / 4 * 3, connections_max / SHARES);
+    let crowded = connections_max / 4 * 3;
+    let share = connections_max / SHARES;
     let requests_max = connections_max / 2;
     let [connect, idle, silence, old] =
         [CONNECT_TIMEOUT, IDLE_TIMEOUT, SILENCE_TIMEOUT, OLD_PROCESS_TIMEOUT]

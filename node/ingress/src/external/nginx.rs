@@ -91,7 +91,8 @@ fn routing(input: &RenderInput<'_>, divided: &BTreeSet<&str>) -> String {
         text += &format!("geo ${name}_denied {{\n{denied}}}\n");
     }
 
-    let (mut strict, mut lenient) = (String::new(), String::new());
+    let mut strict = String::new();
+    let mut lenient = String::new();
     for route in &input.routes {
         let mut value = route.backend.clone();
         if divided.contains(&*value) {
@@ -143,10 +144,13 @@ fn divided_upstreams(
     name: &str,
     BackendEndpoints { endpoints, cluster_address, .. }: &BackendEndpoints,
 ) -> String {
-    let (count, groups) = (endpoints.len(), endpoints.len() / 2);
-    let (mut upstreams, mut choices) = (String::new(), String::new());
+    let count = endpoints.len();
+    let groups = endpoints.len() / 2;
+    let mut upstreams = String::new();
+    let mut choices = String::new();
     for group in 0..groups {
-        let (start, end) = (group * count / groups, (group + 1) * count / groups);
+        let start = group * count / groups;
+        let end = (group + 1) * count / groups;
         upstreams +=
             &upstream(&format!("{name}_{group}"), &endpoints[start..end], *cluster_address);
         let share = end * SHARES / count - start * SHARES / count;

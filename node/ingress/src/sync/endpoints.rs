@@ -50,7 +50,8 @@ impl EndpointIndex {
             slices.entry(name.clone()).or_insert(number);
             port_names.push(port);
         }
-        let (mut ready, mut draining) = (Vec::new(), Vec::new());
+        let mut ready = Vec::new();
+        let mut draining = Vec::new();
         for (ip, is_ready) in slice.endpoints().iter().filter_map(address) {
             if is_ready { ready.push(ip) } else { draining.push(ip) }
         }
@@ -81,7 +82,8 @@ impl EndpointIndex {
         fn namespace(service: &str) -> &str {
             service.split('/').next().unwrap_or_default()
         }
-        let (mut by_service, mut sharing) = (BTreeMap::new(), BTreeMap::new());
+        let mut by_service = BTreeMap::new();
+        let mut sharing = BTreeMap::new();
         for backend in backends {
             *by_service.entry(&*backend.service).or_insert(0) += 1;
         }
@@ -133,7 +135,8 @@ mod tests {
                 "endpoints": [{"addresses": [ip], "conditions": conditions}],
             })
         };
-        let (mut index, ready) = (EndpointIndex::default(), slice("10.0.0.1", json!({})));
+        let mut index = EndpointIndex::default();
+        let ready = slice("10.0.0.1", json!({}));
         let terminating = json!({"ready": false, "serving": true, "terminating": true});
         index.insert(EndpointSlice::new(&ready));
         index.insert(EndpointSlice::new(&slice("10.0.0.2", terminating)));

@@ -31,7 +31,8 @@ pub(super) async fn load_or_join(
         return join(flags, dir, flags.join, &token, None).await;
     };
     if identity.node != flags.name {
-        let (owner, node) = (identity.node, flags.name.to_owned());
+        let owner = identity.node;
+        let node = flags.name.to_owned();
         return Err(AgentError::OtherNode { dir: dir.to_owned(), owner, node });
     }
     for address in flags.join {
@@ -66,7 +67,8 @@ async fn join(
     token: &Token,
     before: Option<&NodeIdentity>,
 ) -> Result<NodeIdentity, AgentError> {
-    let (files, runtime) = (IdentityFiles(dir.to_owned()), &flags.runtime);
+    let files = IdentityFiles(dir.to_owned());
+    let runtime = &flags.runtime;
     let joined = join_cluster(&files, flags.name, members, token, runtime, before).await;
     joined.map_err(|error| AgentError::Identity(error.into()))
 }

@@ -43,7 +43,9 @@ pub(super) async fn serve(
     machine.kubelet_port = port_number(listener.as_ref());
 
     let (sender, moves) = mpsc::unbounded_channel();
-    let (server, members, authority) = (port.clone(), members.clone(), identity.authority.clone());
+    let server = port.clone();
+    let members = members.clone();
+    let authority = identity.authority.clone();
     let is_fixed = origin == Origin::Flag;
     let mut ip: IpAddr = machine.ip.parse().expect("the machine has an IP address");
     let running = async move {

@@ -43,7 +43,8 @@ pub(super) async fn open_plugins(
     dir: &Path,
     boot_id: &str,
 ) -> Result<(PluginVolumes, Arc<CsiPlugin>), DriverError> {
-    let (layout, records) = (Layout::of(dir), dir.join(RECORDS));
+    let layout = Layout::of(dir);
+    let records = dir.join(RECORDS);
     std::fs::create_dir_all(&records).at(&records)?;
     let flex_dir = dir.join(FLEX_DIR).read_link().unwrap_or_else(|_| flex::DEFAULT_DIR.into());
     let csi = Arc::new(CsiPlugin::start(&layout));

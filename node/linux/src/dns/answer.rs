@@ -108,7 +108,8 @@ fn parse_query(bytes: &[u8]) -> Result<Query<'_>, Option<RCODE>> {
     if read_u16(bytes, 4) != Some(1) {
         return Err(format_error());
     }
-    let (mut at, mut labels) = (HEADER_BYTES, Vec::new());
+    let mut at = HEADER_BYTES;
+    let mut labels = Vec::new();
     loop {
         let length = usize::from(*bytes.get(at).ok_or_else(format_error)?);
         at += 1;
@@ -126,7 +127,8 @@ fn parse_query(bytes: &[u8]) -> Result<Query<'_>, Option<RCODE>> {
     // The root name, then the type OPT. Clients send no record before it.
     let has_opt = read_u16(bytes, 10) != Some(0) && bytes.get(end..end + 3) == Some(&[0, 0, 41]);
     let read_opt = || {
-        let (size, flags) = (read_u16(bytes, end + 3)?, read_u16(bytes, end + 7)?);
+        let size = read_u16(bytes, end + 3)?;
+        let flags = read_u16(bytes, end + 7)?;
         Some(Edns { size, version: *bytes.get(end + 6)?, flags })
     };
     let edns = if has_opt { read_opt() } else { None };
@@ -169,7 +171,8 @@ pub fn answer(zone: &Zone, bytes: &[u8], tcp: bool, rotation: usize) -> QueryAct
 
     // Further records would be truncated anyway.
     let limit = size_limit(&query, tcp) / RECORD_MIN + 1;
-    let (mut name, mut answers) = (query.name.clone(), Vec::new());
+    let mut name = query.name.clone();
+    let mut answers = Vec::new();
     for _ in 0..ALIASES_MAX {
         let mut found = match find(zone, &name, query.kind, rotation, limit) {
             Lookup::Records(found) => found,
@@ -257,7 +260,8 @@ fn soa_record(domain: &str) -> Option<ResourceRecord<'_>> {
         let labels = label.iter().map(|label| Label::new_unchecked(*label));
         Name::new_with_labels(&labels.chain(name.get_labels().iter().cloned()).collect::<Vec<_>>())
     };
-    let (mname, rname) = (below(&[b"ns", b"dns"]), below(&[b"hostmaster"]));
+    let mname = below(&[b"ns", b"dns"]);
+    let rname = below(&[b"hostmaster"]);
     let soa =
         SOA { mname, rname, serial: 1, refresh: 7_200, retry: 1_800, expire: 86_400, minimum: TTL };
     Some(ResourceRecord::new(name, CLASS::IN, TTL, RData::SOA(soa)))
@@ -270,7 +274,8 @@ fn response<'a>(query: &Query<'a>, code: RCODE, answers: &'a [Record]) -> Packet
     packet.set_flags(PacketFlag::from_bits_truncate(query.flags) & copied);
     packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     *packet.rcode_mut() = code;
-    let (kind, class) = (QTYPE::TYPE(query.kind), QCLASS::CLASS(CLASS::IN));
+    let kind = QTYPE::TYPE(query.kind);
+    let class = QCLASS::CLASS(CLASS::IN);
     packet.questions.push(Question::new(query_name(query), kind, class, false));
     packet.answers = answers.iter().filter_map(|answer| record(query, answer)).collect();
     packet
@@ -334,7 +339,8 @@ fn encode(mut packet: Packet<'_>, query: &Query<'_>, tcp: bool) -> Option<Vec<u8
 
 /// A response that consists of a header only.
 fn header_only(bytes: &[u8], code: RCODE) -> Vec<u8> {
-    let (id, flags) = (read_u16(bytes, 0).unwrap_or(0), read_u16(bytes, 2).unwrap_or(0));
+    let id = read_u16(bytes, 0).unwrap_or(0);
+    let flags = read_u16(bytes, 2).unwrap_or(0);
     let flags = 0x8000 | flags & (0x7900 | FLAG_CD) | code as u16;
     [id, flags, 0, 0, 0, 0].into_iter().flat_map(u16::to_be_bytes).collect()
 }
@@ -366,7 +372,8 @@ pub fn query_for_target(bytes: &[u8], target: &str) -> Option<Vec<u8>> {
     let query = parse_query(bytes).ok()?;
     let mut packet = Packet::new_query(query.id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let (kind, class) = (QTYPE::TYPE(query.kind), QCLASS::CLASS(CLASS::IN));
+    let kind = QTYPE::TYPE(query.kind);
+    let class = QCLASS::CLASS(CLASS::IN);
     packet.questions.push(Question::new(Name::new(target).ok()?, kind, class, false));
     let mut message = packet.build_bytes_vec().ok()?;
     if let Some(edns) = query.edns {

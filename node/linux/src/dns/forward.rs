@@ -55,7 +55,8 @@ impl Forwarder {
 
     /// The servers in the host's `resolv.conf`. The file is checked at most once a second.
     pub(super) fn host_servers(&self) -> Vec<SocketAddr> {
-        let (mut state, now) = (self.state(), rt::now());
+        let mut state = self.state();
+        let now = rt::now();
         if state.checked_at.is_none_or(|checked_at| now.since(checked_at) >= Duration::from_secs(1))
         {
             state.checked_at = Some(now);
@@ -114,7 +115,8 @@ impl Forwarder {
                 state.in_flight.retain(|_, query| query.upgrade().is_some());
             }
             state.in_flight.get(key).and_then(WeakShared::upgrade).unwrap_or_else(|| {
-                let (servers, bytes) = (servers.to_vec(), bytes.to_vec());
+                let servers = servers.to_vec();
+                let bytes = bytes.to_vec();
                 let query =
                     async move { try_servers(&servers, &bytes, tcp).await }.boxed().shared();
                 state.in_flight.extend(query.downgrade().map(|weak| (key.to_vec(), weak)));
@@ -241,12 +243,15 @@ mod tests {
     #[tokio::test]
     async fn clients_that_fill_all_slots_do_not_block_another() {
         let bind = async || UdpSocket::bind("127.0.0.1:0").await.expect("a port");
-        let (silent, upstream) = (bind().await, bind().await);
+        let silent = bind().await;
+        let upstream = bind().await;
         let address = |socket: &UdpSocket| [socket.local_addr().expect("an address")];
-        let (silent_address, upstream_address) = (address(&silent), address(&upstream));
+        let silent_address = address(&silent);
+        let upstream_address = address(&upstream);
         let forwarder = Arc::new(Forwarder::new(PathBuf::new()));
         for number in 0..2 * DNS_ASKED_MAX {
-            let (forwarder, client) = (forwarder.clone(), [10, 0, 0, number as u8 % 5]);
+            let forwarder = forwarder.clone();
+            let client = [10, 0, 0, number as u8 % 5];
             rt::spawn("flood", async move {
                 forwarder.resolve(client.into(), &silent_address, &query("slow"), false).await
             });

@@ -184,7 +184,8 @@ fn stop_previous(dir: &Path) {
 
 fn drop_privileges() -> nix::Result<()> {
     if nix::unistd::geteuid().is_root() {
-        let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+        let user = Uid::from_raw(NOBODY);
+        let group = Gid::from_raw(NOBODY);
         nix::unistd::setgroups(&[])?;
         nix::unistd::setresgid(group, group, group)?;
         nix::unistd::setresuid(user, user, user)?;
@@ -227,8 +228,9 @@ impl DnsServer {
                 QueryAction::Reply(reply) => _ = socket.send_to(&reply, client).await,
                 QueryAction::Ignore => {}
                 step => {
-                    let (server, socket, question) =
-                        (self.clone(), socket.clone(), buffer[..length].to_vec());
+                    let server = self.clone();
+                    let socket = socket.clone();
+                    let question = buffer[..length].to_vec();
                     rt::spawn("question", async move {
                         if let Some(reply) = server.respond(step, &question, client, false).await {
                             // As above.
@@ -305,7 +307,8 @@ impl DnsServer {
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => {
-                        let (server, end) = (self.clone(), end.clone());
+                        let server = self.clone();
+                        let end = end.clone();
                         rt::spawn("agent", async move {
                             if server.serve_agent(stream).await {
                                 // Another connection may have requested the exit already.

@@ -124,7 +124,9 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
     const OPERATION: &str = "copy a file from the archive";
     let temporary = images.temporary_path();
     let mut file = std::fs::File::create(&temporary).cannot(OPERATION)?;
-    let (mut digest, mut size, mut buffer) = (Sha256::new(), 0_u64, vec![0; 64 * 1024]);
+    let mut digest = Sha256::new();
+    let mut size = 0_u64;
+    let mut buffer = vec![0; 64 * 1024];
     loop {
         let count = from.read(&mut buffer).cannot(OPERATION)?;
         if count == 0 {

@@ -122,7 +122,9 @@ fn interpreter(elf: &File) -> std::io::Result<Option<PathBuf>> {
     if number(0, 5)?.to_le_bytes()[..5] != *b"\x7fELF\x02" {
         return Ok(None);
     }
-    let (start, size, count) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
+    let start = number(32, 8)?;
+    let size = number(54, 2)?;
+    let count = number(56, 2)?;
     for head in (0..count).map(|at| start.saturating_add(at * size)) {
         if number(head, 4)? == 3 {
             let length = usize::try_from(number(head + 32, 8)?).unwrap_or(usize::MAX);

@@ -79,7 +79,8 @@ fn size_of_tree(root: &Path) -> String {
 }
 
 pub(super) fn digest_of_file(path: &Path) -> io::Result<String> {
-    let (mut file, mut digest) = (BufReader::new(File::open(path)?), Sha256::new());
+    let mut file = BufReader::new(File::open(path)?);
+    let mut digest = Sha256::new();
     while let part @ [_, ..] = file.fill_buf()? {
         let length = part.len();
         digest.update(part);

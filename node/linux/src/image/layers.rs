@@ -57,7 +57,8 @@ impl Layers<'_> {
         let mut path = PathBuf::new();
         // One for each component of `path`.
         let mut nodes: Vec<Option<Node>> = Vec::new();
-        let (mut lookups, mut symlinks) = (0, 0);
+        let mut lookups = 0;
+        let mut symlinks = 0;
         while let Some(name) = pending.pop() {
             if name == ".." {
                 path.pop();
@@ -125,7 +126,8 @@ impl Layers<'_> {
                 target.pop();
                 continue;
             };
-            let (inner_path, inner_target) = (path.join(&name), target.join(&name));
+            let inner_path = path.join(&name);
+            let inner_target = target.join(&name);
             let Some(node) = self.look_up(&inner_path, &directory.merged)? else { continue };
             let kind = node.meta.file_type();
             if kind.is_dir() {

@@ -74,7 +74,8 @@ pub async fn pull(
 /// # Errors
 /// `ImageStore` if the image's metadata cannot be read.
 pub async fn find(images: &Arc<ImageStore>, name: &str) -> Result<Option<Image>, RuntimeError> {
-    let (store, name) = (images.clone(), name.to_owned());
+    let store = images.clone();
+    let name = name.to_owned();
     let found = rt::blocking("image-find", move || store.find(&name)).await;
     found
         .map_err(|_| RuntimeError::Failed("the image lookup task was aborted".into()))?
@@ -221,7 +222,8 @@ impl Registry<'_> {
 
     /// Sends a GET request, authenticates on a challenge, and follows redirects.
     async fn get(&mut self, address: &str) -> Result<Response<Incoming>, RuntimeError> {
-        let (mut address, mut authorized) = (address.to_owned(), true);
+        let mut address = address.to_owned();
+        let mut authorized = true;
         let first = origin_of(&address);
         let mut tried = false;
         for _ in 0..REDIRECTS_MAX + 2 {
@@ -470,7 +472,8 @@ async fn download(
     mut count: impl FnMut(usize) -> Result<(), ImageError>,
 ) -> Result<String, RuntimeError> {
     let mut file = std::fs::File::create(into).cannot("write a layer")?;
-    let (mut digest, mut body) = (Sha256::new(), response.into_body());
+    let mut digest = Sha256::new();
+    let mut body = response.into_body();
     loop {
         let frame = rt::timeout(REGISTRY_WAIT, body.frame()).await;
         let frame =

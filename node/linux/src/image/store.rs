@@ -534,7 +534,8 @@ mod tests {
         let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
         let find = || open().find("localhost/a:1").expect("reads");
         let image = load(&open());
-        let (foreign, blob) = (image.lowers[0].join("x"), open().blob(&digest_of(&[0; 1_024])));
+        let foreign = image.lowers[0].join("x");
+        let blob = open().blob(&digest_of(&[0; 1_024]));
         let damage = |path: &Path| std::fs::write(path, "x").expect("writes");
 
         damage(&foreign);
@@ -572,7 +573,8 @@ mod tests {
     fn temporary_files_of_an_interrupted_load_are_removed_at_the_next_start() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
-        let (loading, part) = (open().hold(), open().temporary_path());
+        let loading = open().hold();
+        let part = open().temporary_path();
         std::fs::create_dir(&part).expect("a directory");
         open();
         assert!(part.exists(), "its load still runs");

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn all_frames_are_read_and_skippable_ones_left_out() {
-        let (first, second) = (vec![7_u8; 300_000], b"the end".to_vec());
+        let first = vec![7_u8; 300_000];
+        let second = b"the end".to_vec();
         let mut file = compress_to_vec(&first[..], CompressionLevel::Fastest);
         file.extend([0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0, 1, 2, 3]);
         file.extend(compress_to_vec(&second[..], CompressionLevel::Fastest));

@@ -172,7 +172,8 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_leader_only_a_cached_review_allows_a_client() {
-        let (reviews, (leader, member)) = (Reviews::default(), connect());
+        let reviews = Reviews::default();
+        let (leader, member) = connect();
         let check = |credential, wanted| reviews.check(&leader, ADDRESS, credential, wanted);
         let allow = async {
             let (mut sender, mut receiver) = member.accept().await.expect("a stream");
@@ -195,7 +196,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_of_reviews_does_not_block_a_known_client_at_the_same_address() {
-        let (reviews, (leader, _silent)) = (Reviews::default(), connect());
+        let reviews = Reviews::default();
+        let (leader, _silent) = connect();
         let expired = (rt::Instant(0), Access::Allowed);
         reviews.cache().allowed.insert((digest(&token("known")), Subresource::Metrics), expired);
         let check = |text: &str| {
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn answers_expire_and_denials_displace_no_allowed_client() {
-        let (mut cache, now) = (Cache::default(), rt::Instant(0));
+        let mut cache = Cache::default();
+        let now = rt::Instant(0);
         let key = |number: usize| (digest(&token(&number.to_string())), Subresource::Metrics);
         cache.insert(key(0), Access::Allowed, now);
         for number in 1..REVIEWS_CACHED_MAX + 5 {

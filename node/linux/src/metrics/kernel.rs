@@ -78,7 +78,8 @@ impl Cgroup<'_> {
     }
 
     fn of_v2(&self) -> Details {
-        let (cpu, memory) = (self.file("", "cpu.stat"), self.file("", "memory.stat"));
+        let cpu = self.file("", "cpu.stat");
+        let memory = self.file("", "memory.stat");
         let nanos = |label| field(&cpu, label).map(|micros| micros.wrapping_mul(1_000));
         let io = self.file("", "io.stat");
         let disks = io.lines().filter_map(|line| {
@@ -109,7 +110,8 @@ impl Cgroup<'_> {
     }
 
     fn of_v1(&self) -> Details {
-        let (cpu, memory) = (self.file("cpu", "cpu.stat"), self.file("memory", "memory.stat"));
+        let cpu = self.file("cpu", "cpu.stat");
+        let memory = self.file("memory", "memory.stat");
         let ticks = self.file("cpuacct", "cpuacct.stat");
         let nanos = |label| field(&ticks, label).map(|ticks| ticks.wrapping_mul(TICK_NANOS));
         let calls = self.file("blkio", "blkio.throttle.io_serviced_recursive");
@@ -181,7 +183,8 @@ fn parse_interfaces(table: &str, wanted: impl Fn(&str) -> bool) -> Vec<Interface
         let (name, rest) = line.trim_start().split_once(':').filter(|(name, _)| wanted(name))?;
         let numbers: Vec<u64> =
             rest.split_whitespace().map_while(|word| word.parse().ok()).collect();
-        let (received, sent) = (traffic(&numbers)?, traffic(numbers.get(8..)?)?);
+        let received = traffic(&numbers)?;
+        let sent = traffic(numbers.get(8..)?)?;
         Some(Interface { name: name.to_owned(), received, sent })
     });
     interfaces.take(METRICS_INTERFACES_MAX).collect()

@@ -56,7 +56,8 @@ pub(super) fn resource(snapshot: &Snapshot) -> String {
     page.0.time = Some(snapshot.time);
     page.usage(NODE_USAGE, &[], &snapshot.total);
     for pod in &snapshot.pods {
-        let (namespace, name) = (&*pod.sandbox.namespace, &*pod.sandbox.name);
+        let namespace = &*pod.sandbox.namespace;
+        let name = &*pod.sandbox.name;
         page.usage(POD_USAGE, &[("namespace", namespace), ("pod", name)], &pod.total);
         for (container, reading) in &pod.containers {
             let labels = [("container", &*container.name), ("namespace", namespace), ("pod", name)];
@@ -75,7 +76,8 @@ pub(super) fn resource(snapshot: &Snapshot) -> String {
 
 /// `/metrics/cadvisor`. The machine has the id `/`, and a whole pod has no container and no image.
 pub(super) fn cadvisor(snapshot: &Snapshot) -> String {
-    let (mut page, machine) = (Page::default(), &snapshot.machine);
+    let mut page = Page::default();
+    let machine = &snapshot.machine;
     let labels = [("boot_id", &*machine.boot_id), ("machine_id", &*machine.machine_id)];
     page.add("machine_cpu_cores", &labels, machine.cores);
     page.add("machine_memory_bytes", &labels, machine.memory_bytes);

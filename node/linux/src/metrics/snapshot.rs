@@ -86,7 +86,8 @@ impl Source {
         let mut sandboxes = self.runtime.list(None).await?;
         let running = self.runtime.stats().await?.into_iter();
         let running = running.map(|container| (container.id, container.counters)).collect();
-        let (at, time) = (rt::now(), rt::wall());
+        let at = rt::now();
+        let time = rt::wall();
         let window = Window::since(last, at);
 
         // A pod that was deleted by force may run beside a newer one, whose series would be equal.
@@ -181,7 +182,8 @@ fn measure_pod(
 }
 
 fn file_system(dir: &Path) -> Option<FileSystem> {
-    let (disk, device) = (nix::sys::statvfs::statvfs(dir).ok()?, dir.metadata().ok()?.dev());
+    let disk = nix::sys::statvfs::statvfs(dir).ok()?;
+    let device = dir.metadata().ok()?.dev();
     let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
     Some(FileSystem {
         device: kernel::device_name(&format!("{}:{}", major(device), minor(device))),

@@ -289,7 +289,8 @@ impl Bridge {
     /// # Errors
     /// If nft fails.
     pub async fn write_rules(&self) -> Result<(), NftError> {
-        let (table, bridge) = (&self.table, &self.bridge);
+        let table = &self.table;
+        let bridge = &self.bridge;
         nft::apply(&format!(
             "add table ip {table}\nadd chain ip {table} post {{ type nat hook postrouting priority \
              srcnat; }}\nflush chain ip {table} post\n\

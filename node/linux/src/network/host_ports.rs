@@ -58,7 +58,8 @@ impl UdpPorts {
 
     /// Where these ports lead the flow; `None` if it is for none of them.
     pub(super) fn target(&self, flow: &Flow, local: &BTreeSet<Ipv4Addr>) -> Option<SocketAddrV4> {
-        let (ip, port) = (*flow.destination.ip(), flow.destination.port());
+        let ip = *flow.destination.ip();
+        let port = flow.destination.port();
         if !local.contains(&ip) && !ip.is_loopback() {
             return None;
         }

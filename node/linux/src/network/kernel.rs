@@ -96,7 +96,8 @@ impl KernelRoutes {
         mode: RoutingMode,
         bridge: Option<String>,
     ) -> Self {
-        let (cluster, mark) = (short_hash(cluster), short_hash(agent));
+        let cluster = short_hash(cluster);
+        let mark = short_hash(agent);
         Self {
             mode,
             ip: ip.parse().ok(),
@@ -168,7 +169,8 @@ impl KernelRoutes {
         };
 
         // nft cannot delete a part of a merged range.
-        let (table, pods) = (&self.table, merged_ranges(&plan.plan().pods).join(", "));
+        let table = &self.table;
+        let pods = merged_ranges(&plan.plan().pods).join(", ");
         let mut script =
             format!("flush set ip {table} pods\nadd element ip {table} pods {{ {pods} }}\n");
         for (verb, routes) in [("delete", &change.removed), ("add", &change.added)] {
@@ -179,7 +181,8 @@ impl KernelRoutes {
         nft::apply(&script).await?;
 
         if self.mode != RoutingMode::None {
-            let (handle, source) = (links::open()?, plan.plan().own.gateway());
+            let handle = links::open()?;
+            let source = plan.plan().own.gateway();
             for (range, _) in change.removed {
                 routing_table::delete_route(&handle, self.agent, range).await?;
             }
@@ -228,7 +231,8 @@ impl KernelRoutes {
     /// The nftables table: masquerades traffic that leaves the pod network, drops VXLAN packets
     /// from unknown hosts, and limits forwarding.
     fn rules(&self, plan: &RoutePlan, filter: &ForwardFilter, uplink: Option<&str>) -> String {
-        let (Self { table, vni, mode, .. }, own) = (self, plan.own);
+        let Self { table, vni, mode, .. } = self;
+        let own = plan.own;
         let pods = nft::interval_set(merged_ranges(&plan.pods));
         let machines: BTreeSet<_> = plan.routes.values().map(|(_, address)| address).collect();
         let tunnel = if *mode == RoutingMode::Vxlan && !machines.is_empty() {

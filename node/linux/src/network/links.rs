@@ -91,11 +91,9 @@ pub(super) async fn join(
         .execute()
         .await
         .cannot("create the pod's veth pair")?;
-    let (bridge, outer, inner) = (
-        require_index(&handle, bridge).await?,
-        require_index(&handle, host).await?,
-        require_index(&handle, inside).await?,
-    );
+    let bridge = require_index(&handle, bridge).await?;
+    let outer = require_index(&handle, host).await?;
+    let inner = require_index(&handle, inside).await?;
     close_port(host)?;
     let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
     handle

@@ -53,7 +53,8 @@ fn request(identifier: u16) -> [u8; 8] {
     let sum = !0x0800_u16
         .wrapping_add(identifier)
         .wrapping_add(u16::from(0x0800_u16.checked_add(identifier).is_none()));
-    let ([first, second], [high, low]) = (sum.to_be_bytes(), identifier.to_be_bytes());
+    let [first, second] = sum.to_be_bytes();
+    let [high, low] = identifier.to_be_bytes();
     [8, 0, first, second, high, low, 0, 0]
 }
 

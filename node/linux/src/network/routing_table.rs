@@ -60,8 +60,11 @@ impl RouteEntry {
         if header.table != RouteHeader::RT_TABLE_MAIN || header.kind != RouteType::Unicast {
             return None;
         }
-        let (mut to, mut via, mut device, mut source, mut priority) =
-            (Ipv4Addr::UNSPECIFIED, None, 0, None, 0);
+        let mut to = Ipv4Addr::UNSPECIFIED;
+        let mut via = None;
+        let mut device = 0;
+        let mut source = None;
+        let mut priority = 0;
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(RouteAddress::Inet(ip)) => to = *ip,

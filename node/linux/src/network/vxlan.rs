@@ -69,7 +69,8 @@ impl Device {
 
     fn matches(&self, link: &LinkMessage) -> bool {
         let mut data = Vec::new();
-        let (mut address, mut mtu) = (Vec::new(), 0);
+        let mut address = Vec::new();
+        let mut mtu = 0;
         for attribute in &link.attributes {
             match attribute {
                 LinkAttribute::Address(bytes) => address.clone_from(bytes),
@@ -119,7 +120,8 @@ pub(super) async fn add_peer(
     device: u32,
     ip: Ipv4Addr,
 ) -> Result<(), RoutesError> {
-    let (mac, ip) = (mac_address(ip), IpAddr::V4(ip));
+    let mac = mac_address(ip);
+    let ip = IpAddr::V4(ip);
     let bridge =
         handle.neighbours().add_bridge(device, &mac).destination(ip).flags(NeighbourFlags::Own);
     let neighbour = handle.neighbours().add(device, ip).link_layer_address(&mac);
@@ -141,7 +143,8 @@ async fn entries(
 
 /// The peer of an entry; `None` if Rutter did not write the entry.
 fn peer_of(entry: &NeighbourMessage) -> Option<Ipv4Addr> {
-    let (mut address, mut hardware_address) = (None, None);
+    let mut address = None;
+    let mut hardware_address = None;
     for attribute in &entry.attributes {
         match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => address = Some(*ip),

@@ -25,8 +25,7 @@ pub(super) fn read(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerV
         });
     }
     if let Some(end) = end.as_mut().filter(|end| end.message.is_empty()) {
-        let log =
-            Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
+        let log = (record.spec.termination_log && end.code != 0).then_some(record.log.as_path());
         end.message = termination::message(&dir.join(oci::TERMINATION_FILE), log);
     }
     let limits = Some(record.spec.limits());

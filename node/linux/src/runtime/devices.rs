@@ -28,7 +28,8 @@ pub(super) fn rules(spec: &ContainerSpec) -> Result<Value, RuntimeError> {
 pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         // A device may be unplugged during the scan.
         let Ok(meta) = entry.metadata() else { continue };
         let kind = match meta.file_type() {
@@ -41,8 +42,8 @@ pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
             kind if kind.is_block_device() => "b",
             _ => continue,
         };
-        let (major, minor) =
-            (nix::sys::stat::major(meta.rdev()), nix::sys::stat::minor(meta.rdev()));
+        let major = nix::sys::stat::major(meta.rdev());
+        let minor = nix::sys::stat::minor(meta.rdev());
         found.push(json!({"path": path, "type": kind, "major": major, "minor": minor,
             "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid()}));
     }

@@ -174,7 +174,8 @@ impl Embedded {
 
     /// Removes unused image layers in the background.
     fn start_layer_removal(&self) {
-        let (images, dir) = (self.images.clone(), self.dir.clone());
+        let images = self.images.clone();
+        let dir = self.dir.clone();
         rt::blocking("unused-layers", move || {
             match embedded_storage::remove_unused_layers(&images, &dir) {
                 Ok(0) => {}
@@ -228,8 +229,12 @@ impl Embedded {
 
     /// Forwards the shim's events, and sends a last one when the shim exits.
     fn watch_shim(&self, id: &str, spec: &SandboxSpec) {
-        let (dir, uid, changed) = (self.sandbox_dir(id), spec.uid.clone(), self.changed.clone());
-        let (id, cgroup, engine) = (id.to_owned(), spec.cgroup.clone(), self.engine);
+        let dir = self.sandbox_dir(id);
+        let uid = spec.uid.clone();
+        let changed = self.changed.clone();
+        let id = id.to_owned();
+        let cgroup = spec.cgroup.clone();
+        let engine = self.engine;
         rt::spawn_may_block("shim-events", async move {
             let listen = async {
                 let stream = protocol::connect(&dir)?;
@@ -409,8 +414,10 @@ impl Embedded {
                 Ok(container)
             }),
             Engine::Process => {
-                let (dir, shim, id, created) =
-                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
+                let dir = dir.clone();
+                let shim = self.shim.clone();
+                let id = id.clone();
+                let created = rt::wall();
                 // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
                     let run = process::resolve(&spec, &image, &dir, &shim)?;

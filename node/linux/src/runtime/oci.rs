@@ -227,7 +227,8 @@ fn runtime_spec(
     available: &[String],
     limits: Vec<Value>,
 ) -> Result<Value, RuntimeError> {
-    let (spec, run) = (&container.spec, &container.run);
+    let spec = &container.spec;
+    let run = &container.run;
     let capabilities = capabilities(spec, available);
     let mut namespaces = vec![json!({"type": "mount"})];
     match &sandbox.spec {
@@ -282,10 +283,8 @@ fn runtime_spec(
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
     let short = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let all = |list: &[String]| list.iter().any(|name| name.eq_ignore_ascii_case("ALL"));
-    let (add, drop): (Vec<_>, Vec<_>) = (
-        spec.capabilities_add.iter().map(short).collect(),
-        spec.capabilities_drop.iter().map(short).collect(),
-    );
+    let add: Vec<_> = spec.capabilities_add.iter().map(short).collect();
+    let drop: Vec<_> = spec.capabilities_drop.iter().map(short).collect();
     let wanted = |name: &str| {
         let listed = |list: &[String]| list.iter().any(|other| other == name);
         let base = CAPABILITIES.contains(&name) && !all(&spec.capabilities_drop);

@@ -59,7 +59,8 @@ mod tests {
     #[test]
     fn termination_message_keeps_the_end_of_a_long_text() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (file, log) = (dir.path().join("file"), dir.path().join("log"));
+        let file = dir.path().join("file");
+        let log = dir.path().join("log");
         let messages = |written: &str, logged: &str| {
             std::fs::write(&file, written).expect("writes");
             std::fs::write(&log, logged).expect("writes");

@@ -18,7 +18,8 @@ const ID_MAX: u32 = i32::MAX.unsigned_abs();
 /// `Config` if the image's user or group is unknown or out of range, if its files cannot be read,
 /// or if `runAsNonRoot` is violated.
 pub fn resolve(spec: &ContainerSpec, image: &Image) -> Result<(u32, u32, Vec<u32>), RuntimeError> {
-    let (passwd, group_file) = (read(image, "/etc/passwd")?, read(image, "/etc/group")?);
+    let passwd = read(image, "/etc/passwd")?;
+    let group_file = read(image, "/etc/group")?;
     let (image_user, image_group) = match spec.user {
         Some(_) => ("", ""),
         None => image.config.user.split_once(':').unwrap_or((&image.config.user, "")),

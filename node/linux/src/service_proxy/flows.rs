@@ -57,7 +57,8 @@ pub(super) struct FlowCheck {
 
 impl FlowCheck {
     pub(super) fn is_stale(&self, flow: &Flow) -> bool {
-        let (ip, number) = (*flow.destination.ip(), flow.destination.port());
+        let ip = *flow.destination.ip();
+        let number = flow.destination.port();
         let is_local = self.local_addresses.contains(&ip) && !ip.is_loopback();
         // In the order of the rules.
         let candidates = [Some((Some(ip), number)), is_local.then_some((None, number))];
@@ -125,7 +126,8 @@ mod tests {
         let external = table(&json!({"externalTrafficPolicy": "Local"}));
         let closed = table(&json!({"loadBalancerSourceRanges": ["198.51.100.0/24"]}));
         let none = Frontends::new();
-        let (pod, outside) = ("10.1.0.9", "192.0.2.2");
+        let pod = "10.1.0.9";
+        let outside = "192.0.2.2";
         for (before, after, client, destination, target, stale) in [
             (&none, &plain, pod, "10.96.0.7:53", REMOTE, false),
             (&none, &plain, pod, "10.96.0.7:53", "10.96.0.7:53", true),

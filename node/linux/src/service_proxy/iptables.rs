@@ -165,7 +165,8 @@ impl PacketFilter for IptablesChains {
 
     fn frontends(&self) -> ProxyFuture<'_, Vec<Frontend>> {
         Box::pin(async {
-            let (saved, own) = (self.save("nat").await?, format!("-A {}", self.prefix));
+            let saved = self.save("nat").await?;
+            let own = format!("-A {}", self.prefix);
             Ok(saved
                 .lines()
                 .filter(|line| line.starts_with(&own))

@@ -144,7 +144,8 @@ impl<F: PacketFilter> KernelProxy<F> {
         written.update_frontends(&change);
 
         if let Some(known) = &mut rules {
-            let (table, network) = (written.index.table(), &written.network);
+            let table = written.index.table();
+            let network = &written.network;
             if let Some(before) = whole {
                 change = TableChange { before, after: table.clone() };
             }

@@ -292,7 +292,8 @@ impl EventLoop {
                     self.forward_frames(&mut session, child, true);
                 }
                 SessionState::Attach { container, stdin } => {
-                    let (container, stdin) = (container.clone(), *stdin);
+                    let container = container.clone();
+                    let stdin = *stdin;
                     if let Some(child) = self.child_of(&container) {
                         self.forward_frames(&mut session, child, stdin);
                     }

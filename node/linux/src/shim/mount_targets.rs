@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn a_volume_cannot_replace_dev_through_any_symlink() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (rootfs, volume) = (dir.path().join("rootfs"), dir.path().join("volume"));
+        let rootfs = dir.path().join("rootfs");
+        let volume = dir.path().join("volume");
         for (base, link, target) in
             [(&rootfs, "devices", "dev"), (&rootfs, "loop", "loop"), (&volume, "up", "../..")]
         {

@@ -27,10 +27,12 @@ pub(super) fn copy(path: &Path) -> nix::Result<OwnedFd> {
 pub(super) fn make_read_only(copy: &OwnedFd) -> nix::Result<()> {
     // `struct mount_attr`, whose first field has the attributes to set.
     let attributes = [MOUNT_ATTR_RDONLY, 0, 0, 0];
-    let (fd, size) = (copy.as_raw_fd(), size_of_val(&attributes));
+    let fd = copy.as_raw_fd();
+    let size = size_of_val(&attributes);
     // SAFETY: the call reads one C string and `size` bytes.
     let result = unsafe {
-        let (path, flags) = (c"".as_ptr(), libc::AT_EMPTY_PATH);
+        let path = c"".as_ptr();
+        let flags = libc::AT_EMPTY_PATH;
         libc::syscall(libc::SYS_mount_setattr, fd, path, flags, attributes.as_ptr(), size)
     };
     Errno::result(result).map(drop)
@@ -38,7 +40,8 @@ pub(super) fn make_read_only(copy: &OwnedFd) -> nix::Result<()> {
 
 /// Mounts a copy at `target`.
 pub(super) fn attach(copy: &OwnedFd, target: &Path) -> nix::Result<()> {
-    let (fd, flags) = (copy.as_raw_fd(), MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_SYMLINKS);
+    let fd = copy.as_raw_fd();
+    let flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_SYMLINKS;
     // SAFETY: the call reads two C strings.
     let result = target.with_nix_path(|target| unsafe {
         libc::syscall(

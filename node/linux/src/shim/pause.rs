@@ -85,7 +85,8 @@ fn confine(empty: &Path) -> nix::Result<std::convert::Infallible> {
     // SAFETY: this process never uses a descriptor again.
     unsafe { libc::close_range(0, u32::MAX, 0) };
     nix::unistd::setgroups(&[])?;
-    let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    let user = Uid::from_raw(NOBODY);
+    let group = Gid::from_raw(NOBODY);
     nix::unistd::setresgid(group, group, group)?;
     nix::unistd::setresuid(user, user, user)?;
     nix::sys::prctl::set_dumpable(false)?;

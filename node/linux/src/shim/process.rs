@@ -40,7 +40,8 @@ pub(super) fn start(
         // The directory is changed later, after the chroot.
         (Some(_), true) => {}
     }
-    let (mut ours, mut slave) = (ChildProcess { tty, ..ChildProcess::default() }, None);
+    let mut ours = ChildProcess { tty, ..ChildProcess::default() };
+    let mut slave = None;
     if tty {
         let (master, end) = console::open()?;
         let copy = || end.try_clone().cannot("share the terminal");
@@ -53,7 +54,9 @@ pub(super) fn start(
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
     }
-    let (user, group, cwd) = (run.user, run.group, PathBuf::from(cwd));
+    let user = run.user;
+    let group = run.group;
+    let cwd = PathBuf::from(cwd);
     let master = ours.stdout.as_ref().map(AsRawFd::as_raw_fd);
     let change = nix::unistd::geteuid().is_root();
     // SAFETY: the shim has one thread, so the child inherits no lock that is taken, and may even

@@ -19,7 +19,8 @@ pub(super) fn share(host: &File, pid: i32, mounts: &[Mount]) -> Result<(), Syste
         return Ok(());
     }
     let open = |path: &str| File::open(path).cannot_on("open", Path::new(path));
-    let (own, container) = (open("/proc/self/ns/mnt")?, open(&format!("/proc/{pid}/ns/mnt"))?);
+    let own = open("/proc/self/ns/mnt")?;
+    let container = open(&format!("/proc/{pid}/ns/mnt"))?;
     // This process has one thread, so `setns` affects no other code.
     let enter = |namespace: &File| {
         setns(namespace, CloneFlags::CLONE_NEWNS).cannot("enter a mount namespace")

@@ -205,7 +205,8 @@ fn sync_links(location: &Path) -> io::Result<()> {
 
 /// Handles the directory `at` of the volume, and adds its directories to `pending`.
 fn sync_links_in(location: &Path, at: &Path, pending: &mut Vec<PathBuf>) -> io::Result<()> {
-    let (visible, data) = (location.join(at), location.join(DATA).join(at));
+    let visible = location.join(at);
+    let data = location.join(DATA).join(at);
     let up: PathBuf = at.iter().map(|_| "..").collect();
     if data.is_dir() {
         for entry in std::fs::read_dir(&data)? {
@@ -219,7 +220,8 @@ fn sync_links_in(location: &Path, at: &Path, pending: &mut Vec<PathBuf>) -> io::
 
     for entry in std::fs::read_dir(&visible)? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         if is_internal(&at.join(&name)) {
             continue;
         }

@@ -133,10 +133,11 @@ impl VolumePlugin for CsiPlugin {
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
         Box::pin(async move {
-            let (source, uid) = (request.spec().csi(), &request.pod.metadata.uid);
+            let source = request.spec().csi();
+            let uid = &request.pod.metadata.uid;
             let (driver, capabilities) = self.connect(source.driver()).await?;
-            let (name, plugin) =
-                (path_component(request.name())?, self.layout.plugins().join("kubernetes.io/csi"));
+            let name = path_component(request.name())?;
+            let plugin = self.layout.plugins().join("kubernetes.io/csi");
             let (staging, target): (PathBuf, PathBuf) = if request.is_block() {
                 let devices = plugin.join("volumeDevices");
                 let published = devices.join("publish").join(name).join(path_component(uid)?);

@@ -130,7 +130,8 @@ fn options(at: &Location, request: &VolumeRequest) -> BTreeMap<String, String> {
 }
 
 fn mount_options(at: &Location, request: &VolumeRequest) -> BTreeMap<String, String> {
-    let (pod, mut options) = (&request.pod, options(at, request));
+    let pod = &request.pod;
+    let mut options = options(at, request);
     let mut add = |key: &str, value: String| options.insert(format!("kubernetes.io/{key}"), value);
     add("pod.name", pod.metadata.name.clone());
     add("pod.namespace", pod.metadata.namespace.clone());
@@ -155,7 +156,8 @@ impl VolumePlugin for FlexPlugin {
 
     fn locate<'a>(&'a self, request: &'a VolumeRequest) -> DriverFuture<'a, Location> {
         Box::pin(async move {
-            let (driver, uid) = (request.spec().flex_volume().driver(), &request.pod.metadata.uid);
+            let driver = request.spec().flex_volume().driver();
+            let uid = &request.pod.metadata.uid;
             let unsupported = |feature| DriverError::Unsupported { driver: driver.into(), feature };
             if request.is_block() {
                 return Err(unsupported("volumeMode Block"));

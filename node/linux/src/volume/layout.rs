@@ -73,7 +73,8 @@ impl Layout {
         let lock = File::open(kubelet).at(kubelet)?;
         lock.lock().at(kubelet)?;
 
-        let (owner_file, choice) = (layout.kubelet.join(OWNER), agent_dir.join(CHOICE));
+        let owner_file = layout.kubelet.join(OWNER);
+        let choice = agent_dir.join(CHOICE);
         let owner = fs::read(&owner_file).ok();
         let is_ours = owner.as_deref() == Some(agent_dir.as_os_str().as_bytes());
         let is_free = match &owner {

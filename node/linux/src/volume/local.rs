@@ -235,7 +235,8 @@ impl VolumeDriver for LocalDriver {
             let (name, path) = self.locate(volume)?;
             let _guard = self.lock(name).await;
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
-            let (mark, failed) = (marks.join(name), |error| VolumeError::disk(&path, error));
+            let mark = marks.join(name);
+            let failed = |error| VolumeError::disk(&path, error);
             reclaimed::check_not_recycled(&self.agent_dir, volume).map_err(failed)?;
             if let Some(host) = volume.spec().host_path().present() {
                 // As in Kubernetes, an fsGroup does not apply to a hostPath.

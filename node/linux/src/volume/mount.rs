@@ -99,7 +99,8 @@ pub(super) fn make_read_only(mount_point: &Path) -> Result<(), SystemError> {
     // These flags have the same values in both calls.
     let kept = MsFlags::from_bits_truncate(flags.bits())
         & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
-    let (flags, none) = (MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY, None::<&str>);
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+    let none = None::<&str>;
     mount(none, mount_point, none, flags | kept, none).cannot_on("protect", mount_point)
 }
 

@@ -40,7 +40,8 @@ pub(super) fn make_mount_points(mounts: &[MountedVolume<'_>]) -> Result<(), Volu
 }
 
 fn make(outer: &MountedVolume<'_>, path: &Path, kind: PointKind) -> Result<(), SubPathError> {
-    let (source, projected) = (&outer.mount.source, outer.projected);
+    let source = &outer.mount.source;
+    let projected = outer.projected;
     if projected && !outer.has_sub_path && !atomic_writer::is_internal(path) {
         atomic_writer::make_mount_point(source, path, kind).at(&source.join(path))?;
     } else if projected || (outer.mount.read_only && outer.volume.empty_dir.is_some()) {

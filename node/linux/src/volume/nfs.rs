@@ -26,7 +26,8 @@ impl NfsPlugin {
 
 /// `SERVER:PATH`.
 fn export(request: &VolumeRequest) -> String {
-    let (server, path) = (request.spec().nfs().server(), request.spec().nfs().path());
+    let server = request.spec().nfs().server();
+    let path = request.spec().nfs().path();
     match server.parse::<Ipv6Addr>() {
         Ok(_) => format!("[{server}]:{path}"),
         Err(_) => format!("{server}:{path}"),
@@ -51,7 +52,8 @@ impl VolumePlugin for NfsPlugin {
             {
                 return Err(unsupported("a server that is neither a host name nor an address"));
             }
-            let (uid, name) = (&request.pod.metadata.uid, request.name());
+            let uid = &request.pod.metadata.uid;
+            let name = request.name();
             Ok(Location {
                 driver: NAME.into(),
                 handle: format!("{uid}/{name}"),

@@ -21,7 +21,8 @@ pub(super) struct Output {
 /// Kills the program and its children if it exceeds a limit. The output goes to files in memory: a
 /// FUSE server that the program starts would keep a pipe open.
 pub(super) async fn run(mut command: Command, wait: Duration) -> io::Result<Output> {
-    let (stdout, stderr) = (memory_file()?, memory_file()?);
+    let stdout = memory_file()?;
+    let stderr = memory_file()?;
     command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
     let mut guard = start_guard()?;
     let group = guard.id().and_then(|pid| i32::try_from(pid).ok());

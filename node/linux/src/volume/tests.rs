@@ -394,10 +394,8 @@ fn a_sub_path_cannot_leave_its_volume() {
     };
     // The mount's source is the file at the path, with or without a bind mount.
     let same = |mount: &Mount, path: &Path| {
-        let (one, other) = (
-            std::fs::metadata(&mount.source).expect("one"),
-            std::fs::metadata(path).expect("other"),
-        );
+        let one = std::fs::metadata(&mount.source).expect("one");
+        let other = std::fs::metadata(path).expect("other");
         assert_eq!((one.dev(), one.ino()), (other.dev(), other.ino()), "{}", path.display());
     };
     let made = mounts("e", "new/dir", "").expect("made");
@@ -545,7 +543,8 @@ fn the_removal_of_a_pod_leaves_the_volumes_of_plug_ins_alone() {
 fn a_log_is_linked_under_the_name_that_collectors_parse_until_it_is_removed() {
     let fixture = Fixture::new();
     let layout = Layout::claim(fixture.dir.path(), None, false).expect("the directories");
-    let (pod, logs) = (pod(json!([]), json!([]), json!({})), layout.pod_logs().join("d_p_u1"));
+    let pod = pod(json!([]), json!([]), json!({}));
+    let logs = layout.pod_logs().join("d_p_u1");
     let links = || -> Vec<PathBuf> {
         let entries = std::fs::read_dir(layout.log_links()).expect("it exists");
         entries.flatten().map(|entry| entry.path()).collect()

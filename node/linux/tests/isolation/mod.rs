@@ -143,8 +143,11 @@ pub(super) async fn security_context(fixture: &RuntimeFixture, runtime: &dyn Run
     let script = "id -u; id -G; grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status | cut -f \
         2; unshare -U true 2> /dev/null || echo no";
     let strict = run_script(fixture, runtime, "rights", script, |spec| {
-        (spec.user, spec.group, spec.groups) = (Some(1_000), Some(1_001), vec![2_000]);
-        (spec.no_new_privileges, spec.capabilities_drop) = (true, vec!["ALL".into()]);
+        spec.user = Some(1_000);
+        spec.group = Some(1_001);
+        spec.groups = vec![2_000];
+        spec.no_new_privileges = true;
+        spec.capabilities_drop = vec!["ALL".into()];
         spec.seccomp = Some(SeccompProfile::RuntimeDefault);
     });
     assert_eq!(strict.await, ["1000", "1001 2000", "0000000000000000", "1", "2", "no"]);
@@ -333,7 +336,8 @@ pub(super) async fn target(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
 
 /// Later mounts propagate according to `mountPropagation`.
 pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
-    let (source, none) = (fixture.dir().join("propagation"), None::<&str>);
+    let source = fixture.dir().join("propagation");
+    let none = None::<&str>;
     for name in ["in", "out"] {
         std::fs::create_dir_all(source.join(name)).expect("made");
     }

@@ -27,8 +27,8 @@ impl Containerd {
 
     /// With `network` it gets a CNI configuration; otherwise the test must write one.
     pub(crate) async fn start(dir: &Path, network: bool) -> Result<Self, String> {
-        let (bridge, describe) =
-            (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
+        let bridge = format!("rc{}", std::process::id());
+        let describe = |error: std::io::Error| error.to_string();
         std::fs::create_dir_all(dir.join("cni")).map_err(describe)?;
         if network {
             let network = serde_json::json!({

@@ -172,8 +172,9 @@ pub(crate) fn kill_shim(sandbox: &str) {
         let command_line = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
         let command_line = String::from_utf8_lossy(&command_line).into_owned();
         let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
-        if let Some(pid) =
-            pid.filter(|_| command_line.contains("pod-shim") && command_line.contains(sandbox))
+        if let Some(pid) = pid
+            && command_line.contains("pod-shim")
+            && command_line.contains(sandbox)
         {
             nix::sys::signal::kill(
                 nix::unistd::Pid::from_raw(pid),

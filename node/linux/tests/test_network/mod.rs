@@ -65,7 +65,8 @@ impl TestNetwork {
         }
         let number = format!("{}x{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::tempdir().expect("a directory");
-        let (node, outside) = (NetworkNamespace::create(), NetworkNamespace::create());
+        let node = NetworkNamespace::create();
+        let outside = NetworkNamespace::create();
         node.run(|| {
             must("ip link set lo up");
             must(&format!("ip link add out type veth peer name eth0 netns {}", outside.path()));
@@ -120,7 +121,8 @@ impl TestNetwork {
 
     /// Adds the pod `pod-N`.
     pub(crate) fn start(&mut self, spec: &SandboxSpec) {
-        let (network, index) = (&self.network, self.pods.len());
+        let network = &self.network;
+        let index = self.pods.len();
         let attached = self
             .node
             .run(|| wait(network.attach(&format!("pod-{index}"), spec)))
@@ -228,7 +230,8 @@ pub(crate) fn wait<F: Future>(future: F) -> F::Output {
 pub(crate) fn listen(name: &str) {
     let tcp = TcpListener::bind("0.0.0.0:8080").expect("a port");
     let udp = UdpSocket::bind("0.0.0.0:5353").expect("a port");
-    let (first, second) = (name.to_owned(), name.to_owned());
+    let first = name.to_owned();
+    let second = name.to_owned();
     thread(move || {
         while let Ok((mut stream, peer)) = tcp.accept() {
             let _ = stream.write_all(format!("{first} {}", peer.ip()).as_bytes());

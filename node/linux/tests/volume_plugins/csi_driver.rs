@@ -28,7 +28,8 @@ impl CsiDriver {
             kubelet_dir: agent_dir.join("kubelet"),
             data_dir: agent_dir.join("data"),
         };
-        let (sockets, lose) = (driver.sockets(), agent_dir.join("lose"));
+        let sockets = driver.sockets();
+        let lose = agent_dir.join("lose");
         let started = Arc::new(Self { driver, lose, requests: Mutex::default() });
         let server = started.clone();
         let handler: grpc::Handler = Arc::new(move |path, request| {

@@ -134,7 +134,8 @@ fn matches_image(address: &str, image: &Reference) -> bool {
         let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
         (name.split('.').map(str::to_owned).collect::<Vec<_>>(), port.to_owned())
     };
-    let ((patterns, pattern_port), (parts, port)) = (split(host), split(&image.registry));
+    let (patterns, pattern_port) = split(host);
+    let (parts, port) = split(&image.registry);
     port == pattern_port
         && patterns.len() == parts.len()
         && patterns

@@ -35,7 +35,8 @@ pub(crate) fn sandbox(
     logs: &Path,
     defaults: &PodDefaults,
 ) -> Result<SandboxSpec, String> {
-    let (meta, spec) = (&pod.metadata, &pod.spec);
+    let meta = &pod.metadata;
+    let spec = &pod.spec;
     let (hostname, names) = host_names(pod, &defaults.domain)?;
     let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
     let ports = sidecars.chain(&spec.containers).flat_map(|container| &container.ports);
@@ -95,7 +96,8 @@ pub(crate) fn sandbox(
 /// The pod's host name, and its names in `/etc/hosts` (kubelet: `GeneratePodHostNameAndDomain`,
 /// `GetNodenameForKernel`).
 fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> {
-    let (meta, spec) = (&pod.metadata, &pod.spec);
+    let meta = &pod.metadata;
+    let spec = &pod.spec;
     let named = if spec.hostname.is_empty() { &meta.name } else { &spec.hostname };
     let short: String =
         spec.hostname_override.as_ref().unwrap_or(named).chars().take(HOSTNAME_MAX).collect();
@@ -128,7 +130,8 @@ pub(crate) fn container(
     container: &Container,
     start: StartOptions<'_>,
 ) -> ContainerSpec {
-    let (own, all) = (&container.security_context, &pod.spec.security_context);
+    let own = &container.security_context;
+    let all = &pod.spec.security_context;
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
     let expanded =
         |args: &[String]| args.iter().map(|arg| crate::pod::env::expand(arg, &known)).collect();

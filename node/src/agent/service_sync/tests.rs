@@ -42,7 +42,8 @@ impl ServiceProxy for TableProxy {
 /// Sets or removes a Service or a slice. A Service with 100 ports gets all of 60 endpoints only
 /// while its namespace has no other such Service.
 fn change(cache: &mut ObjectCache, (kind, namespace, number, variant): (u8, u8, u8, u8)) {
-    let (namespace, name) = (format!("n{namespace}"), format!("s{number}"));
+    let namespace = format!("n{namespace}");
+    let name = format!("s{number}");
     let ports = |count: u16| -> Value {
         (1..=count).map(|port| json!({"name": format!("p{port}"), "port": port})).collect()
     };
@@ -58,7 +59,8 @@ fn change(cache: &mut ObjectCache, (kind, namespace, number, variant): (u8, u8, 
         let slice = json!({"metadata": metadata, "ports": ports(1), "endpoints": endpoints});
         (EndpointSlice::RESOURCE, slice)
     };
-    let (key, text) = (ObjectKey::new(resource, &namespace, &name), object.to_string());
+    let key = ObjectKey::new(resource, &namespace, &name);
+    let text = object.to_string();
     if kind < 4 {
         cache.insert(resource.into(), &text).expect("the object is valid");
     } else {
@@ -82,7 +84,8 @@ proptest! {
             1..20,
         ),
     ) {
-        let (mut cache, mut sync) = (ObjectCache::default(), ProxySync::default());
+        let mut cache = ObjectCache::default();
+        let mut sync = ProxySync::default();
         let proxy = Arc::new(TableProxy::default());
         let mut zone = indexed_zone(&DnsInputs::default());
         let mut unserved = Vec::new();

@@ -181,7 +181,8 @@ impl Renewal {
     async fn rejoin(&self, state: &mut RenewalState, session: &Session, members: &[String]) {
         let node = state.identity.node.clone();
         if let Some(token) = state.token.take().and_then(|token| Token::parse(&token).ok()) {
-            let (runtime, before) = (&state.identity.runtime, Some(&state.identity));
+            let runtime = &state.identity.runtime;
+            let before = Some(&state.identity);
             let joined = join_cluster(&*self.store, &node, members, &token, runtime, before).await;
             match joined.and_then(|identity| {
                 let renewed = self.sessions.renew(&identity.identity());

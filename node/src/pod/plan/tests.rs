@@ -401,7 +401,8 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
         plan(&pod, &observed, Millis(5_099)),
         Plan { actions: vec![], wake_at: Some(Millis(5_100)) }
     );
-    let (container, id) = ("a".into(), "a0".into());
+    let container = "a".into();
+    let id = "a0".into();
     let stop = Action::Stop { container, id, grace: STOP_GRACE_MIN, reason: String::new() };
     assert_eq!(plan(&pod, &observed, Millis(5_100)).actions, [stop]);
     observed.busy.clear();

@@ -336,7 +336,8 @@ fn the_table_grows_with_the_sum_of_ports_endpoints_and_addresses() {
         let endpoints: Value = ips.iter().map(|ip| json!({"addresses": [ip]})).collect();
         let objects = |number: usize| {
             let spec = json!({"clusterIP": "10.96.0.7", "externalIPs": ips, "ports": ports});
-            let (mut service, mut slice) = (service(spec), slice(ports.clone(), endpoints.clone()));
+            let mut service = service(spec);
+            let mut slice = slice(ports.clone(), endpoints.clone());
             service["metadata"]["name"] = number.to_string().into();
             slice["metadata"]["labels"][SERVICE_NAME_LABEL] = number.to_string().into();
             (service, slice)

@@ -57,7 +57,9 @@ fn synced_data_is_kept_and_the_rest_is_torn() {
 
 #[test]
 fn directory_changes_become_durable_in_order() {
-    let (mut none, mut one, mut both) = (0, 0, 0);
+    let mut none = 0;
+    let mut one = 0;
+    let mut both = 0;
     for seed in 0..200 {
         let (world, device) = device(seed);
         let disk = device.open();

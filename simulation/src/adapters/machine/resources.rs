@@ -57,7 +57,8 @@ impl Machine {
     }
 
     pub(crate) fn disk_usage(&self, uid: &str) -> DiskUsage {
-        let (state, mut usage) = (self.lock(), DiskUsage::default());
+        let state = self.lock();
+        let mut usage = DiskUsage::default();
         for sandbox in state.sandboxes.values().filter(|sandbox| sandbox.spec.uid == uid) {
             for container in sandbox.containers.values() {
                 let bytes = LAYER_BYTES + state.taken(container, Resource::Disk);

@@ -23,10 +23,12 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
         }
     });
     setup(&world, &network);
-    let (record, state) = (seen.clone(), network.clone());
+    let record = seen.clone();
+    let state = network.clone();
     world.spawn_on(Node(1), "asker", async move {
         for number in 0..count {
-            let (inbox, request) = (inbox.clone(), (1, Bytes::from(number.to_string())));
+            let inbox = inbox.clone();
+            let request = (1, Bytes::from(number.to_string()));
             let call = state.exchange((Node(1), Node(2)), number, request, move || Some(inbox));
             let record = record.clone();
             rt::spawn("call", async move {

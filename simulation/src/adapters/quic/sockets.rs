@@ -110,7 +110,8 @@ impl Sockets {
         let doubled = self.lock().random.chance(DOUBLED);
         for _ in 0..=u8::from(doubled) {
             let Some(delay) = self.network.datagram(from.0, there, hash(bytes)) else { continue };
-            let (sockets, bytes) = (self.clone(), self.maybe_corrupt(bytes));
+            let sockets = self.clone();
+            let bytes = self.maybe_corrupt(bytes);
             self.world.spawn_on(Node::default(), "datagram", async move {
                 rt::sleep(delay).await;
                 if sockets.network.arrive(from.0, there).await {

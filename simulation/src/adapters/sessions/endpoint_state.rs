@@ -52,7 +52,8 @@ impl SessionEnd {
                 changed: Notify::new(),
             })
         };
-        let (one, two) = (end(dialler, listener), end(listener, dialler));
+        let one = end(dialler, listener);
+        let two = end(listener, dialler);
         *one.other.lock() = Arc::downgrade(&two);
         *two.other.lock() = Arc::downgrade(&one);
         for (end, dials) in [(&one, true), (&two, false)] {

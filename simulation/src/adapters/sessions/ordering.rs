@@ -43,7 +43,8 @@ pub(super) struct StreamBuffer {
 impl BiStream {
     /// Creates a stream. The peer learns of it with the first frame.
     pub(super) fn new(number: u64) -> Self {
-        let (out, back) = (Arc::new(Direction::default()), Arc::new(Direction::default()));
+        let out = Arc::new(Direction::default());
+        let back = Arc::new(Direction::default());
         out.lock().opens = Some((number, back.clone()));
         Self { number, out, back }
     }

@@ -24,7 +24,8 @@ pub(super) fn check(harness: &Harness, view: &View) -> Result<(), String> {
     harness.scenario.network().check_against(&network)?;
     let mut real = BTreeMap::new();
     for (agent, host) in harness.hosts.iter() {
-        let (name, ip) = (harness.node_name(*agent), harness.node_ip(*agent));
+        let name = harness.node_name(*agent);
+        let ip = harness.node_ip(*agent);
         if !harness.is_powered(*agent) {
             continue;
         }
@@ -44,7 +45,8 @@ pub(super) fn check(harness: &Harness, view: &View) -> Result<(), String> {
 /// `real` has the address of each node's machine.
 fn check_internal_ips(view: &View, real: &BTreeMap<String, String>) -> Result<(), String> {
     for node in view.list("nodes", None) {
-        let (name, reported) = (&*node.key.name, range_and_address(&node.value()).1);
+        let name = &*node.key.name;
+        let reported = range_and_address(&node.value()).1;
         if let Some(ip) = real.get(name).filter(|ip| **ip != reported) {
             return Err(format!("node {name} has the InternalIP {reported}, but is at {ip}"));
         }

@@ -20,8 +20,10 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
     let is_on = Part::LoadBalancer.choice(view.get_key(&parts::key())) == Choice::Builtin;
     let mut left = cloud.load_balancers();
     for object in view.list("services", None) {
-        let (key, service) = (&object.key, object.value());
-        let (spec, entries) = (&service["spec"], items(&service, "/status/loadBalancer/ingress"));
+        let key = &object.key;
+        let service = object.value();
+        let spec = &service["spec"];
+        let entries = items(&service, "/status/loadBalancer/ingress");
         if !is_on || spec["type"] != "LoadBalancer" || !spec["loadBalancerClass"].is_null() {
             if object.facet.finalizers
                 || (!entries.is_empty() && spec["loadBalancerClass"].is_null())
@@ -50,7 +52,8 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
 }
 
 fn check_machine(view: &View, machine: &CloudMachine) -> Result<(), String> {
-    let (name, id) = (&*machine.instance.node_name, &machine.instance.id);
+    let name = &*machine.instance.node_name;
+    let id = &machine.instance.id;
     let object = view.get("nodes", "", name).ok_or(format!("machine {id} has no Node {name}"))?;
     let node = object.value();
     let external = json!({"type": "ExternalIP", "address": machine.instance.external_addresses[0]});

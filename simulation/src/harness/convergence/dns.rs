@@ -35,7 +35,8 @@ pub(super) fn is_off(view: &View) -> bool {
 }
 
 fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), String> {
-    let (namespace, value) = (&service.key.namespace, service.value());
+    let namespace = &service.key.namespace;
+    let value = service.value();
     let name = format!("{}.{namespace}.svc.{}", service.key.name, zone.domain());
     let own = value["spec"]["clusterIP"].as_str().unwrap_or_default();
     if own != "None" {

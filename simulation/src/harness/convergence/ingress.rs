@@ -27,12 +27,14 @@ pub(super) fn check_ingress(
     }
     let mut ingresses: Vec<_> = view.list(INGRESSES, Some(NAMESPACE)).collect();
     ingresses.sort_by_key(|ingress| ingress.created);
-    let (mut hosts, mut paths) = (BTreeSet::new(), BTreeSet::new());
+    let mut hosts = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for ingress in ingresses {
-        let (key, value) = (&ingress.key, ingress.value());
+        let key = &ingress.key;
+        let value = ingress.value();
         let [proxy] = proxies else { return Err(format!("{} proxies serve {key}", proxies.len())) };
-        let (host, rule) =
-            (text(&value, "/spec/rules/0/host"), &value["spec"]["rules"][0]["http"]["paths"][0]);
+        let host = text(&value, "/spec/rules/0/host");
+        let rule = &value["spec"]["rules"][0]["http"]["paths"][0];
         let claim = view.get(HOST_CLAIMS, "", host).map(|claim| claim.value()).unwrap_or_default();
         if text(&claim, "/spec/namespace") == OTHER_NAMESPACE {
             if view.count(INGRESSES, Some(OTHER_NAMESPACE)) == 0 {
@@ -69,7 +71,8 @@ fn check_rule(
     host: &str,
     rule: &Value,
 ) -> Result<(), String> {
-    let (path, service) = (text(rule, "/path"), text(rule, "/backend/service/name"));
+    let path = text(rule, "/path");
+    let service = text(rule, "/backend/service/name");
     let exists = view.get("services", NAMESPACE, service).is_some();
     let pods = view
         .list("pods", Some(NAMESPACE))
@@ -100,7 +103,8 @@ fn check_certificate(
         return Ok(());
     };
     let secret = keys.open(secret).map_err(|error| error.to_string())?;
-    let (data, served) = (&secret.value()["data"], proxy.certificate(host));
+    let data = &secret.value()["data"];
+    let served = proxy.certificate(host);
     if data["tls.key"] != BROKEN_KEY {
         let current = served.is_some_and(|served| {
             data["tls.crt"] == api::format::base64::encode(served.chain.as_bytes())

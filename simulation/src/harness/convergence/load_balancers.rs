@@ -24,7 +24,8 @@ pub(super) fn check_load_balancers(
     let on = Part::LoadBalancer.choice(view.get_key(&parts::key())) == Choice::Builtin;
     let mut served = BTreeSet::new();
     for object in view.list("services", None) {
-        let (key, service) = (&object.key, object.value());
+        let key = &object.key;
+        let service = object.value();
         let entries = items(&service, "/status/loadBalancer/ingress");
         let foreign = !service["spec"]["loadBalancerClass"].is_null()
             || entries.iter().any(|one| one["ports"].is_null());

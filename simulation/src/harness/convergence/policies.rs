@@ -109,7 +109,8 @@ impl Cluster {
         };
         self.selecting(direction, &self.pods[&pod]).any(|policy| {
             items(policy, rules).iter().any(|rule| {
-                let (peers, ports) = (items(rule, peers), items(rule, "/ports"));
+                let peers = items(rule, peers);
+                let ports = items(rule, "/ports");
                 (ports.is_empty() || ports.iter().any(|port| self.is_port(port, connection)))
                     && (peers.is_empty() || peers.iter().any(|one| self.is_peer(policy, one, peer)))
             })

@@ -35,7 +35,8 @@ pub(super) fn check_services(
             .iter()
             .filter(|(slice, _)| !is_slice_of_one_node(slice) || slice.key == slice_key(name));
         let needed: Vec<Value> = needed.map(|(_, slice)| slice.clone()).collect();
-        let (applied, wanted) = (proxy.applied(), service_ports(&services, &needed, host));
+        let applied = proxy.applied();
+        let wanted = service_ports(&services, &needed, host);
         if applied != wanted {
             return Err(format!("node {name} serves {applied:?}, expected {wanted:?}"));
         }
@@ -127,7 +128,9 @@ fn check_addresses(
     service: &Object,
     nodes: &BTreeMap<String, SimulatedServices>,
 ) -> Result<(), String> {
-    let (namespace, name, value) = (&service.key.namespace, &*service.key.name, service.value());
+    let namespace = &service.key.namespace;
+    let name = &*service.key.name;
+    let value = service.value();
     let Some(pods) = ready_pods(view, &value) else { return Ok(()) };
     let policy = &value["spec"]["internalTrafficPolicy"];
     if let Ok(ip) = text(&value, "/spec/clusterIP").parse() {

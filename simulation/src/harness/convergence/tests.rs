@@ -121,7 +121,8 @@ fn stale_rules_a_pending_service_and_a_leaked_port_are_found() {
         let labels = json!({
             "app": "web", "kubernetes.io/service-name": "web", "rutter.dev/load-balancer": "d.gone",
         });
-        (value["apiVersion"], value["kind"]) = ("v1".into(), kind.into());
+        value["apiVersion"] = "v1".into();
+        value["kind"] = kind.into();
         value["metadata"] = json!({"namespace": "d", "name": name, "labels": labels});
         (resource, value)
     };
@@ -146,15 +147,14 @@ fn stale_rules_a_pending_service_and_a_leaked_port_are_found() {
         object("endpointslices.discovery.k8s.io", "EndpointSlice", "web", slice)
     };
     let leading_to = |ip: &str| {
-        let (proxy, host) = (
-            SimulatedServices::default(),
-            Host { address: Some(route(1).address), ..Host::from("n1") },
-        );
+        let proxy = SimulatedServices::default();
+        let host = Host { address: Some(route(1).address), ..Host::from("n1") };
         let table = service_ports(std::slice::from_ref(&service.1), &[slice(ip).1], host);
         assert_eq!(proxy.apply(&table).now_or_never().and_then(Result::ok), Some(vec![]));
         std::collections::BTreeMap::from([("n1".to_owned(), proxy)])
     };
-    let (right, stale) = (leading_to("10.244.1.2"), leading_to("10.244.1.9"));
+    let right = leading_to("10.244.1.2");
+    let stale = leading_to("10.244.1.9");
     let objects = [node(1), service.clone(), pod, slice("10.244.1.2")];
     for check in [check_services, check_load_balancers] {
         assert_eq!(check(&view(&objects), &right), Ok(()));

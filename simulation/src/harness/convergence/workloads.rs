@@ -56,8 +56,9 @@ pub(crate) fn ready(node: &Object) -> bool {
 
 /// Checks that a Deployment's rollout is complete.
 pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
-    let (meta, spec, status) =
-        (&deployment["metadata"], &deployment["spec"], &deployment["status"]);
+    let meta = &deployment["metadata"];
+    let spec = &deployment["spec"];
+    let status = &deployment["status"];
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
     let all = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
@@ -131,7 +132,9 @@ pub(crate) fn is_terminated(pod: &Object) -> bool {
 
 /// Checks that a Job is finished, is suspended, or has all its desired pods running.
 pub(crate) fn check_job(job: &Value) -> Result<(), String> {
-    let (meta, spec, status) = (&job["metadata"], &job["spec"], &job["status"]);
+    let meta = &job["metadata"];
+    let spec = &job["spec"];
+    let status = &job["status"];
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
     let holds = |kind: &str| {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
@@ -163,7 +166,8 @@ pub(crate) fn check_job(job: &Value) -> Result<(), String> {
 /// requires.
 pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String> {
     let value = set.value();
-    let (spec, status) = (&value["spec"], &value["status"]);
+    let spec = &value["spec"];
+    let status = &value["status"];
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let start = spec["ordinals"]["start"].as_u64().unwrap_or(0);
     let differs =

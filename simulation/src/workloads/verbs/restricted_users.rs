@@ -47,9 +47,11 @@ fn as_restricted_user(worker: &mut WorkloadClient, request: ApiRequest) -> ApiRe
 
 /// Builds a random read or write of the ConfigMaps at the path `maps`.
 fn change(worker: &mut WorkloadClient, maps: &str) -> ApiRequest {
-    let (manager, name) = (updater(worker), map(worker));
+    let manager = updater(worker);
+    let name = map(worker);
     let body = body(worker, manager, json!({"name": name}));
-    let (one, by) = (format!("{maps}/{name}"), format!("?fieldManager={manager}"));
+    let one = format!("{maps}/{name}");
+    let by = format!("?fieldManager={manager}");
     let (method, path, body, kind) = match worker.random.below(6) {
         0 => ("POST", format!("{maps}{by}"), body, "json"),
         1 => ("PUT", format!("{one}{by}"), body, "json"),

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 const HOLD: &str = "sim.rutter.dev/hold";
 
 pub(super) async fn create(worker: &mut WorkloadClient) {
-    let (manager, name) = (updater(worker), map(worker));
+    let manager = updater(worker);
+    let name = map(worker);
     let mut meta = json!({"name": name});
     if worker.random.chance(300) {
         meta["finalizers"] = json!([HOLD]);
@@ -36,7 +37,8 @@ pub(super) async fn create_generated(worker: &mut WorkloadClient) {
 
 /// Sends a PUT, with or without preconditions.
 pub(super) async fn update(worker: &mut WorkloadClient) {
-    let (manager, name) = (updater(worker), map(worker));
+    let manager = updater(worker);
+    let name = map(worker);
     let path = format!("{MAPS}/{name}");
     let read = new_request(worker, "GET", &path, Value::Null);
     let Some((200, mut object)) = worker.send(read).await else { return };
@@ -63,7 +65,8 @@ pub(super) async fn update(worker: &mut WorkloadClient) {
 }
 
 pub(super) async fn patch(worker: &mut WorkloadClient) {
-    let (manager, name) = (updater(worker), map(worker));
+    let manager = updater(worker);
+    let name = map(worker);
     let data = data(worker, manager);
     let with_finalizer = worker.random.chance(250);
     let (kind, body) = match worker.random.below(3) {
@@ -98,7 +101,9 @@ pub(super) async fn patch(worker: &mut WorkloadClient) {
 }
 
 pub(super) async fn apply(worker: &mut WorkloadClient) {
-    let (manager, name, force) = (applier(worker), map(worker), worker.random.chance(400));
+    let manager = applier(worker);
+    let name = map(worker);
+    let force = worker.random.chance(400);
     let mut body = body(worker, manager, json!({"name": name}));
     if worker.random.chance(500) {
         // Omit the label, which gives up its ownership.
@@ -174,7 +179,8 @@ pub(super) async fn status(worker: &mut WorkloadClient) {
 }
 
 pub(super) async fn scale(worker: &mut WorkloadClient) {
-    let (path, replicas) = (format!("{SCALED}/scale"), worker.random.below(3));
+    let path = format!("{SCALED}/scale");
+    let replicas = worker.random.below(3);
     if worker.random.chance(500) {
         worker.ask("PATCH", &path, json!({"spec": {"replicas": replicas}})).await;
         return;

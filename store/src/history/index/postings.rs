@@ -66,7 +66,8 @@ impl Postings {
     ) -> Result<bool, IndexError> {
         self.ahead.drain(..self.ahead.partition_point(|posting| posting.revision > revision));
         if self.through > revision {
-            (self.through, self.rows) = (revision, 1);
+            self.through = revision;
+            self.rows = 1;
         }
         self.read_ahead(reader)?;
         Ok(self.ahead.front().is_some_and(|posting| posting.revision == revision))
@@ -80,7 +81,8 @@ impl Postings {
         let through = std::mem::replace(&mut self.through, *after);
         let is_wanted =
             |posting: &Posting| *after < posting.revision && posting.revision <= through;
-        let (mut rows_left, mut unread) = (self.rows, None);
+        let mut rows_left = self.rows;
+        let mut unread = None;
         reader.scan(prefix, &rows::with_descending(prefix.clone(), through.0), |key, value| {
             let first = rows::revision_after(prefix, key)?;
             if *is_of_object {

@@ -53,7 +53,8 @@ impl AppliedEntry {
                 };
                 let Some(event) = events.next_if(is_own) else { continue };
 
-                let (uid, created) = (event.object.uid, event.object.created);
+                let uid = event.object.uid;
+                let created = event.object.created;
                 let origin = match (event.event_type, &write.change) {
                     (EventType::Deleted, _) => Origin::Deleted,
                     (EventType::Added, _) => {
@@ -64,13 +65,16 @@ impl AppliedEntry {
                 };
                 let flags = ChangeFlags::of(event, &command.actor);
                 let client = flags.is_of_client.then(|| command.actor.clone());
-                let (key, write) = (event.object.key.clone(), earlier_writes + position);
+                let key = event.object.key.clone();
+                let write = earlier_writes + position;
                 changes.push(AppliedChange { key, uid, flags, origin, write, client });
             }
             earlier_writes += command.writes.len();
         }
         assert!(events.next().is_none(), "each event has its write");
-        let (index, revision, time) = (view.index, view.revision, view.time);
+        let index = view.index;
+        let revision = view.revision;
+        let time = view.time;
         Self { index, revision, time, range: range_of(view), changes }
     }
 }
@@ -99,7 +103,8 @@ impl Queue {
     }
 
     pub(super) fn take(&mut self) -> Self {
-        let (entries, items) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.items));
+        let entries = std::mem::take(&mut self.entries);
+        let items = std::mem::take(&mut self.items);
         Self { entries, items, view: self.view.clone() }
     }
 }

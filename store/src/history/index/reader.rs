@@ -57,8 +57,12 @@ impl<'a> IndexReader<'a> {
         // Neighbouring items often need the same row of entries, which a reader keeps.
         let batch = INDEX_READER_BATCH_ITEMS_MAX.min(items.len() / INDEX_READER_ITEMS / readers);
         let results: Vec<_> = items.iter().map(|_| OnceLock::new()).collect();
-        let (next, work_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
-        let (log, index, coverage, epoch) = (self.log, self.index, &self.coverage, self.epoch);
+        let next = AtomicUsize::new(0);
+        let work_bytes = AtomicU64::new(0);
+        let log = self.log;
+        let index = self.index;
+        let coverage = &self.coverage;
+        let epoch = self.epoch;
         index.store.read_in_parallel(readers, &|| {
             let mut reader = Self::new(log, index, coverage.clone(), epoch);
             loop {
@@ -136,7 +140,8 @@ impl<'a> IndexReader<'a> {
                 (EventType::Modified, body.join(key, before.uid, before.created, revision))
             }
         };
-        let (object, before) = (Arc::new(object), before.map(Arc::new));
+        let object = Arc::new(object);
+        let before = before.map(Arc::new);
         Ok(WatchEvent { event_type, revision, time, object, before })
     }
 
@@ -211,7 +216,8 @@ impl<'a> IndexReader<'a> {
         is_reached: &dyn Fn(&EntryItem) -> bool,
     ) -> Result<Option<EntryItem>, IndexError> {
         // Rows are sorted by revision. This finds the first one at which a row begins too late.
-        let (mut low, mut high) = (self.coverage.after().0, self.coverage.view.revision.0);
+        let mut low = self.coverage.after().0;
+        let mut high = self.coverage.view.revision.0;
         while low < high {
             let middle = low.midpoint(high);
             if self.newest_entries(Revision(middle), &|_| true)?.first().is_none_or(is_reached) {
@@ -267,11 +273,12 @@ impl<'a> IndexReader<'a> {
         key: &Key,
         revision: Revision,
     ) -> Result<Vec<(Revision, Version)>, IndexError> {
-        let (prefix, after) = (rows::versions_prefix(key), self.coverage.after());
+        let prefix = rows::versions_prefix(key);
+        let after = self.coverage.after();
         let mut chain = Vec::new();
         self.scan(&prefix, &rows::with_descending(prefix.clone(), revision.0), |key, value| {
-            let (revision, version) =
-                (rows::revision_after(&prefix, key)?, Version::decode(value)?);
+            let revision = rows::revision_after(&prefix, key)?;
+            let version = Version::decode(value)?;
             if revision <= after {
                 return Ok(false);
             }

@@ -159,7 +159,8 @@ impl Version {
         let flags = flags_of(head);
         let origin = match head >> FLAG_BITS {
             0 => {
-                let (origin, extent) = (Origin::Deleted, Extent::default());
+                let origin = Origin::Deleted;
+                let extent = Extent::default();
                 return Ok(Self { flags, origin, index: 0, extent });
             }
             1 => Origin::Spliced,
@@ -237,10 +238,13 @@ impl EntryItem {
     /// Decodes an `e` row, oldest first. It has at least one entry.
     pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<Vec<Self>, Malformed> {
         let mut key = Decoder(key.get(1..).ok_or(Malformed)?);
-        let (mut before, first) = (key.descending()?, key.descending()?);
+        let mut before = key.descending()?;
+        let first = key.descending()?;
         let mut input = Decoder(value);
         let range = input.number()?;
-        let (mut entries, mut time, mut offset) = (Vec::new(), 0, 0);
+        let mut entries = Vec::new();
+        let mut time = 0;
+        let mut offset = 0;
         while entries.is_empty() || !input.0.is_empty() {
             let [later, further, changes] = input.numbers()?;
             time = later.checked_add(time).ok_or(Malformed)?;
@@ -284,7 +288,8 @@ impl Posting {
 
     /// Decodes an `l` row, oldest first.
     pub(super) fn decode(first: Revision, value: &[u8]) -> Result<Vec<Self>, Malformed> {
-        let (mut input, mut revision) = (Decoder(value), first.0);
+        let mut input = Decoder(value);
+        let mut revision = first.0;
         let mut postings = Vec::with_capacity(value.len());
         while !input.0.is_empty() {
             let head = input.number()?;

@@ -59,7 +59,8 @@ impl Span {
 
     /// Where the first write begins, and where the last one ends.
     fn offsets(&self) -> (u64, u64) {
-        let (first, last) = (self.writes[0].1, self.writes[self.writes.len() - 1].1);
+        let first = self.writes[0].1;
+        let last = self.writes[self.writes.len() - 1].1;
         (first.offset, last.offset.saturating_add(last.length as u64))
     }
 }

@@ -170,7 +170,8 @@ impl IndexReader<'_> {
             }
         }
 
-        let (after, through) = (known.revision.min(revision).0, known.revision.max(revision).0);
+        let after = known.revision.min(revision).0;
+        let through = known.revision.max(revision).0;
         let length = INDEX_PART_REVISIONS_MIN.max((through - after) / INDEX_PARTS_MAX);
         let starts = (0..(through - after).div_ceil(length)).map(|part| after + part * length);
         let parts = self.read_each(&starts.collect::<Vec<_>>(), |reader, start| {

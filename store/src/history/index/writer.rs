@@ -26,7 +26,9 @@ pub(super) struct RowWriter {
 
 impl RowWriter {
     pub(super) fn new(summary: Summary) -> Self {
-        let (batch, lists, created) = Default::default();
+        let batch = Default::default();
+        let lists = Default::default();
+        let created = Default::default();
         Self { summary, written: None, batch, entries: None, lists, created }
     }
 
@@ -104,7 +106,8 @@ impl RowWriter {
         };
         let posting =
             Posting { revision, flags: change.flags, created: created.unwrap_or_default() };
-        let (resource, namespace) = (&*change.key.resource, &*change.key.namespace);
+        let resource = &*change.key.resource;
+        let namespace = &*change.key.namespace;
         let terms = [
             Term::All,
             Term::Resource(resource),
@@ -160,7 +163,8 @@ impl OpenLists {
         if list.value.len() >= INDEX_ROW_BYTES || revision.0 - list.last.0 > u32::MAX.into() {
             closed.push(list.row(prefix));
             list.value.clear();
-            (list.first, list.last) = (revision, revision);
+            list.first = revision;
+            list.last = revision;
         }
         posting.put(&mut list.value, list.last);
         list.last = revision;

@@ -133,7 +133,8 @@ async fn increment(connection: &mut FailoverConnection<'_>, results: &mut Writer
     };
     // A read must include every acknowledged increment, and at most all attempted ones.
     if value < counter.acknowledged || value > counter.acknowledged + counter.unknown {
-        let (low, high) = (counter.acknowledged, counter.acknowledged + counter.unknown);
+        let low = counter.acknowledged;
+        let high = counter.acknowledged + counter.unknown;
         results.impossible.push(format!("{} reads {value}, not {low} to {high}", counter.name));
         return;
     }
@@ -151,7 +152,10 @@ async fn increment(connection: &mut FailoverConnection<'_>, results: &mut Writer
         (Method::PUT, path)
     };
     match connection.send(method, &url, Some(body.to_string().into())).await {
-        Some((200 | 201, _)) => (counter.acknowledged, counter.unknown) = (next, 0),
+        Some((200 | 201, _)) => {
+            counter.acknowledged = next;
+            counter.unknown = 0;
+        }
         // Only this writer changes the counter, so a delayed earlier attempt caused the conflict.
         Some((409, _)) if !fresh => {}
         Some((409, _)) => results

@@ -18,7 +18,8 @@ const DEPLOYMENT_PODS: u32 = 50;
 /// Only the first round has no view of an earlier one to start from.
 pub(super) fn why(past: Past<'_>) -> Result<Value, Failure> {
     let question = Question { object: Some("deployment/web".into()), ..Question::default() };
-    let (mut measured, mut suspects) = (Measurement::default(), 0);
+    let mut measured = Measurement::default();
+    let mut suspects = 0;
     for _ in 0..ROUNDS {
         let explain = || debugger::why::explain(past, INCIDENT, &question);
         suspects = timed(&mut measured, || explain().map_err(|status| status.message.clone()))?
@@ -44,7 +45,8 @@ pub(super) fn forecast(pods: u32) -> Result<Value, Failure> {
         cluster.settle();
     }
 
-    let (mut measured, mut workloads) = (Measurement::default(), 0);
+    let mut measured = Measurement::default();
+    let mut workloads = 0;
     for node in 1..=ROUNDS {
         let spec = &ForecastSpec::Drain(format!("n{node}"));
         let request = forecast::Request {

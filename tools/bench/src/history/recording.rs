@@ -72,7 +72,8 @@ impl Recording {
         let time = Millis(view.time().0 + COMMAND_INTERVAL_MS * commands.len() as u64);
         let entry = Entry::new(time, 1, as_stored(&commands, &view));
         let payload = record::encode(&entry);
-        let (index, kind) = (view.index() + 1, Kind::Normal);
+        let index = view.index() + 1;
+        let kind = Kind::Normal;
         self.append_frame(&Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload })
     }
 

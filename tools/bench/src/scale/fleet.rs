@@ -154,7 +154,8 @@ impl Fleet {
         let node = objects::node(node, ConditionStatus::False, "");
         let members = self.members.to_vec();
         rt::spawn("hollow node", async move {
-            let (node, sessions) = (Node::new(&node), Arc::new(endpoint));
+            let node = Node::new(&node);
+            let sessions = Arc::new(endpoint);
             node::hollow::agent(node, &[], members, sessions, Some(proxy)).await.run().await;
         });
     }

@@ -112,7 +112,8 @@ mod tests {
             encode(ToNode::Set { resource: resource.into(), object })
         };
         let gone = |resource: &str| {
-            let (namespace, name) = ("a".into(), "b".into());
+            let namespace = "a".into();
+            let name = "b".into();
             encode(ToNode::Gone { resource: resource.into(), namespace, name })
         };
         let cases = [

@@ -66,7 +66,8 @@ impl<'a> PhaseMeter<'a> {
     /// Returns the phase's result, and the CPU seconds of each member. A killed member has none.
     pub(super) fn finish(mut self) -> (Value, Vec<f64>) {
         self.sample_memory();
-        let (first, last) = (&self.first, Reading::take(self.processes, self.tally));
+        let first = &self.first;
+        let last = Reading::take(self.processes, self.tally);
         let seconds = |before: u64, after: u64| after.saturating_sub(before) as f64 / 1e6;
         let [member, agent, children, own] =
             self.peaks.map(|bytes| round(ratio(bytes as f64, MIB)));

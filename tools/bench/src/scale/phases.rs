@@ -68,7 +68,8 @@ impl<'a> ScaleRun<'a> {
         cluster: &'a Cluster,
         real_node: Option<&RealNode>,
     ) -> Result<Self, Failure> {
-        let (members, tally): (Arc<[ApiClient]>, _) = (cluster.targets()?.into(), Arc::default());
+        let members: Arc<[ApiClient]> = cluster.targets()?.into();
+        let tally = Arc::default();
         let fleet = Fleet::new(plan, &cluster.layout, Arc::clone(&tally))?;
         let listed = &plan.deployments[0].namespace;
         let run = Self {
@@ -103,7 +104,8 @@ impl<'a> ScaleRun<'a> {
             None => self.leadership().await,
             known => known,
         };
-        let (mut meter, began) = (PhaseMeter::start(&self.processes, &self.tally), rt::now());
+        let mut meter = PhaseMeter::start(&self.processes, &self.tally);
+        let began = rt::now();
         self.probes.enable(match phase {
             Phase::Join => &[Probe::Write, Probe::Read],
             Phase::Fill | Phase::Idle => &[Probe::Write, Probe::Read, Probe::List],
@@ -223,8 +225,8 @@ impl<'a> ScaleRun<'a> {
 
         self.set_step("creating Deployments");
         self.probes.enable(&Probe::ALL);
-        let (queue, starting) =
-            (RefCell::new(self.plan.deployments.iter()), Semaphore::new(STARTING_PODS_MAX));
+        let queue = RefCell::new(self.plan.deployments.iter());
+        let starting = Semaphore::new(STARTING_PODS_MAX);
         let client = async |number| {
             let mut caller = Caller::new(&self.members, number);
             let next = || queue.borrow_mut().next();
@@ -271,7 +273,8 @@ impl<'a> ScaleRun<'a> {
     /// Measures the members' CPU time for status reports on which no controller acts.
     async fn repeat_reports(&self) -> Result<Value, Failure> {
         self.set_step("starting a pod on each reporting node");
-        let (mut caller, mut pod_bytes) = (self.caller(), 0);
+        let mut caller = self.caller();
+        let mut pod_bytes = 0;
         caller.create(&objects::namespace(REPORT_NAMESPACE)).await?;
         await_account(&mut caller, REPORT_NAMESPACE).await?;
         for node in self.plan.with_role(NodeRole::Protocol).take(REPORTING_NODES_MAX) {
@@ -300,10 +303,12 @@ impl<'a> ScaleRun<'a> {
 
     /// Changes the template of one Deployment after another, so that pods are due at the rate.
     async fn roll_out(&self) -> Result<Value, Failure> {
-        let (mut caller, began) = (self.caller(), rt::now());
+        let mut caller = self.caller();
+        let began = rt::now();
         let wanted = self.flags.rate as usize * self.flags.rollout_seconds as usize;
         let due = |pods: usize| began.after(Duration::from_secs(pods as u64) / self.flags.rate);
-        let (mut pods, mut generations) = (0, BTreeMap::new());
+        let mut pods = 0;
+        let mut generations = BTreeMap::new();
         for deployment in self.plan.deployments.iter().cycle() {
             if pods >= wanted {
                 break;
@@ -334,7 +339,8 @@ impl<'a> ScaleRun<'a> {
     }
 
     async fn run_daemon_set(&self) -> Result<(), Failure> {
-        let (mut caller, nodes) = (self.caller(), self.plan.nodes.len() as u64);
+        let mut caller = self.caller();
+        let nodes = self.plan.nodes.len() as u64;
         let daemon_set = objects::daemon_set(&self.plan.deployments[0].namespace);
         caller.create(&daemon_set).await?;
         loop {
@@ -352,9 +358,10 @@ impl<'a> ScaleRun<'a> {
     async fn kill_leader(&self) -> Result<Value, Failure> {
         let leader = self.leadership().await;
         let leader = leader.ok_or_else(|| Failure::new("the cluster has no leader", SEE_LOGS))?;
-        let (pid, lost_before) =
-            (self.processes.members[leader.index], self.tally.sessions_lost.get());
-        let (sessions, began) = (self.sessions(), rt::now());
+        let pid = self.processes.members[leader.index];
+        let lost_before = self.tally.sessions_lost.get();
+        let sessions = self.sessions();
+        let began = rt::now();
         self.killed.set(Some(pid));
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL)
             .map_err(|error| Failure::new(format!("cannot kill the leader: {error}"), SEE_LOGS))?;
@@ -394,7 +401,8 @@ impl<'a> ScaleRun<'a> {
         loop {
             rt::sleep(QUIET_WINDOW).await;
             let after = revision().await.unwrap_or(before);
-            let (writes, running) = (after.saturating_sub(before), self.probes.running());
+            let writes = after.saturating_sub(before);
+            let running = self.probes.running();
             if writes <= QUIET_REVISIONS_MAX && running.is_empty() {
                 return;
             }
@@ -407,7 +415,8 @@ impl<'a> ScaleRun<'a> {
 
     /// Samples memory and prints the progress. Returns only if the run cannot go on.
     async fn supervise(&self, phase: Phase, meter: &mut PhaseMeter<'_>) -> Failure {
-        let (began, mut printed) = (rt::now(), rt::now());
+        let began = rt::now();
+        let mut printed = rt::now();
         loop {
             meter.sample_memory();
             if let Some(failure) = self.lost_process().or_else(|| self.probes.take_failure()) {

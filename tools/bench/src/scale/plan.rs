@@ -186,7 +186,8 @@ impl ScalePlan {
 /// A namespace has 5 Deployments of 250 pods, 31 of 30 and 164 of 5, in a mixed order. The last
 /// Deployment gets the pods that are left, and the Services are spread evenly.
 fn deployments(pods: usize, services: usize) -> Vec<PlannedDeployment> {
-    let (mut sizes, mut left) = (Vec::new(), pods);
+    let mut sizes = Vec::new();
+    let mut left = pods;
     while left > 0 {
         let size = match sizes.len() % NAMESPACE_DEPLOYMENTS {
             position if position % 40 == 20 => 250,

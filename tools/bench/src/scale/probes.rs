@@ -133,7 +133,8 @@ impl Probes {
             let late = unfinished.filter(|time| *time > probe.goal());
             measured.latencies_us.extend(late.map(|time| time.as_micros() as u64));
             if measured.operations() > 0 {
-                let (name, p99) = (probe.name(), measured.percentile(99.0) as f64 / 1e3);
+                let name = probe.name();
+                let p99 = measured.percentile(99.0) as f64 / 1e3;
                 result[format!("{name}_p99_ms")] = round(p99).into();
                 result[format!("{name}_samples")] = measured.operations().into();
             }

@@ -54,7 +54,10 @@ impl ProtocolNode {
 
     /// Runs forever. `members` are the link addresses of all members.
     pub(super) async fn run(mut self, endpoint: Endpoint, members: Arc<[String]>) {
-        let (mut next, mut rounds, mut redirects, mut is_redirected) = (0, 0, 0, false);
+        let mut next = 0;
+        let mut rounds = 0;
+        let mut redirects = 0;
+        let mut is_redirected = false;
         loop {
             let (index, dialled) = dial(&endpoint, &members, next, is_redirected).await;
             is_redirected = false;
@@ -80,7 +83,8 @@ impl ProtocolNode {
                     }
                 }
                 Ok(SessionResult::Lost(error)) => {
-                    (rounds, redirects) = (0, 0);
+                    rounds = 0;
+                    redirects = 0;
                     self.print_error(&error);
                 }
                 Err(error) => self.print_error(&error),

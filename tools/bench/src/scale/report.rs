@@ -44,7 +44,8 @@ fn costs(phases: &[Value]) -> Value {
         let used = number(phase, cpu)? - cores? * number(phase, "seconds")?;
         Some(round(ratio(used * 1e3, number(phase, count)?)))
     };
-    let (leader, node) = ("leader_cpu_seconds", "real_node_cpu_seconds");
+    let leader = "leader_cpu_seconds";
+    let node = "real_node_cpu_seconds";
     let pod_start = |cores| each(Phase::Rollout, leader, "rollout_pods", cores);
     let change = |cores| each(Phase::Endpoints, node, "endpoint_changes", cores);
     json!({
@@ -69,14 +70,16 @@ fn goals(phases: &[Value], costs: &Value) -> Vec<Value> {
     };
 
     let unfinished = phases.iter().find(|result| result["finished"] != true);
-    let (count, phase) = (u8::from(unfinished.is_some()), unfinished.map(|one| &one["phase"]));
+    let count = u8::from(unfinished.is_some());
+    let phase = unfinished.map(|one| &one["phase"]);
     let mut goals = vec![
         goal("unfinished phases", Some(count.into()), 0.0, phase),
         worst("rollout delay, s", &all, "rollout_delay_seconds", GOAL_ROLLOUT_DELAY.as_secs_f64()),
     ];
     for (when, among) in [("", &loaded), (" in a failover", &failover)] {
         for probe in Probe::ALL {
-            let (name, limit) = (probe.name(), probe.goal().as_millis() as f64);
+            let name = probe.name();
+            let limit = probe.goal().as_millis() as f64;
             goals.push(worst(
                 &format!("{name} p99{when}, ms"),
                 among,

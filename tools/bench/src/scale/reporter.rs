@@ -218,7 +218,8 @@ impl Reporter {
         self.last_address = Some(address);
         self.add_pod(key, uid.clone(), address);
 
-        let (id, (namespace, pod)) = (self.next_id(), key.clone());
+        let id = self.next_id();
+        let (namespace, pod) = key.clone();
         let audience = String::new();
         self.outbox.push(FromNode::Token { id, namespace, pod, uid, audience, seconds: 3_607 });
         self.report(key, PodStage::SandboxReady);
@@ -244,13 +245,16 @@ impl Reporter {
         if !*self.tally.is_repeating.borrow() {
             return;
         }
-        let (id, key) = (self.next_id(), (REPORT_NAMESPACE.to_owned(), self.node.name.clone()));
+        let id = self.next_id();
+        let key = (REPORT_NAMESPACE.to_owned(), self.node.name.clone());
         let Some(pod) = self.pods.get(&key) else { return };
         let mut status = objects::pod_status(&pod.facts, pod.stage);
         status["message"] = format!("report {id}").into();
 
-        let ((namespace, name), uid) = (key, pod.facts.uid.clone());
-        let (resource, status) = (Pod::RESOURCE.into(), raw(&status));
+        let (namespace, name) = key;
+        let uid = pod.facts.uid.clone();
+        let resource = Pod::RESOURCE.into();
+        let status = raw(&status);
         self.outbox.push(FromNode::Status { id, resource, namespace, name, uid, status });
         self.repeated_id = Some(id);
     }
@@ -262,18 +266,21 @@ impl Reporter {
 
     /// Sends the pod's status, and also its removal if it has stopped.
     fn report(&mut self, key: &PodKey, stage: PodStage) {
-        let (id, removal_id) = (self.next_id(), self.next_id());
+        let id = self.next_id();
+        let removal_id = self.next_id();
         let Some(pod) = self.pods.get_mut(key) else { return };
         pod.stage = stage;
         pod.awaited = Some(id);
 
-        let ((namespace, name), uid) = (key.clone(), pod.facts.uid.clone());
-        let (resource, status) =
-            (Pod::RESOURCE.into(), raw(&objects::pod_status(&pod.facts, stage)));
+        let (namespace, name) = key.clone();
+        let uid = pod.facts.uid.clone();
+        let resource = Pod::RESOURCE.into();
+        let status = raw(&objects::pod_status(&pod.facts, stage));
         self.outbox.push(FromNode::Status { id, resource, namespace, name, uid, status });
         if stage == PodStage::Stopped {
             pod.awaited = Some(removal_id);
-            let ((namespace, name), uid) = (key.clone(), pod.facts.uid.clone());
+            let (namespace, name) = key.clone();
+            let uid = pod.facts.uid.clone();
             self.outbox.push(FromNode::Removed { id: removal_id, namespace, name, uid });
         }
     }
@@ -281,7 +288,9 @@ impl Reporter {
     fn record_event(&mut self, key: &PodKey, reason: &str, message: &str) {
         let id = self.next_id();
         let Some(pod) = self.pods.get(key) else { return };
-        let ((namespace, name), node, now) = (key, &self.node.name, rt::wall().rfc3339());
+        let (namespace, name) = key;
+        let node = &self.node.name;
+        let now = rt::wall().rfc3339();
         let event = json!({
             "apiVersion": "v1", "kind": "Event",
             "metadata": {"namespace": namespace, "name": format!("{name}.{id:016x}")},

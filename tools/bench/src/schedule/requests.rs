@@ -70,8 +70,10 @@ pub(super) async fn settle(connection: &mut Connection) -> Result<String, Failur
 
 /// Runs until a request fails.
 pub(super) async fn churn(client: &ApiClient, churn: Option<Churn>) -> Result<Infallible, Failure> {
-    let (mut connection, path) = (client.connect().await?, pods_path(&namespace_name(0)));
-    let (began, mut number) = (rt::now(), 0);
+    let mut connection = client.connect().await?;
+    let path = pods_path(&namespace_name(0));
+    let began = rt::now();
+    let mut number = 0;
     loop {
         let pause = match churn {
             None => std::future::pending().await,
@@ -104,7 +106,8 @@ impl BoundPods {
 
     /// Waits until `count` pods are bound.
     pub(super) async fn wait(mut self, count: usize) -> Result<(), Failure> {
-        let (mut bound, mut text) = (0, String::new());
+        let mut bound = 0;
+        let mut text = String::new();
         while bound < count {
             let Some(Some(Ok(frame))) = rt::timeout(STALL_MAX, self.0.frame()).await else {
                 return Err(Failure::new(

@@ -118,7 +118,8 @@ async fn pages(maps: &Api<ConfigMap>) -> Answer {
         maps.create(&PostParams::default(), &config_map(&format!("page-{number}"), "page", ""))
             .await?;
     }
-    let (mut names, mut params) = (Vec::new(), ListParams::default().labels("set=page").limit(2));
+    let mut names = Vec::new();
+    let mut params = ListParams::default().labels("set=page").limit(2);
     loop {
         let page = maps.list(&params).await?;
         names.extend(page.items.iter().map(kube::ResourceExt::name_any));

@@ -52,8 +52,8 @@ pub async fn run(client: &Client) {
 /// Starts the server, and returns its configuration.
 async fn serve() -> Answer<MutatingWebhookConfiguration> {
     let pem = std::process::Command::new("openssl").args(OPENSSL.split(' ')).output()?.stdout;
-    let (certificate, key) =
-        (CertificateDer::from_pem_slice(&pem)?, PrivateKeyDer::from_pem_slice(&pem)?);
+    let certificate = CertificateDer::from_pem_slice(&pem)?;
+    let key = PrivateKeyDer::from_pem_slice(&pem)?;
     let tls = ServerConfig::builder().with_no_client_auth();
     let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![certificate], key)?));
     let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -15,7 +15,8 @@ pub fn run(bytes: &[u8]) {
         return;
     };
     let (Ok(old), Ok(new)) = (codec::json::parse(old), codec::json::parse(new)) else { return };
-    let (old, new) = (old.value, new.value);
+    let old = old.value;
+    let new = new.value;
     let kind = kind_of(&old);
     let patched = match patch_type {
         b"json" => patch::json::apply(&old, &new),

@@ -13,7 +13,8 @@ pub fn run(bytes: &[u8]) {
     };
     // The first line is an old text, and the rest a new one. They need not be JSON.
     let (old, new) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(0));
-    let (old, new) = (body(old), body(new.get(1..).unwrap_or_default()));
+    let old = body(old);
+    let new = body(new.get(1..).unwrap_or_default());
     assert_eq!(Splice::between(&old, &new).apply(&old), Ok(new));
 
     let Ok(entry) = record::decode(&Bytes::copy_from_slice(bytes)) else { return };

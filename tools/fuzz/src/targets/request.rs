@@ -54,7 +54,8 @@ fn read(bytes: &[u8]) -> Option<Request> {
         std::str::from_utf8(line).ok()
     };
     let (method, path) = line()?.split_once(' ')?;
-    let (method, uri) = (method.parse().ok()?, path.parse().ok()?);
+    let method = method.parse().ok()?;
+    let uri = path.parse().ok()?;
     let mut headers = HeaderMap::new();
     while let Some(header) = line().filter(|line| !line.is_empty()) {
         let (name, value) = header.split_once(": ")?;
@@ -66,7 +67,8 @@ fn read(bytes: &[u8]) -> Option<Request> {
 }
 
 async fn answered(server: &ApiServer, request: Request) {
-    let (method, uri) = (request.method.clone(), request.uri.clone());
+    let method = request.method.clone();
+    let uri = request.uri.clone();
     let response = server.handle(request).await;
     let code = response.code.as_u16();
     match response.content {

@@ -186,7 +186,8 @@ fn every_form_of_json_schema_props_round_trips() {
             "scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"},
         },
     });
-    let (group, kind) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+    let group = "apiextensions.k8s.io/v1";
+    let kind = "CustomResourceDefinition";
     let value = json!({
         "apiVersion": group, "kind": kind,
         "metadata": {"name": "d"},

@@ -41,7 +41,8 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     let path = format!("{PATH}.conversionReviewVersions");
     let mut seen = BTreeSet::new();
     for (index, version) in versions.iter().enumerate() {
-        let (path, name) = (format!("{path}[{index}]"), version.as_str().unwrap_or_default());
+        let path = format!("{path}[{index}]");
+        let name = version.as_str().unwrap_or_default();
         if !seen.insert(name) {
             errors.invalid_text(path.as_str(), name, "duplicate version");
         } else {

@@ -111,7 +111,8 @@ fn accept_names(
     definition: &Value,
     taken: &AcceptedNames,
 ) -> (Value, Option<(&'static str, String)>) {
-    let (wanted, had) = (&definition["spec"]["names"], &definition["status"]["acceptedNames"]);
+    let wanted = &definition["spec"]["names"];
+    let had = &definition["status"]["acceptedNames"];
     let mut names = had.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
     let mut claim = |field: &str, reason: &'static str, used: &BTreeSet<String>| {
@@ -220,7 +221,8 @@ mod tests {
 
     #[test]
     fn conflicting_names_are_accepted_once_they_are_free() {
-        let (mut first, mut none) = (boats("boats", "Boat", &["bt"]), AcceptedNames::default());
+        let mut first = boats("boats", "Boat", &["bt"]);
+        let mut none = AcceptedNames::default();
         update_status(&mut first, &none, Millis(1_000));
         assert!(established(&first) && accepted(&first));
         assert_eq!(first["status"]["acceptedNames"], first["spec"]["names"]);

@@ -73,7 +73,8 @@ pub(crate) fn validate_rules(
 /// The CRD's name is the storage resource of its objects, so it must not collide with another
 /// resource.
 fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
-    let (group, plural) = (text(&value["spec"], "group"), text(&value["spec"]["names"], "plural"));
+    let group = text(&value["spec"], "group");
+    let plural = text(&value["spec"]["names"], "plural");
     let name = text(&value["metadata"], "name");
     if name != format!("{plural}.{group}") {
         errors.invalid_text("metadata.name", name, "must be spec.names.plural+\".\"+spec.group");
@@ -99,7 +100,8 @@ fn validate_versions(spec: &Value, errors: &mut FieldErrors) {
         }
     }
     for (index, one) in versions.iter().enumerate() {
-        let (name, path) = (text(one, "name"), format!("spec.versions[{index}]"));
+        let name = text(one, "name");
+        let path = format!("spec.versions[{index}]");
         validate_label(&format!("{path}.name"), name, errors);
         unique &= seen.insert(name);
         version::validate(one, &path, errors);
@@ -126,7 +128,8 @@ fn validate_label(path: &str, name: &str, errors: &mut FieldErrors) {
 
 fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
     for field in ["plural", "singular", "kind", "listKind"] {
-        let (path, name) = (format!("{path}.{field}"), text(names, field));
+        let path = format!("{path}.{field}");
+        let name = text(names, field);
         if name.is_empty() {
             continue;
         }
@@ -167,7 +170,8 @@ fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
 
 /// Every stored version must still be in `spec.versions`.
 fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
-    let (path, stored) = ("status.storedVersions", items(&value["status"], "storedVersions"));
+    let path = "status.storedVersions";
+    let stored = items(&value["status"], "storedVersions");
     let list = Value::from(stored.to_vec());
     if stored.is_empty() {
         return errors.invalid(path, &list, "must have at least one stored version");
@@ -221,7 +225,8 @@ fn validate_approval(value: &Value, old: Option<&Value>, errors: &mut FieldError
 }
 
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (&old["spec"], &new["spec"]);
+    let before = &old["spec"];
+    let after = &new["spec"];
     if established(old) {
         immutable(&before["scope"], &after["scope"], "spec.scope", errors);
         immutable(&before["names"]["kind"], &after["names"]["kind"], "spec.names.kind", errors);

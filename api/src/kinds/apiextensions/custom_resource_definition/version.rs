@@ -56,7 +56,8 @@ fn validate_scale(scale: &Value, path: &str, errors: &mut FieldErrors) {
         return;
     }
     for (field, below) in [("specReplicasPath", ".spec"), ("statusReplicasPath", ".status")] {
-        let (at, json_path) = (format!("{path}.{field}"), text(scale, field));
+        let at = format!("{path}.{field}");
+        let json_path = text(scale, field);
         if json_path.is_empty() {
             errors.required(at, "");
         } else if validate_simple_json_path(json_path, &at, errors)
@@ -65,7 +66,8 @@ fn validate_scale(scale: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid_text(at, json_path, &format!("should be a json path under {below}"));
         }
     }
-    let (at, json_path) = (format!("{path}.labelSelectorPath"), text(scale, "labelSelectorPath"));
+    let at = format!("{path}.labelSelectorPath");
+    let json_path = text(scale, "labelSelectorPath");
     if !json_path.is_empty()
         && validate_simple_json_path(json_path, &at, errors)
         && !json_path.starts_with(".spec.")
@@ -86,8 +88,8 @@ fn validate_column(column: &Value, path: &str, errors: &mut FieldErrors) {
     if text(column, "name").is_empty() {
         errors.required(format!("{path}.name"), "");
     }
-    let (kind, one_of) =
-        (text(column, "type"), format!("must be one of {}", COLUMN_TYPES.join(",")));
+    let kind = text(column, "type");
+    let one_of = format!("must be one of {}", COLUMN_TYPES.join(","));
     if kind.is_empty() {
         errors.required(format!("{path}.type"), &one_of);
     } else if !COLUMN_TYPES.contains(&kind) {
@@ -109,8 +111,8 @@ fn validate_column(column: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_selectable_fields(version: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, field) in items(version, "selectableFields").iter().enumerate() {
-        let (field_path, json_path) =
-            (format!("{path}[{index}].jsonPath"), text(field, "jsonPath"));
+        let field_path = format!("{path}[{index}].jsonPath");
+        let json_path = text(field, "jsonPath");
         if json_path.is_empty() {
             errors.required(field_path, "");
             continue;

@@ -80,8 +80,8 @@ fn to_v2(mut value: Value) -> Value {
     if behavior.is_object() {
         put(&mut value, "spec", "behavior", behavior);
     }
-    let (current, conditions) =
-        (take_annotation(&mut value, CURRENT), take_annotation(&mut value, CONDITIONS));
+    let current = take_annotation(&mut value, CURRENT);
+    let conditions = take_annotation(&mut value, CONDITIONS);
     if value["status"].is_object() {
         let share = take(&mut value, "status", CURRENT_UTILIZATION);
         if let Some(current) = current.as_array() {
@@ -187,7 +187,8 @@ fn without_nulls<const N: usize>(fields: [(&str, &Value); N]) -> Value {
 }
 
 fn source_to_v1(kind: &str, source: &Value) -> Value {
-    let (target, metric) = (&source["target"], &source["metric"]);
+    let target = &source["target"];
+    let metric = &source["metric"];
     match kind {
         "object" => without_nulls([
             ("target", &source["describedObject"]),
@@ -267,7 +268,8 @@ fn source_to_v2(kind: &str, source: &Value) -> Value {
 }
 
 fn status_to_v1(kind: &str, source: &Value) -> Value {
-    let (current, metric) = (&source["current"], &source["metric"]);
+    let current = &source["current"];
+    let metric = &source["metric"];
     match kind {
         "object" => without_nulls([
             ("target", &source["describedObject"]),

@@ -116,12 +116,13 @@ impl CronSchedule {
     /// Formats a time as RFC 3339 in the schedule's zone.
     #[must_use]
     pub fn format_local(&self, moment: Millis) -> String {
-        let (offset, utc) = (self.offset(moment), moment.rfc3339());
+        let offset = self.offset(moment);
+        let utc = moment.rfc3339();
         let shown = Millis(self.to_local(moment)).rfc3339();
         match shown.strip_suffix('Z') {
             Some(shown) if self.zone != TimeZone::UTC && offset != 0 => {
-                let (sign, minutes) =
-                    (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs() / 60);
+                let sign = if offset < 0 { '-' } else { '+' };
+                let minutes = offset.unsigned_abs() / 60;
                 format!("{shown}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
             }
             _ => utc,
@@ -197,14 +198,15 @@ impl CronFields {
     fn matches_day(&self, day: u64) -> bool {
         let (_, month, of_month) = civil(day);
         // 1 January 1970 was a Thursday.
-        let (days, weekdays) =
-            (has_bit(self.days, of_month), has_bit(self.weekdays, (day + 4) % 7));
+        let days = has_bit(self.days, of_month);
+        let weekdays = has_bit(self.weekdays, (day + 4) % 7);
         has_bit(self.months, month) && if self.either { days || weekdays } else { days && weekdays }
     }
 
     /// Returns the runs on `day`, as minutes since 1970.
     fn times_on_day(&self, day: u64) -> impl Iterator<Item = u64> + use<> {
-        let (hours, minutes) = (self.hours, self.minutes);
+        let hours = self.hours;
+        let minutes = self.minutes;
         (0..24 * 60)
             .filter(move |at| has_bit(hours, at / 60) && has_bit(minutes, at % 60))
             .map(move |at| day * 24 * 60 + at)
@@ -321,7 +323,8 @@ mod tests {
     #[test]
     fn missed_times_lie_within_the_interval() {
         let schedule = CronSchedule::parse("0 * * * *").expect("a schedule");
-        let (start, end) = (at("2026-01-01T00:00:00Z"), at("2026-01-01T02:59:59Z"));
+        let start = at("2026-01-01T00:00:00Z");
+        let end = at("2026-01-01T02:59:59Z");
         assert_eq!(schedule.last(start, end), Some(at("2026-01-01T02:00:00Z")));
         assert_eq!(schedule.last(at("2026-01-01T02:00:00Z"), end), None);
         let never = CronSchedule::parse("0 0 31 2 *").expect("a schedule");
@@ -331,7 +334,8 @@ mod tests {
     #[test]
     fn an_interval_is_counted_from_its_start() {
         let schedule = CronSchedule::parse("@every 1h30m").expect("a schedule");
-        let (since, now) = (at("2026-01-01T00:10:00Z"), at("2026-01-01T04:00:00Z"));
+        let since = at("2026-01-01T00:10:00Z");
+        let now = at("2026-01-01T04:00:00Z");
         assert_eq!(schedule.next(since, now), Some(at("2026-01-01T04:40:00Z")));
         assert_eq!(schedule.last(since, now), Some(at("2026-01-01T03:10:00Z")));
         assert_eq!(schedule.last(since, at("2026-01-01T01:00:00Z")), None);

@@ -90,7 +90,8 @@ fn validate_pod_failure_policy(spec: &Value, path: &str, errors: &mut FieldError
             }
             action => require_one_of(&field, action, &ACTIONS, errors),
         }
-        let (codes, conditions) = (&rule["onExitCodes"], items(rule, "onPodConditions"));
+        let codes = &rule["onExitCodes"];
+        let conditions = items(rule, "onPodConditions");
         if !codes.is_null() {
             validate_exit_codes(codes, &format!("{path}.onExitCodes"), &containers, errors);
         }
@@ -123,14 +124,16 @@ fn validate_exit_codes(
         let detail = "must be one of the container or initContainer names in the pod template";
         errors.invalid_text(format!("{path}.containerName"), container, detail);
     }
-    let (field, values) = (format!("{path}.values"), items(codes, "values"));
+    let field = format!("{path}.values");
+    let values = items(codes, "values");
     if values.is_empty() {
         errors.invalid(field.as_str(), &Value::Array(Vec::new()), "at least one value is required");
     }
     validate_max_items(values, &field, EXIT_CODES_MAX, errors);
     let mut seen = BTreeSet::new();
     for (index, value) in values.iter().enumerate() {
-        let (field, code) = (format!("{field}[{index}]"), value.as_i64().unwrap_or(0));
+        let field = format!("{field}[{index}]");
+        let code = value.as_i64().unwrap_or(0);
         if operator == "In" && code == 0 {
             errors.invalid(field.as_str(), value, "must not be 0 for the In operator");
         }
@@ -146,7 +149,8 @@ fn validate_exit_codes(
 fn validate_conditions(patterns: &[Value], path: &str, errors: &mut FieldErrors) {
     validate_max_items(patterns, path, CONDITIONS_MAX, errors);
     for (index, pattern) in patterns.iter().enumerate() {
-        let (path, kind) = (format!("{path}[{index}]"), text(pattern, "type"));
+        let path = format!("{path}[{index}]");
+        let kind = text(pattern, "type");
         invalid_each(&format!("{path}.type"), kind, names::qualified(kind), errors);
         require_one_of(&format!("{path}.status"), text(pattern, "status"), &STATUSES, errors);
     }
@@ -169,7 +173,8 @@ fn validate_success_policy(spec: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mut FieldErrors) {
-    let (count, indexes) = (&rule["succeededCount"], rule["succeededIndexes"].as_str());
+    let count = &rule["succeededCount"];
+    let indexes = rule["succeededIndexes"].as_str();
     if count.is_null() && indexes.is_none() {
         errors
             .required(path, "at least one of succeededCount or succeededIndexes must be specified");
@@ -190,7 +195,8 @@ fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mu
         }
     }
     not_negative(rule, path, &["succeededCount"], errors);
-    let (field, wanted) = (format!("{path}.succeededCount"), number(rule, "succeededCount"));
+    let field = format!("{path}.succeededCount");
+    let wanted = number(rule, "succeededCount");
     if wanted > completions {
         let detail = format!(
             "must be less than or equal to {completions} (the number of specified completions)"
@@ -208,7 +214,8 @@ fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mu
 
 /// Parses a list such as `1,3-5` and counts its indexes, which must be below `end`.
 fn count_indexes(text: &str, end: i64) -> Result<i64, String> {
-    let (mut total, mut last) = (0, None);
+    let mut total = 0;
+    let mut last = None;
     for part in text.split(',').filter(|_| !text.is_empty()) {
         if part.matches('-').count() > 1 {
             return Err(format!(

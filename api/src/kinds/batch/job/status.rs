@@ -62,8 +62,9 @@ fn validate_uncounted(status: &Value, errors: &mut FieldErrors) {
 
 fn validate_conditions(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     let turned = |condition: &str| old.has(condition) != new.has(condition);
-    let (complete, failed, met) =
-        (new.has("Complete"), new.has("Failed"), new.has("SuccessCriteriaMet"));
+    let complete = new.has("Complete");
+    let failed = new.has("Failed");
+    let met = new.has("SuccessCriteriaMet");
     if (turned("Complete") || turned("Failed")) && complete && failed {
         report_invalid("cannot set Complete=True and Failed=true conditions", errors);
     }
@@ -101,11 +102,13 @@ fn validate_conditions(old: &JobState, new: &JobState, errors: &mut FieldErrors)
 }
 
 fn validate_times(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
-    let (start, end) = (&new.status["startTime"], &new.status["completionTime"]);
+    let start = &new.status["startTime"];
+    let end = &new.status["completionTime"];
     let start_changed = *start != old.status["startTime"];
     let end_changed = *end != old.status["completionTime"];
     let complete_changed = old.has("Complete") != new.has("Complete");
-    let (field, complete) = ("status.completionTime", new.has("Complete"));
+    let field = "status.completionTime";
+    let complete = new.has("Complete");
     if complete_changed || end_changed {
         if !end.is_null() && !complete {
             errors.invalid(
@@ -134,7 +137,8 @@ fn validate_times(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
 fn validate_pod_counts(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     let changed = |field: &str| old.status[field] != new.status[field];
     let finished_changed = old.finished() != new.finished();
-    let (active, finished) = (number(new.status, "active"), new.finished());
+    let active = number(new.status, "active");
+    let finished = new.finished();
     if (finished_changed || changed("active")) && active > 0 && finished {
         errors.invalid("status.active", &active.into(), "active>0 is invalid for finished job");
     }
@@ -144,7 +148,8 @@ fn validate_pod_counts(old: &JobState, new: &JobState, errors: &mut FieldErrors)
         let detail = "uncountedTerminatedPods needs to be empty for finished job";
         errors.invalid("status.uncountedTerminatedPods", uncounted, detail);
     }
-    let (ending, ready) = (number(new.status, "terminating"), number(new.status, "ready"));
+    let ending = number(new.status, "terminating");
+    let ready = number(new.status, "ready");
     if (finished_changed || changed("terminating")) && ending > 0 && finished {
         errors.invalid(
             "status.terminating",
@@ -196,7 +201,8 @@ fn validate_no_regression(old: &JobState, new: &JobState, errors: &mut FieldErro
             );
         }
     }
-    let (before, after) = (&old.status["completionTime"], &new.status["completionTime"]);
+    let before = &old.status["completionTime"];
+    let after = &new.status["completionTime"];
     if !before.is_null() && !after.is_null() && before != after {
         errors.invalid("status.completionTime", after, "completionTime cannot be mutated");
     }

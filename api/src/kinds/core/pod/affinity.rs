@@ -25,7 +25,8 @@ pub(crate) fn validate(affinity: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     for field in ["podAffinity", "podAntiAffinity"] {
-        let (pods, path) = (&affinity[field], child_path(path, field));
+        let pods = &affinity[field];
+        let path = child_path(path, field);
         for (index, term) in items(pods, REQUIRED).iter().enumerate() {
             validate_pod_term(term, &format!("{path}.{REQUIRED}[{index}]"), errors);
         }
@@ -49,8 +50,8 @@ fn validate_weight(term: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 pub(crate) fn validate_node_selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
-    let (terms, path) =
-        (items(selector, "nodeSelectorTerms"), child_path(path, "nodeSelectorTerms"));
+    let terms = items(selector, "nodeSelectorTerms");
+    let path = child_path(path, "nodeSelectorTerms");
     if terms.is_empty() {
         errors.required(path, "must have at least one node selector term");
         return;
@@ -63,7 +64,8 @@ pub(crate) fn validate_node_selector(selector: &Value, path: &str, errors: &mut 
 fn validate_node_term(term: &Value, path: &str, errors: &mut FieldErrors) {
     for (index, requirement) in items(term, "matchExpressions").iter().enumerate() {
         let path = format!("{path}.matchExpressions[{index}]");
-        let (key, values) = (text(requirement, "key"), texts(requirement, "values"));
+        let key = text(requirement, "key");
+        let values = texts(requirement, "values");
         match text(requirement, "operator") {
             "In" | "NotIn" if values.is_empty() => {
                 errors.required(
@@ -102,7 +104,8 @@ fn validate_node_term(term: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_node_field(requirement: &Value, path: &str, errors: &mut FieldErrors) {
-    let (key, values) = (text(requirement, "key"), texts(requirement, "values"));
+    let key = text(requirement, "key");
+    let values = texts(requirement, "values");
     match text(requirement, "operator") {
         "In" | "NotIn" if values.len() != 1 => {
             let detail =
@@ -148,8 +151,10 @@ fn validate_pod_term(term: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 pub(crate) fn validate_toleration(toleration: &Value, path: &str, errors: &mut FieldErrors) {
-    let (key, operator) = (text(toleration, "key"), text(toleration, "operator"));
-    let (effect, value) = (text(toleration, "effect"), text(toleration, "value"));
+    let key = text(toleration, "key");
+    let operator = text(toleration, "operator");
+    let effect = text(toleration, "effect");
+    let value = text(toleration, "value");
     if !key.is_empty() {
         invalid_each(&child_path(path, "key"), key, names::qualified(key), errors);
     } else if operator != "Exists" {

@@ -83,7 +83,8 @@ fn pod_reason(state: &Value) -> String {
 }
 
 fn summarize(pod: &Value, now: Millis) -> PodSummary {
-    let (spec, state) = (&pod["spec"], &pod["status"]);
+    let spec = &pod["spec"];
+    let state = &pod["status"];
     let restartable = |name: &Value| {
         elements(&spec["initContainers"])
             .iter()
@@ -104,7 +105,8 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         if sidecar {
             sidecars.add_restarts(status);
         }
-        let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
+        let terminated = &status["state"]["terminated"];
+        let waiting = &status["state"]["waiting"];
         if terminated["exitCode"] == 0 && terminated.is_object() {
             continue;
         }
@@ -127,8 +129,8 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         let mut running = false;
         for status in elements(&state["containerStatuses"]).iter().rev() {
             count.add_restarts(status);
-            let (terminated, waiting) =
-                (&status["state"]["terminated"], &status["state"]["waiting"]);
+            let terminated = &status["state"]["terminated"];
+            let waiting = &status["state"]["waiting"];
             if let Some(detail) =
                 text(&waiting["reason"]).or_else(|| termination_reason(terminated))
             {

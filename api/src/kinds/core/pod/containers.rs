@@ -97,8 +97,8 @@ fn validate_restart_policy(container: &Value, path: &str, errors: &mut FieldErro
             errors.required(codes, "must be specified");
             continue;
         }
-        let (operator, values) =
-            (text(&rule["exitCodes"], "operator"), items(&rule["exitCodes"], "values"));
+        let operator = text(&rule["exitCodes"], "operator");
+        let values = items(&rule["exitCodes"], "values");
         one_of(&child_path(&codes, "operator"), operator, &["In", "NotIn"], errors);
         validate_max_items(values, EXIT_CODES_MAX, child_path(&codes, "values"), errors);
     }
@@ -151,7 +151,8 @@ fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
         for (index, container) in items(spec, list).iter().enumerate() {
             for (port_index, port) in items(container, "ports").iter().enumerate() {
                 let field = format!("{path}.{list}[{index}].ports[{port_index}]");
-                let (port_number, host) = (number(port, "containerPort"), number(port, "hostPort"));
+                let port_number = number(port, "containerPort");
+                let host = number(port, "hostPort");
                 if spec["hostNetwork"] == true && host != 0 && host != port_number {
                     let detail = "must match `hostPort` when `hostNetwork` is true";
                     errors.invalid(
@@ -186,7 +187,8 @@ fn validate_unique_name<'a>(
 }
 
 fn validate_container(container: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
-    let (name, image) = (text(container, "name"), text(container, "image"));
+    let name = text(container, "name");
+    let image = text(container, "image");
     if name.is_empty() {
         errors.required(child_path(path, "name"), "");
     } else {
@@ -250,7 +252,8 @@ fn validate_resize_policy(container: &Value, path: &str, errors: &mut FieldError
 fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     for (index, port) in items(container, "ports").iter().enumerate() {
-        let (path, name) = (format!("{path}.ports[{index}]"), text(port, "name"));
+        let path = format!("{path}.ports[{index}]");
+        let name = text(port, "name");
         if !name.is_empty() {
             let details = names::port(name);
             if details.is_empty() && !names.insert(name) {
@@ -288,11 +291,12 @@ fn validate_devices<'a>(
     pod: &PodScope,
     errors: &mut FieldErrors,
 ) -> BTreeSet<&'a str> {
-    let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for (index, device) in items(container, "volumeDevices").iter().enumerate() {
         let path = format!("{path}.volumeDevices[{index}]");
-        let (name, device_path) =
-            (require_text(device, "name", &path, errors), text(device, "devicePath"));
+        let name = require_text(device, "name", &path, errors);
+        let device_path = text(device, "devicePath");
         if !name.is_empty() && !names.insert(name) {
             errors.invalid_text(child_path(&path, "name"), name, "must be unique");
         }
@@ -317,7 +321,8 @@ fn validate_mounts(
 ) {
     let mut paths = BTreeSet::new();
     for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
-        let (path, name) = (format!("{path}.volumeMounts[{index}]"), text(mount, "name"));
+        let path = format!("{path}.volumeMounts[{index}]");
+        let name = text(mount, "name");
         if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
         } else if !pod.volumes.contains(name) {
@@ -382,7 +387,8 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
             }
             continue;
         };
-        let (requested, max) = (thousandths(request), thousandths(limit));
+        let requested = thousandths(request);
+        let max = thousandths(limit);
         if scarce && requested != max {
             let detail = format!("must be equal to {name} limit of {limit}");
             errors.invalid_text(child_path(path, "requests"), request, &detail);
@@ -404,7 +410,8 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
     }
     let mut seen = BTreeSet::new();
     for (index, claim) in items(resources, "claims").iter().enumerate() {
-        let (path, name) = (format!("{path}.claims[{index}]"), text(claim, "name"));
+        let path = format!("{path}.claims[{index}]");
+        let name = text(claim, "name");
         if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
         } else if !seen.insert((name, text(claim, "request"))) {

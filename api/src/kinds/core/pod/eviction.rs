@@ -19,7 +19,8 @@ const BUDGETS: &str = PodDisruptionBudget::RESOURCE;
 /// (KEP-3329).
 pub fn set_disruption_target(pod: &mut Value, now: Millis) {
     if !conditions::is_true(pod, DISRUPTION_TARGET) {
-        let (reason, message) = ("EvictionByEvictionAPI", "Eviction API: evicting");
+        let reason = "EvictionByEvictionAPI";
+        let message = "Eviction API: evicting";
         let condition =
             StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message };
         conditions::replace(pod, condition, now, None);
@@ -68,8 +69,8 @@ pub fn consume_budget(
     let allowed = status_number(&value, "disruptionsAllowed");
     // The view also shows pods that became unhealthy after the controller computed the status.
     if allowed.min(healthy - desired) <= 0 {
-        let (name, current) =
-            (&budget.key.name, healthy.min(status_number(&value, "currentHealthy")));
+        let name = &budget.key.name;
+        let current = healthy.min(status_number(&value, "currentHealthy"));
         let reason = format!(
             "The disruption budget {name} needs {desired} healthy pods and has {current} currently"
         );

@@ -15,13 +15,15 @@ pub(crate) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startu
 /// Validates all hooks and probes of a container.
 pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
     for hook in ["postStart", "preStop"] {
-        let (handler, path) = (&container["lifecycle"][hook], format!("{path}.lifecycle.{hook}"));
+        let handler = &container["lifecycle"][hook];
+        let path = format!("{path}.lifecycle.{hook}");
         if handler.is_object() {
             validate_handler(handler, &path, errors);
         }
     }
     for kind in PROBES {
-        let (probe, path) = (&container[kind], child_path(path, kind));
+        let probe = &container[kind];
+        let path = child_path(path, kind);
         if probe.is_object() {
             validate_probe(kind, probe, &path, errors);
         }
@@ -70,7 +72,8 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
     for other in found {
         errors.forbidden(child_path(path, other), "may not specify more than 1 handler type");
     }
-    let (handler, path) = (&owner[first], child_path(path, first));
+    let handler = &owner[first];
+    let path = child_path(path, first);
     match first {
         "exec" => {
             if items(handler, "command").is_empty() {

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 #[must_use]
 pub fn qos_class(spec: &Value) -> &'static str {
     let whole = &spec["resources"];
-    let (mut any, mut all) = (false, true);
+    let mut any = false;
+    let mut all = true;
     let containers =
         ["containers", "initContainers"].iter().flat_map(|field| spec[field].as_array()).flatten();
     let containers = containers.map(|container| &container["resources"]);
@@ -18,10 +19,8 @@ pub fn qos_class(spec: &Value) -> &'static str {
         if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
     for resources in each {
         for resource in ["cpu", "memory"] {
-            let (request, limit) = (
-                parse_nonzero(&resources["requests"][resource]),
-                parse_nonzero(&resources["limits"][resource]),
-            );
+            let request = parse_nonzero(&resources["requests"][resource]);
+            let limit = parse_nonzero(&resources["limits"][resource]);
             any |= request.is_some() || limit.is_some();
             all &= limit.is_some() && (request.is_none() || are_equal(request, limit));
         }

@@ -42,7 +42,8 @@ fn usage(value: &Value, total: &mut Amounts) {
         return;
     }
     total.insert("pods".into(), Quantity::of(1));
-    let (spec, overhead) = (&value["spec"], amounts(&value["spec"]["overhead"]));
+    let spec = &value["spec"];
+    let overhead = amounts(&value["spec"]["overhead"]);
     let mut requests = resources::requests(spec);
     resources::add(&mut requests, &overhead);
     for (name, amount) in requests {
@@ -76,7 +77,8 @@ fn missing_resources(hard: &Amounts, pod: &Value) -> String {
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for field in ["containers", "initContainers"] {
         for container in pod["spec"][field].as_array().into_iter().flatten() {
-            let (requests, limits) = (container_requests(container), container_limits(container));
+            let requests = container_requests(container);
+            let limits = container_limits(container);
             for name in &wanted {
                 let specified = match name.strip_prefix("limits.") {
                     Some(name) => limits.contains_key(name),

@@ -219,7 +219,8 @@ mod tests {
         assert_eq!(named, expected);
 
         let mut pod = pod;
-        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+        pod["apiVersion"] = "v1".into();
+        pod["kind"] = "Pod".into();
         let body = crate::kinds::body("pods", &pod).expect("a body");
         let key = Key::new("pods", "ns", "p");
         let stored = body.join(key, model::object::Uid(1), Default::default(), Default::default());

@@ -67,7 +67,9 @@ fn with_pod_level(spec: &Value, part: &str, mut total: Amounts) -> Amounts {
 /// larger.
 #[must_use]
 pub fn aggregate_containers(spec: &Value, side: fn(&Value) -> Amounts) -> Amounts {
-    let (mut total, mut sidecars, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());
+    let mut total = Amounts::new();
+    let mut sidecars = Amounts::new();
+    let mut peak = Amounts::new();
     for container in spec["containers"].as_array().into_iter().flatten() {
         add(&mut total, &side(container));
     }

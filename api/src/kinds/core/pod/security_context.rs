@@ -12,7 +12,8 @@ const SYSCTL_BYTES_MAX: usize = 253;
 
 /// Validates the pod-level security context in `spec`.
 pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
-    let (context, path) = (&spec["securityContext"], child_path(path, "securityContext"));
+    let context = &spec["securityContext"];
+    let path = child_path(path, "securityContext");
     if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
         errors.invalid(child_path(&path, "shareProcessNamespace"), &true.into(), detail);
@@ -41,7 +42,8 @@ fn validate_id(id: &Value, path: String, errors: &mut FieldErrors) {
 
 fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
     for (field_name, what) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
-        let (profile, path) = (&context[field_name], child_path(path, field_name));
+        let profile = &context[field_name];
+        let path = child_path(path, field_name);
         if !profile.is_object() {
             continue;
         }
@@ -74,7 +76,8 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_sysctls(spec: &Value, context: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, sysctl) in items(context, "sysctls").iter().enumerate() {
-        let (name, field) = (text(sysctl, "name"), format!("{path}[{index}].name"));
+        let name = text(sysctl, "name");
+        let field = format!("{path}[{index}].name");
         if name.is_empty() {
             errors.required(field.as_str(), "");
         } else if name.len() > SYSCTL_BYTES_MAX || !is_sysctl_name(name) {

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 /// Validates a status update. A terminated container that will not restart must remain terminated.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (&old["status"], &new["status"]);
+    let before = &old["status"];
+    let after = &new["status"];
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {
         let name = text(after, "nominatedNodeName");
         if !name.is_empty() {
@@ -79,7 +80,9 @@ fn validate_container_state_transitions(
         .iter()
         .any(|container| container["name"] == name && !container["restartPolicy"].is_null());
         let now = items(after, list).iter().position(|status| status["name"] == name);
-        if let Some(index) = now.filter(|_| is_final && !restarts)
+        if let Some(index) = now
+            && is_final
+            && !restarts
             && !items(after, list)[index]["state"]["terminated"].is_object()
         {
             let path = format!("status.{list}[{index}].state");

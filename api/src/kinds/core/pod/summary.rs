@@ -84,7 +84,9 @@ fn names(pod: &Value) -> String {
     let mut names = [spec.hostname(), "/", spec.subdomain()].concat();
     let containers = spec.containers().iter().chain(spec.init_containers());
     for port in containers.flat_map(|container| container.ports()) {
-        if let Some(number) = port.container_port().filter(|_| !port.name().is_empty()) {
+        if let Some(number) = port.container_port()
+            && !port.name().is_empty()
+        {
             names.extend([" ", port.name(), "/", port.protocol(), "/", &number.to_string()]);
         }
     }

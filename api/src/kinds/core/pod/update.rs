@@ -30,8 +30,8 @@ pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     validate_deadline(&old["activeDeadlineSeconds"], &new["activeDeadlineSeconds"], errors);
     validate_tolerations(old, new, errors);
     validate_scheduling_gates(old, new, errors);
-    let (mut before, mut after) =
-        (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
+    let mut before = with_mutable_fields_of(old, new);
+    let mut after = with_mutable_fields_of(new, new);
     if !items(old, "schedulingGates").is_empty() {
         validate_narrowed_nodes(old, new, errors);
         [&mut before, &mut after].into_iter().for_each(remove_choice_of_nodes);
@@ -180,7 +180,8 @@ pub(crate) fn validate_ephemeral_containers(old: &Value, new: &Value, errors: &m
         errors.forbidden("", "static pods do not support ephemeral containers");
         return;
     }
-    let (list, field) = ("ephemeralContainers", "spec.ephemeralContainers");
+    let list = "ephemeralContainers";
+    let field = "spec.ephemeralContainers";
     for previous in items(&old["spec"], list) {
         let name = text(previous, "name");
         match items(&new["spec"], list).iter().find(|now| now["name"] == previous["name"]) {
@@ -206,7 +207,8 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
         errors.forbidden("", "static pods cannot be resized");
         return;
     }
-    let (before, after) = (&old["spec"], &new["spec"]);
+    let before = &old["spec"];
+    let after = &new["spec"];
     if before["os"]["name"] == "windows" {
         errors.forbidden("", "windows pods cannot be resized");
         return;
@@ -225,7 +227,8 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
         errors.invalid_text("spec", class, "Pod QOS Class may not change as a result of resizing");
     }
     for list in ["containers", "initContainers"] {
-        let (had, have) = (items(before, list), items(after, list));
+        let had = items(before, list);
+        let have = items(after, list);
         if had.len() != have.len() {
             errors.forbidden(
                 format!("spec.{list}"),
@@ -256,7 +259,8 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
             validate_not_removed(&previous["resources"], &now["resources"], &path, errors);
         }
     }
-    let (before, after) = (without_resizable_fields(before), without_resizable_fields(after));
+    let before = without_resizable_fields(before);
+    let after = without_resizable_fields(after);
     if before != after {
         let detail =
             format!("only cpu and memory resources are mutable\n{}", format_diff(&before, &after));

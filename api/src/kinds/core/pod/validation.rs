@@ -105,10 +105,8 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     os::validate(spec, path, errors);
     validate_scheduling_gates(spec, path, errors);
     if spec["schedulingGroup"].is_object() {
-        let (name, path) = (
-            &spec["schedulingGroup"]["podGroupName"],
-            child_path(path, "schedulingGroup.podGroupName"),
-        );
+        let name = &spec["schedulingGroup"]["podGroupName"];
+        let path = child_path(path, "schedulingGroup.podGroupName");
         match name.as_str() {
             Some(name) => invalid_each(&path, name, names::subdomain(name), errors),
             None => errors.invalid(path, name, "must specify one of: `podGroupName`"),
@@ -168,7 +166,8 @@ fn validate_resource_claims<'a>(
 }
 
 fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
-    let (config, path) = (&spec["dnsConfig"], child_path(path, "dnsConfig"));
+    let config = &spec["dnsConfig"];
+    let path = child_path(path, "dnsConfig");
     let none = spec["dnsPolicy"] == "None";
     if !config.is_object() {
         if none {
@@ -176,7 +175,8 @@ fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
         }
         return;
     }
-    let (servers, searches) = (texts(config, "nameservers"), texts(config, "searches"));
+    let servers = texts(config, "nameservers");
+    let searches = texts(config, "searches");
     if none && servers.is_empty() {
         let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
         errors.required(child_path(&path, "nameservers"), detail);
@@ -217,7 +217,8 @@ fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_scheduling_gates(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, gate) in items(spec, "schedulingGates").iter().enumerate() {
-        let (path, name) = (format!("{path}.schedulingGates[{index}]"), text(gate, "name"));
+        let path = format!("{path}.schedulingGates[{index}]");
+        let name = text(gate, "name");
         invalid_each(&path, name, names::qualified(name), errors);
         if !seen.insert(name) {
             errors.duplicate(path, &gate["name"]);

@@ -172,7 +172,8 @@ fn validate_files(kind: &str, source: &Value, path: &str, errors: &mut FieldErro
 
 fn validate_downward_api_file(item: &Value, path: &str, errors: &mut FieldErrors) {
     validate_file_path(text(item, "path"), &child_path(path, "path"), errors);
-    let (field, resource) = (&item["fieldRef"], &item["resourceFieldRef"]);
+    let field = &item["fieldRef"];
+    let resource = &item["resourceFieldRef"];
     if field.is_object() {
         environment::validate_volume_field_ref(field, &child_path(path, "fieldRef"), errors);
         if resource.is_object() {
@@ -202,7 +203,8 @@ fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
         let kinds =
             ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle"];
         for (nth, kind) in kinds.into_iter().filter(|kind| part[*kind].is_object()).enumerate() {
-            let (inner, path) = (&part[kind], child_path(&path, kind));
+            let inner = &part[kind];
+            let path = child_path(&path, kind);
             if nth > 0 {
                 errors.forbidden(path, "may not specify more than 1 volume type");
                 continue;
@@ -331,7 +333,8 @@ pub(crate) fn validate<'a>(
 ) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for (index, volume) in items(spec, "volumes").iter().enumerate() {
-        let (path, name) = (format!("{path}.volumes[{index}]"), text(volume, "name"));
+        let path = format!("{path}.volumes[{index}]");
+        let name = text(volume, "name");
         if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
         } else {

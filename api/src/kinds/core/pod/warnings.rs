@@ -51,7 +51,8 @@ fn check_selectors(spec: &Value, path: &str, warnings: &mut Vec<String>) {
         check(term, format!("{path}.topologySpreadConstraints[{index}]"));
     }
     for name in ["podAffinity", "podAntiAffinity"] {
-        let (affinity, path) = (&spec["affinity"][name], format!("{path}.affinity.{name}"));
+        let affinity = &spec["affinity"][name];
+        let path = format!("{path}.affinity.{name}");
         let list = "requiredDuringSchedulingIgnoredDuringExecution";
         for (index, term) in items(affinity, list).iter().enumerate() {
             check(term, format!("{path}.{list}[{index}]"));
@@ -66,7 +67,8 @@ fn check_selectors(spec: &Value, path: &str, warnings: &mut Vec<String>) {
 fn check_pull_secrets(spec: &Value, path: &str, warnings: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     for (index, secret) in items(spec, "imagePullSecrets").iter().enumerate() {
-        let (name, path) = (text(secret, "name"), format!("{path}.imagePullSecrets[{index}].name"));
+        let name = text(secret, "name");
+        let path = format!("{path}.imagePullSecrets[{index}].name");
         if !seen.insert(name) {
             warnings.push(format!("{path}: duplicate name {name:?}"));
         }
@@ -97,7 +99,8 @@ fn check_bytes(container: &Value, path: &str, warnings: &mut Vec<String>) {
 fn check_environment(container: &Value, path: &str, warnings: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
     for (index, variable) in items(container, "env").iter().enumerate() {
-        let (name, value) = (text(variable, "name"), text(variable, "value"));
+        let name = text(variable, "name");
+        let value = text(variable, "value");
         if seen.insert(name) {
             continue;
         }
@@ -119,7 +122,8 @@ fn check_ports<'a>(
     warnings: &mut Vec<String>,
 ) {
     for (index, port) in items(container, "ports").iter().enumerate() {
-        let (name, address) = (text(port, "name"), text(port, "hostIP"));
+        let name = text(port, "name");
+        let address = text(port, "hostIP");
         let path = format!("{path}.ports[{index}]");
         if !address.is_empty() && number(port, "hostPort") == 0 {
             warnings.push(format!(

@@ -224,7 +224,8 @@ fn check_node_port_range(
     {
         let port = key.name.split('-').next().unwrap_or_default();
         if !port.parse().is_ok_and(|port| NODE_PORTS.contains(&port)) {
-            let (first, last) = (NODE_PORTS.start, NODE_PORTS.end - 1);
+            let first = NODE_PORTS.start;
+            let last = NODE_PORTS.end - 1;
             let message = format!(
                 "Invalid value: {port}: provided port is not in the valid range. The range of \
                  valid ports is {first}-{last}"

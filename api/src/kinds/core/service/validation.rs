@@ -14,7 +14,8 @@ const OUT_OF_RANGE: &str = "must be between 1 and 65535, inclusive";
 
 pub(crate) fn validate(spec: &Value, errors: &mut FieldErrors) {
     let kind = text(spec, "type");
-    let (ports, headless) = (items(spec, "ports"), text(spec, "clusterIP") == "None");
+    let ports = items(spec, "ports");
+    let headless = text(spec, "clusterIP") == "None";
     if ports.is_empty() && !headless && kind != "ExternalName" {
         errors.required("spec.ports", "");
     }
@@ -58,7 +59,8 @@ pub(crate) fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 /// Validates `ipFamilies` and `clusterIPs`.
 fn validate_ip_families(spec: &Value, errors: &mut FieldErrors) {
-    let (families, ips) = (texts(spec, "ipFamilies"), texts(spec, "clusterIPs"));
+    let families = texts(spec, "ipFamilies");
+    let ips = texts(spec, "clusterIPs");
     for (index, family) in families.iter().enumerate() {
         let field = format!("spec.ipFamilies[{index}]");
         if !matches!(*family, "IPv4" | "IPv6") {
@@ -141,10 +143,14 @@ fn validate_external_name(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
-    let (mut names, mut seen, mut node_ports) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    let mut node_ports = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
-        let (path, name) = (format!("spec.ports[{index}]"), text(port, "name"));
-        let (protocol, port_number) = (text(port, "protocol"), number(port, "port"));
+        let path = format!("spec.ports[{index}]");
+        let name = text(port, "name");
+        let protocol = text(port, "protocol");
+        let port_number = number(port, "port");
         if name.is_empty() {
             if ports.len() > 1 {
                 errors.required(format!("{path}.name"), "");
@@ -223,7 +229,8 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
 /// The cluster IP, the health check port and a load balancer's class are immutable. An omitted
 /// address or port is kept.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let (before, after) = (text(old, "clusterIP"), text(new, "clusterIP"));
+    let before = text(old, "clusterIP");
+    let after = text(new, "clusterIP");
     let external = text(old, "type") == "ExternalName" || text(new, "type") == "ExternalName";
     if !external && !before.is_empty() && !after.is_empty() && before != after {
         errors.invalid_text("spec.clusterIPs[0]", after, "may not change once set");
@@ -246,7 +253,8 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
 pub(crate) fn validate_load_balancer_status(status: &Value, errors: &mut FieldErrors) {
     for (index, entry) in items(&status["loadBalancer"], "ingress").iter().enumerate() {
         let path = format!("status.loadBalancer.ingress[{index}]");
-        let (ip, hostname) = (text(entry, "ip"), text(entry, "hostname"));
+        let ip = text(entry, "ip");
+        let hostname = text(entry, "hostname");
         if !ip.is_empty() {
             ip::validate_legacy(ip, &format!("{path}.ip"), errors);
         }

@@ -230,7 +230,9 @@ fn is_guard(prefix: &str, key: &str, value: &str) -> bool {
 
 /// Whether each directive of a piece of raw configuration is known not to restrict access.
 fn is_harmless_snippet(snippet: &str) -> bool {
-    let (mut quote, mut escaped, mut comment) = (None, false, false);
+    let mut quote = None;
+    let mut escaped = false;
+    let mut comment = false;
     let ends_directive = |character: char| {
         match (character, quote) {
             ('\n', None) => comment = false,

@@ -23,7 +23,8 @@ pub fn normalize(path: &str) -> Cow<'_, str> {
 /// Decodes the escapes of a path. A `%` that starts no escape stands for itself.
 #[must_use]
 pub fn decode(path: &str) -> Vec<u8> {
-    let (mut decoded, mut rest) = (Vec::with_capacity(path.len()), path.as_bytes());
+    let mut decoded = Vec::with_capacity(path.len());
+    let mut rest = path.as_bytes();
     while let Some(&first) = rest.first() {
         let (byte, length) = escaped_byte(rest).map_or((first, 1), |byte| (byte, 3));
         decoded.push(byte);

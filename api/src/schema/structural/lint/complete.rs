@@ -29,12 +29,13 @@ fn check_subschemas(
 fn nested(limits: &Value, schema: &Value, path: &str, there: &str, errors: &mut FieldErrors) {
     check_subschemas(limits, schema, path, there, errors);
     if limits["items"].is_object() {
-        let (path, there) = (format!("{path}.items"), format!("{there}.items"));
+        let path = format!("{path}.items");
+        let there = format!("{there}.items");
         check_declared(&limits["items"], &schema["items"], &path, &there, errors);
     }
     for (name, inner) in limits["properties"].as_object().into_iter().flatten() {
-        let (path, there) =
-            (format!("{path}.properties[{name}]"), format!("{there}.properties[{name}]"));
+        let path = format!("{path}.properties[{name}]");
+        let there = format!("{there}.properties[{name}]");
         check_declared(inner, &schema["properties"][name.as_str()], &path, &there, errors);
     }
 }

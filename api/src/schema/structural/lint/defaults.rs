@@ -7,7 +7,8 @@ use crate::validation::errors::FieldErrors;
 pub(super) fn check(node: &SchemaNode, path: &str, errors: &mut FieldErrors) {
     if let Some(default) = &node.default {
         let at = format!("{path}.default");
-        let (mut pruned, mut unknown) = (default.clone(), Vec::new());
+        let mut pruned = default.clone();
+        let mut unknown = Vec::new();
         prune::nested(node, &mut pruned, &mut unknown);
         if pruned != *default {
             errors.invalid(at.as_str(), default, "must not have unknown fields");

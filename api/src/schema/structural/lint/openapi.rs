@@ -113,8 +113,8 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
         if schema[field].is_null() || kind == want {
             continue;
         }
-        let (at, detail) =
-            (format!("{path}.type"), format!("must be {want} if {field} is specified"));
+        let at = format!("{path}.type");
+        let detail = format!("must be {want} if {field} is specified");
         if kind.is_empty() {
             errors.required(at, &detail)
         } else {
@@ -135,7 +135,8 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
 
 /// Checks lists of the types `set` and `map`.
 fn lists(schema: &Value, path: &str, errors: &mut FieldErrors) {
-    let (kind, items) = (schema["x-kubernetes-list-type"].as_str(), &schema["items"]);
+    let kind = schema["x-kubernetes-list-type"].as_str();
+    let items = &schema["items"];
     let keys: Vec<&str> = schema["x-kubernetes-list-map-keys"]
         .as_array()
         .into_iter()
@@ -154,10 +155,8 @@ fn lists(schema: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     if !keys.is_empty() && kind != Some("map") {
-        let (at, detail) = (
-            format!("{path}.x-kubernetes-list-type"),
-            "must be map if x-kubernetes-list-map-keys is non-empty",
-        );
+        let at = format!("{path}.x-kubernetes-list-type");
+        let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
         match kind {
             None => errors.required(at, detail),
             Some(kind) => errors.invalid_text(at, kind, detail),
@@ -196,8 +195,8 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
         return;
     }
     for (number, key) in keys.iter().enumerate() {
-        let (inner, key_path) =
-            (&items["properties"][*key], format!("{path}.items.properties[{key}]"));
+        let inner = &items["properties"][*key];
+        let key_path = format!("{path}.items.properties[{key}]");
         if keys[..number].contains(key) {
             errors.invalid(
                 at.as_str(),

@@ -153,7 +153,8 @@ fn check_fields(node: &SchemaNode, rule: &ValidationRule, path: &str, errors: &m
     let at = |field: &str| format!("{path}.{field}");
     let has_lines = |text: &str| text.contains(['\n', '\r']);
     let is_blank = |text: &str| !text.is_empty() && text.trim().is_empty();
-    let (source, message) = (rule.expression.source.trim(), rule.message.trim());
+    let source = rule.expression.source.trim();
+    let message = rule.message.trim();
     if source.is_empty() {
         errors.required(at("rule"), "rule is not specified");
     } else if is_blank(&rule.message) {

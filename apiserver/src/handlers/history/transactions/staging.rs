@@ -253,7 +253,8 @@ impl<'a> Staging<'a> {
 
     /// The request that a client would send for `part`, without its body.
     fn request_for(&self, part: &Part) -> Result<ResourceRequest, Status> {
-        let (outer, Part { kind, key, verb, .. }) = (self.request, part);
+        let outer = self.request;
+        let Part { kind, key, verb, .. } = part;
         let target = RequestInfo {
             group: kind.group.to_string(),
             version: kind.version.to_string(),
@@ -284,7 +285,9 @@ impl<'a> Staging<'a> {
         let dry_run = if is_dry_run { "&dryRun=All" } else { "" };
         let uri = format!("{}?{query}{dry_run}", path(&target)).parse();
         let uri = uri.map_err(|_| Status::bad_request("its name is too long"))?;
-        let (body, user, from) = (Default::default(), None, outer.http.from);
+        let body = Default::default();
+        let user = None;
+        let from = outer.http.from;
 
         Ok(ResourceRequest {
             state: outer.state.clone(),
@@ -303,7 +306,8 @@ impl<'a> Staging<'a> {
     }
 
     fn audit_context(&self, request: &ResourceRequest, verb: &'static str) -> RequestContext {
-        let (origin, user) = (&request.origin, self.request.user.clone());
+        let origin = &request.origin;
+        let user = self.request.user.clone();
         let (user, impersonated) = match &origin.impersonator {
             Some(impersonator) => (UserInfo::new(impersonator, &[]), Some(user)),
             None => (user, None),

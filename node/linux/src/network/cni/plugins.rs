@@ -135,7 +135,9 @@ impl CniNetwork {
             link: None,
         };
 
-        if let Some(address) = pod.address.filter(|_| record.configuration.declares("ips")) {
+        if let Some(address) = pod.address
+            && record.configuration.declares("ips")
+        {
             record.capabilities.insert("ips".into(), json!([address]));
             match self.add(id, &mut record).await {
                 Ok(attachment) => return Ok(attachment),

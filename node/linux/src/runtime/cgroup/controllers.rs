@@ -60,7 +60,8 @@ mod tests {
         std::fs::write(root.join("cgroup.procs"), sleeper.id().to_string()).expect("moves");
         let enabled = enable(&root);
         let read = |file| std::fs::read_to_string(root.join(file)).unwrap_or_default();
-        let (controllers, moved) = (read("cgroup.subtree_control"), read("init/cgroup.procs"));
+        let controllers = read("cgroup.subtree_control");
+        let moved = read("init/cgroup.procs");
         sleeper.kill().expect("runs until now");
         sleeper.wait().expect("ends");
         for cgroup in [root.join(PROCESSES), root.clone()] {

@@ -117,7 +117,8 @@ pub(super) fn container(
 ) -> cri::ContainerConfig {
     let mut mounts = Vec::new();
     let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
-        let (container_path, host_path) = (target.to_owned(), source.display().to_string());
+        let container_path = target.to_owned();
+        let host_path = source.display().to_string();
         mounts.push(cri::CriMount { container_path, host_path, readonly, propagation });
     };
     for file in oci::POD_FILES {
@@ -187,7 +188,8 @@ pub(super) fn container(
 pub(super) fn join_pid_namespace(config: &mut cri::ContainerConfig, target: &str) {
     let security = config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
     if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
-        (namespaces.pid, namespaces.target_id) = (cri::NAMESPACE_TARGET, target.to_owned());
+        namespaces.pid = cri::NAMESPACE_TARGET;
+        namespaces.target_id = target.to_owned();
     }
 }
 
@@ -323,8 +325,8 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
     let annotation = |name: &str| status.annotations.get(name).cloned().unwrap_or_default();
     let end = (status.state >= cri::CONTAINER_EXITED).then(|| {
         let file = annotation(TERMINATION_FILE);
-        let log = Some(Path::new(&status.log_path))
-            .filter(|_| !annotation(TERMINATION_LOG).is_empty() && status.exit_code != 0);
+        let log = (!annotation(TERMINATION_LOG).is_empty() && status.exit_code != 0)
+            .then_some(Path::new(&status.log_path));
         let message = termination::message(Path::new(&file), log);
         ContainerExit {
             code: status.exit_code,

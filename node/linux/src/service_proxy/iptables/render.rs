@@ -38,7 +38,9 @@ pub(super) fn nat_chains(prefix: &str, table: &PortTable, network: &NodeNetwork)
     let mut builder = ChainBuilder { prefix, network, chains: Chains::new() };
     builder.add_fixed_chains();
 
-    let (mut cluster, mut balancer, mut external) = (Vec::new(), Vec::new(), Vec::new());
+    let mut cluster = Vec::new();
+    let mut balancer = Vec::new();
+    let mut external = Vec::new();
     let mut node_ports = Vec::new();
     for port in table.values().flatten() {
         let jumps = builder.add_port(port);
@@ -121,8 +123,8 @@ impl ChainBuilder<'_> {
             TrafficPolicy::Cluster => anywhere.clone(),
             TrafficPolicy::Local => self.add_balancing(port, &id, policy),
         };
-        let (internal, external) =
-            (by_policy(port.internal_policy), by_policy(port.external_policy));
+        let internal = by_policy(port.internal_policy);
+        let external = by_policy(port.external_policy);
 
         let cluster = self.add(&name('C', &id), vec![self.jump(MARK_UNLESS_POD), internal]);
         let has_others = !port.balancer_addresses.is_empty() || !port.external_addresses.is_empty();
@@ -153,7 +155,8 @@ impl ChainBuilder<'_> {
     /// Adds the chain that drops other clients than those of `loadBalancerSourceRanges`. The ports
     /// of a Service share it.
     fn add_source_ranges(&mut self, port: &ServicePort) -> Option<String> {
-        let (sources, name) = (port.sources.as_ref()?, name('S', &port.service));
+        let sources = port.sources.as_ref()?;
+        let name = name('S', &port.service);
         if self.chains.contains_key(&format!("{}{name}", self.prefix)) {
             return Some(self.jump(&name));
         }
@@ -167,7 +170,8 @@ impl ChainBuilder<'_> {
         if endpoints.is_empty() {
             return self.jump(if port.endpoints.is_empty() { REFUSE } else { DROP });
         }
-        let (mut known_clients, mut choices) = (Vec::new(), Vec::new());
+        let mut known_clients = Vec::new();
+        let mut choices = Vec::new();
         for (index, Endpoint { ip, port: number }) in endpoints.iter().enumerate() {
             let chain = name('E', &format!("{id}:{ip}:{number}"));
             let clients = format!("-m recent --name {}{chain}", self.prefix);

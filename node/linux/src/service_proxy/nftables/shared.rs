@@ -37,7 +37,8 @@ impl SharedUses {
         &mut self,
         step: &RuleStep<'_>,
     ) -> (BTreeSet<SharedPart>, BTreeSet<SharedPart>) {
-        let (mut removed, mut added) = (BTreeSet::new(), BTreeSet::new());
+        let mut removed = BTreeSet::new();
+        let mut added = BTreeSet::new();
         for (part, count) in Self::new(&step.change.after, step.network).0 {
             let uses = self.0.entry(part.clone()).or_default();
             if *uses == 0 {

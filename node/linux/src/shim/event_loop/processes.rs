@@ -195,7 +195,8 @@ impl EventLoop {
     }
 
     fn container_started(&mut self, session: u64, container: Container, child: ChildProcess) {
-        let (id, pid) = (container.record.id.clone(), child.pid);
+        let id = container.record.id.clone();
+        let pid = child.pid;
         let ticks = protocol::start_ticks(pid);
         let state = StateRecord { pid, ticks, started: container.started, end: None };
         let reply = match protocol::write_file(&self.container_dir(&id).join(STATE_FILE), &state) {
@@ -275,7 +276,8 @@ impl EventLoop {
         let _ = log.end(false);
         let _ = log.end(true);
 
-        let (id, engine) = (&record.id, self.engine.oci());
+        let id = &record.id;
+        let engine = self.engine.oci();
         let Exit { code, signal } =
             engine.map_or(exit, |engine| engine.container_exit(&self.container_dir(id), exit));
         let reason = match code {
@@ -283,7 +285,8 @@ impl EventLoop {
             0 => "Completed",
             _ => "Error",
         };
-        let (reason, message) = (reason.into(), String::new());
+        let reason = reason.into();
+        let message = String::new();
         let end = ContainerExit { code, signal, reason, message, finished: rt::wall() };
         let outcome = self.engine.delete(id);
         self.proceed(id, Purpose::Delete { session: None, started, end }, outcome);

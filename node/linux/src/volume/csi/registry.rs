@@ -124,7 +124,8 @@ fn list_sockets(dir: &Path) -> Vec<Socket> {
 async fn keep_trying(registry: Weak<CsiRegistry>, layout: Layout, socket: Socket) {
     for failures in 0.. {
         let attempt = register(&layout, &socket.path).await;
-        let (succeeded, path) = (attempt.is_ok(), socket.path.display());
+        let succeeded = attempt.is_ok();
+        let path = socket.path.display();
         match &attempt {
             Ok(driver) => tracing::info!(driver = driver.info.name, "registered a CSI driver"),
             Err(error) => {

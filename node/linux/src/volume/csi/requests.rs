@@ -55,7 +55,8 @@ pub(super) fn secrets(data: &SecretData) -> Entries {
 
 /// The volume context and the secrets of `NodePublishVolume`.
 pub(super) fn for_pod(request: &VolumeRequest) -> (Entries, Entries) {
-    let (mut context, mut secrets) = (attributes(request), secrets(&request.publish_secrets));
+    let mut context = attributes(request);
+    let mut secrets = secrets(&request.publish_secrets);
     let pod = &request.pod;
     if settings(request).pod_info_on_mount() == Some(true) {
         let info = [

@@ -95,7 +95,8 @@ impl DeletedVolumes {
             if let Some((volume, time)) = entry.file_name().to_string_lossy().rsplit_once('@')
                 && let Ok(time) = time.parse()
             {
-                let (deleted_at, volume) = (Millis(time), volume.to_owned());
+                let deleted_at = Millis(time);
+                let volume = volume.to_owned();
                 entries.push(Deleted { deleted_at, volume, path: entry.path() });
             }
         }

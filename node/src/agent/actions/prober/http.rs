@@ -254,7 +254,8 @@ mod tests {
     /// request's head.
     async fn serve(listener: tokio::net::TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut head = String::new();
             while stream.read_line(&mut head).await.expect("reads") > 2 {}
             let path = head.split(' ').nth(1).expect("a path");
             let status = match path.strip_prefix("/to/").or((path == "/loop").then_some(path)) {

@@ -119,7 +119,8 @@ fn a_steady_load_causes_no_oscillation_and_no_writes_even_without_a_window() {
         seen.retain(|replicas| replicas != 4);
         assert_eq!(seen, [2]);
         let index = || cluster.harness.view().expect("a leader").index();
-        let (before, steady) = (index(), cluster.get(RESOURCE, "default", "busy"));
+        let before = index();
+        let steady = cluster.get(RESOURCE, "default", "busy");
         sleep(60).await;
         assert_eq!(index(), before, "the log does not grow");
         let leader = cluster.harness.leader().expect("a leader").id();

@@ -252,8 +252,10 @@ proptest! {
             1..20,
         ),
     ) {
-        let (mut index, mut uses) = (PortIndex::default(), SharedUses::default());
-        let (mut whole, network) = (PortTable::new(), &network());
+        let mut index = PortIndex::default();
+        let mut uses = SharedUses::default();
+        let mut whole = PortTable::new();
+        let network = &network();
         for batch in batches {
             let mut changed = PortTable::new();
             for (number, service) in batch {
