@@ -2,8 +2,6 @@
 //! as empty.
 use serde_json::{Map, Value};
 
-pub use self::items as list;
-
 static NULL: Value = Value::Null;
 
 /// Returns the value at `path`, or null. A path is the name of one field, or a JSON pointer

@@ -189,7 +189,7 @@ pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
 fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) -> Run {
     let seed = scenario.seed;
     let scenario = scenario.clone();
-    let checks = Cell::new(0);
+    let checks = Cell::new(0_u32);
     let report_status = |time: Nanos| {
         checks.set(checks.get() + 1);
         if checks.get().is_multiple_of(CHECKS_PER_STATUS) {

@@ -5,7 +5,7 @@ use crate::describe;
 use crate::past::Past;
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::revert::revert_managers;
-use api::unstructured::{list, set, unset};
+use api::unstructured::{items, set, unset};
 use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Version {
     /// Returns the object that creates this version anew.
     pub(super) fn into_creation(mut self) -> Value {
         let managers = self.source.value_at(&MANAGED_FIELDS);
-        let managers = list(&managers, "").iter().filter(|entry| entry["subresource"] != "status");
+        let managers = items(&managers, "").iter().filter(|entry| entry["subresource"] != "status");
         set(&mut self.value, &MANAGED_FIELDS, managers.cloned().collect::<Value>());
         self.value
     }

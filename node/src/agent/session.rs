@@ -187,7 +187,8 @@ mod tests {
     }
 
     fn welcome(generation: u64) -> ToNode {
-        let text = r#"{"welcome":{"member":"m","full":true,"cluster_domain":"d","generation":G}}"#;
+        let text = r#"{"welcome":{"member":"m","full":true,"cluster_domain":"d",
+            "features":[],"generation":G}}"#;
         serde_json::from_str(&text.replace('G', &generation.to_string())).expect("decodes")
     }
 

@@ -325,6 +325,22 @@ fn folder_of(dependency: &str) -> Option<&'static str> {
 }
 
 #[test]
+fn the_architecture_lists_each_crate_above_its_dependencies() {
+    let page = read(&root().join("docs/ARCHITECTURE.md"));
+    let layer = |folder: &str| {
+        let row = page.lines().find_map(|line| {
+            line.strip_prefix("| ")?.split_once(&format!(" | {folder} "))?.0.parse::<u8>().ok()
+        });
+        row.unwrap_or_else(|| panic!("the table of crates lacks {folder}"))
+    };
+    for (folder, _) in MAY_IMPORT.iter().filter(|(folder, _)| !folder.starts_with("tools/")) {
+        let highest =
+            dependencies(folder).iter().filter_map(|name| folder_of(name)).map(layer).max();
+        assert!(highest < Some(layer(folder)), "{folder} needs a higher layer");
+    }
+}
+
+#[test]
 fn crates_import_only_lower_layers() {
     let listed: BTreeSet<String> =
         MAY_IMPORT.iter().map(|(folder, _)| (*folder).to_owned()).collect();
