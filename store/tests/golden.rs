@@ -240,7 +240,6 @@ fn a_snapshot_of_each_version_is_read_and_written_as_the_newest() {
 
         let mut written = Vec::new();
         store::snapshot::write(&state, chain, &mut written).expect("writes");
-        std::fs::write(path_of("v3.snapshot"), &written).expect("TEMP");
         assert!(written == newest, "{name}: the format has changed, so add a version");
     }
 }

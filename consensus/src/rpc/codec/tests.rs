@@ -86,7 +86,7 @@ fn every_frame_reads_back() {
 fn the_encoding_does_not_change() {
     let mut frames: Vec<Bytes> = requests().iter().map(encode_request).collect();
     frames.extend(answers().iter().map(encode_response));
-    assert_eq!(blake3::hash(&frames.concat()).to_hex()[..16], *"HASH");
+    assert_eq!(blake3::hash(&frames.concat()).to_hex()[..16], *"b9f1d231ed63e07c");
 
     let vote = [1, 0, 3, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 1];
     assert_eq!(encode_vote(&Vote::new_committed(3, 2)), vote[..]);
