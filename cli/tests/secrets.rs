@@ -58,6 +58,9 @@ fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
     let (revision, _) = members.agree("m1", 3);
     members.kill("m3");
 
+    let refused = members.try_kubectl("m2", &["delete", "--raw", "/rutter/v1/secrets/rotate"], "");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("MethodNotAllowed"));
+
     // The command only starts the rotation, and another leader finishes it.
     let started =
         members.try_kubectl("m2", &["create", "--raw", "/rutter/v1/secrets/rotate", "-f", "-"], "");

@@ -153,6 +153,9 @@ pub const CERTIFICATE_ASK_FIRST: Duration = Duration::from_secs(5);
 pub const CERTIFICATE_ASK_EVERY: Duration = Duration::from_secs(600);
 /// The interval after a failed renewal, and while a renewed certificate does not fit the clock.
 pub const CERTIFICATE_ASK_AGAIN: Duration = Duration::from_secs(30);
+/// How often a refused node tries its token. After a recovery, an earlier machine's Node may keep
+/// the name until it becomes NotReady.
+pub(crate) const REJOIN_ATTEMPTS_MAX: u32 = 6;
 /// The node's capacity of pods.
 pub const PODS_MAX: u64 = 110;
 /// Bytes of one frame of an exec stream.

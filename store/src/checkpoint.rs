@@ -29,6 +29,9 @@ pub enum CheckpointError {
     /// RocksDB failed with this message.
     #[error("the checkpoint's database failed: {0}; delete it, it will be rebuilt from the log")]
     Database(String),
+    /// Its encoding differs from this program's.
+    #[error("another version of Rutter wrote the checkpoint")]
+    Version,
     /// A value is missing or cannot be decoded.
     #[error("the checkpoint is damaged ({0}): delete it, it will be rebuilt from the log")]
     Damaged(&'static str),
@@ -120,7 +123,7 @@ impl Checkpoint {
         let Some(summary) = self.database.get_pinned(SUMMARY)? else { return Ok(None) };
         let mut parts = Decoder(&summary);
         if parts.u32()? != VERSION {
-            return Err(CheckpointError::Damaged("it has another version"));
+            return Err(CheckpointError::Version);
         }
         if parts.take(1)? != [1] {
             return Ok(None);

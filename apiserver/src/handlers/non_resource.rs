@@ -249,6 +249,9 @@ async fn serve_operation(
     verb: &str,
 ) -> Result<Response, Status> {
     let Some(operator) = &state.config.operator else { return Ok(Response::page_not_found()) };
+    if !matches!(request.http.method, Method::GET | Method::HEAD | Method::POST) {
+        return Err(Status::new(405, "MethodNotAllowed", "an operation takes only GET or POST"));
+    }
     let query =
         request.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let operation = Operation {

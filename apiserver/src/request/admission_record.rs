@@ -1,7 +1,7 @@
 //! What webhooks and policies add to a request apart from its object: warnings for the response,
 //! annotations for the audit event, and their names for the note of the command.
 use crate::limits::{ADMISSION_ANNOTATION_BYTES_MAX, ADMISSION_REMARKS_MAX, WARNINGS_BYTES_MAX};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl AdmissionRecord {
     /// Adds a warning, unless the request has it already or has too many.
     pub(crate) fn warn(&self, warning: &str) {
         let warning = &warning[..warning.floor_char_boundary(WARNINGS_BYTES_MAX)];
-        let warnings = &mut self.content().warnings;
+        let warnings = &mut self.0.lock().warnings;
         if !warning.is_empty()
             && warnings.len() < ADMISSION_REMARKS_MAX
             && !warnings.iter().any(|known| known == warning)
@@ -36,7 +36,7 @@ impl AdmissionRecord {
     /// Sets an annotation of the audit event, unless the request has too many.
     pub(crate) fn annotate(&self, key: String, value: &str) {
         let value = &value[..value.floor_char_boundary(ADMISSION_ANNOTATION_BYTES_MAX)];
-        let annotations = &mut self.content().annotations;
+        let annotations = &mut self.0.lock().annotations;
         if annotations.len() < ADMISSION_REMARKS_MAX {
             annotations.insert(key, value.to_owned());
         }
@@ -44,24 +44,24 @@ impl AdmissionRecord {
 
     /// Replaces the names of an earlier attempt.
     pub(crate) fn set_changed_by(&self, names: Vec<String>) {
-        self.content().changed_by = names;
+        self.0.lock().changed_by = names;
     }
 
     pub(crate) fn set_webhook_called(&self) {
-        self.content().webhook_called = true;
+        self.0.lock().webhook_called = true;
     }
 
     pub(crate) fn take_warnings(&self) -> Vec<String> {
-        std::mem::take(&mut self.content().warnings)
+        std::mem::take(&mut self.0.lock().warnings)
     }
 
     pub(crate) fn annotations(&self) -> BTreeMap<String, String> {
-        self.content().annotations.clone()
+        self.0.lock().annotations.clone()
     }
 
     /// Such as `changed by policy/a and webhook b, c`; `None` if nothing changed the object.
     pub(crate) fn changes(&self) -> Option<String> {
-        let content = self.content();
+        let content = self.0.lock();
         if content.changed_by.is_empty() {
             return None;
         }
@@ -77,10 +77,6 @@ impl AdmissionRecord {
 
     /// Whether the request has waited for a webhook, so that its view may be old.
     pub(crate) fn webhook_called(&self) -> bool {
-        self.content().webhook_called
-    }
-
-    fn content(&self) -> MutexGuard<'_, Recorded> {
-        self.0.lock()
+        self.0.lock().webhook_called
     }
 }

@@ -3,7 +3,7 @@ use model::command::{Change, Condition, Refusal, Write};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::apply::preview_above;
@@ -42,7 +42,7 @@ impl Draft {
 
     /// The base with the writes so far.
     pub(crate) fn view(&self) -> Arc<View> {
-        self.staged().view.clone()
+        self.staged.lock().view.clone()
     }
 
     /// Applies `writes` as the log would, and returns the object that each has left.
@@ -50,7 +50,7 @@ impl Draft {
     /// # Errors
     /// The index of a write whose condition fails.
     pub(crate) fn stage(&self, writes: Vec<Write>) -> Result<Vec<Arc<Object>>, (usize, Refusal)> {
-        let mut staged = self.staged();
+        let mut staged = self.staged.lock();
         let before = staged.view.clone();
         let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
         let after = preview_above(&before, self.floor, writes)
@@ -66,7 +66,7 @@ impl Draft {
     /// One write for each key, on the condition that the object is still that of the base. So
     /// several charges of one quota become one write.
     pub(crate) fn writes(&self) -> Vec<Write> {
-        let Staged { view, keys } = &*self.staged();
+        let Staged { view, keys } = &*self.staged.lock();
         // Nothing is created in a namespace whose deletion has begun meanwhile.
         let namespaces = keys.iter().filter(|key| !key.namespace.is_empty());
         let namespaces = namespaces.map(|key| Key::new("namespaces", "", &key.namespace));
@@ -86,9 +86,5 @@ impl Draft {
             Some(Write { key, condition, change })
         };
         keys.filter_map(write).collect()
-    }
-
-    fn staged(&self) -> MutexGuard<'_, Staged> {
-        self.staged.lock()
     }
 }

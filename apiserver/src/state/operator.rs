@@ -15,7 +15,7 @@ pub struct Operation {
     pub agent: Box<str>,
     /// The path after `/rutter/v1/`.
     pub verb: String,
-    /// Whether it may change anything (POST, PUT, DELETE).
+    /// Whether it may change anything (POST).
     pub change: bool,
     /// The query's parameters, decoded, in order.
     pub query: Vec<(String, String)>,

@@ -2,7 +2,7 @@
 use crate::limits::POD_STREAMS_MAX;
 use link::session::Session;
 use model::revision::Millis;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rt::fair::Slots;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,14 +34,10 @@ pub(crate) struct ConnectedNode {
 }
 
 impl SessionTable {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
-    }
-
     /// Registers the node's session and closes its previous one. Returns the generation for
     /// `remove`.
     pub(crate) fn insert(&self, node: &str, session: Session, version: &str) -> u64 {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.generations += 1;
         let generation = inner.generations;
         let streams = Slots::new(POD_STREAMS_MAX);
@@ -63,7 +59,7 @@ impl SessionTable {
 
     /// Removes the session unless a newer one has replaced it.
     pub(crate) fn remove(&self, node: &str, generation: u64, now: rt::Instant) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.sessions.get(node).is_some_and(|connected| connected.generation == generation) {
             inner.sessions.remove(node);
             inner.left.insert(node.to_owned(), now);
@@ -71,16 +67,16 @@ impl SessionTable {
     }
 
     pub(crate) fn get(&self, node: &str) -> Option<ConnectedNode> {
-        self.lock().sessions.get(node).cloned()
+        self.inner.lock().sessions.get(node).cloned()
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.lock().sessions.len()
+        self.inner.lock().sessions.len()
     }
 
     /// When the node disconnected, but not earlier than `from`. `None` if it has a session.
     pub(crate) fn absent_since(&self, node: &str, from: rt::Instant) -> Option<rt::Instant> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         if inner.sessions.contains_key(node) {
             return None;
         }
@@ -102,8 +98,13 @@ impl SessionTable {
     }
 
     pub(crate) fn close_all(&self, reason: &str) {
-        let sessions: Vec<Session> =
-            self.lock().sessions.values().map(|connected| connected.session.clone()).collect();
+        let sessions: Vec<Session> = self
+            .inner
+            .lock()
+            .sessions
+            .values()
+            .map(|connected| connected.session.clone())
+            .collect();
         for session in sessions {
             session.close(reason);
         }

@@ -3,7 +3,7 @@ use api::typed::core_v1::{Node, Pod};
 use model::object::Uid;
 use model::revision::Millis;
 use model::usage::{Sample, TimedSample, UsageReport, UsageSubject};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::view::View;
@@ -29,10 +29,6 @@ struct Received {
 }
 
 impl UsageTable {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Received>> {
-        self.0.lock()
-    }
-
     /// Replaces the report of `node`. Samples of pods that are not bound to it are never served.
     pub(crate) fn record(&self, view: &View, node: &str, report: UsageReport) {
         let valid = report.pods.into_iter().filter(|(_, sample)| is_within_limits(sample));
@@ -52,7 +48,7 @@ impl UsageTable {
             pods: pods.into(),
         };
 
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.insert(node.to_owned(), received);
         if table.len() > view.count(Node::RESOURCE, None) {
             table.retain(|name, _| view.get(Node::RESOURCE, "", name).is_some());
@@ -68,7 +64,7 @@ impl UsageTable {
                 (pod.facet.field("spec.nodeName")?, Some(pod.uid))
             }
         };
-        let table = self.lock();
+        let table = self.0.lock();
         let Received { time, node, pods, .. } =
             table.get(node).filter(|received| rt::now().since(received.at) <= AGE_MAX)?;
         let sample = match uid {

@@ -102,6 +102,9 @@ impl OperatorRequest {
         let body = body.map_err(|error| invalid(&error))?.unwrap_or_default();
         let mut fields = body.clone();
         fields.extend(operation.query.iter().map(|(name, value)| (name.clone(), json!(value))));
+        if fields.contains_key("dryRun") {
+            return Err(invalid(&"it has no dry run"));
+        }
         // This comes last, so that no field can name another route than the authorized one.
         let method = if operation.change { "POST" } else { "GET" };
         fields.insert("route".into(), format!("{method} {}", operation.verb).into());
@@ -189,6 +192,7 @@ mod tests {
         for (path, body) in [
             ("log?from=x", None),
             ("log?to=-1", None),
+            ("secrets/rotate?dryRun=All", Some(Value::Null)),
             ("token", Some(json!({"role": "node", "validSeconds": 1.5}))),
             ("token", Some(json!({"role": "node", "validSecond": 1}))),
             ("authority/finish", Some(json!({"force": "yes"}))),

@@ -16,18 +16,19 @@ const BLOCK_BYTES: u64 = 512;
 /// or cannot be read are skipped.
 #[must_use]
 pub(crate) fn of(path: &Path) -> FileUsage {
-    measure(path, |meta| meta.blocks() * BLOCK_BYTES)
+    measure(path, |_, meta| meta.blocks() * BLOCK_BYTES)
 }
 
 /// Like `of`, with the lengths of the regular files, which do not depend on the file system.
 pub(crate) fn lengths(path: &Path) -> FileUsage {
-    measure(path, |meta| if meta.is_file() { meta.len() } else { 0 })
+    measure(path, |_, meta| if meta.is_file() { meta.len() } else { 0 })
 }
 
-fn measure(path: &Path, bytes: fn(&std::fs::Metadata) -> u64) -> FileUsage {
+/// Like `of`, with the sum of any number that `bytes` gives for each file.
+pub(crate) fn measure(path: &Path, bytes: fn(&Path, &std::fs::Metadata) -> u64) -> FileUsage {
     let Ok(root) = Handle::open(path) else { return FileUsage::default() };
     let device = root.meta.dev();
-    let mut usage = FileUsage { bytes: bytes(&root.meta), inodes: 1 };
+    let mut usage = FileUsage { bytes: bytes(path, &root.meta), inodes: 1 };
     let mut linked = BTreeSet::new();
 
     let list = |handle: Handle| {
@@ -45,7 +46,7 @@ fn measure(path: &Path, bytes: fn(&std::fs::Metadata) -> u64) -> FileUsage {
         {
             continue;
         }
-        usage.bytes = usage.bytes.saturating_add(bytes(&meta));
+        usage.bytes = usage.bytes.saturating_add(bytes(&entry.path(), &meta));
         usage.inodes += 1;
         if meta.is_dir() {
             levels.extend(Handle::open(&entry.path()).ok().and_then(list));

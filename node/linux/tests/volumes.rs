@@ -123,6 +123,24 @@ async fn a_deleted_volume_comes_back_until_it_is_purged() {
 }
 
 #[tokio::test]
+async fn a_recovered_claim_gets_its_data_although_the_removal_was_not_recorded() {
+    let disk = Disk::new();
+    let driver = disk.driver();
+    let [[mut volume, _], ..] = directory_volumes(disk.dir.path());
+    volume["metadata"]["name"] = "pvc-1".into();
+    volume["spec"]["claimRef"]["uid"] = "1".into();
+    let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
+    fs::write(path.join("data"), "").expect("writes");
+    driver.unpublish("p").await.expect("it is unpublished");
+    driver.reclaim(&volume).await.expect("it is reclaimed");
+
+    let agent = path.ancestors().nth(2).expect("the agent's directory");
+    fs::remove_file(agent.join("reclaimed/1")).expect("removes");
+    driver.publish(&volume, &pod("p"), false).await.expect("it comes back");
+    assert!(path.join("data").exists());
+}
+
+#[tokio::test]
 async fn a_volume_that_keeps_no_deleted_data_is_removed_at_once() {
     let disk = Disk::new();
     let driver = disk.driver();

@@ -3,7 +3,7 @@
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::state_file::StateFile;
 use model::backoff::doubling;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
@@ -39,7 +39,7 @@ impl KnownMembers {
     /// The newest membership, followed by the configured addresses that it lacks.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
-        let learned = self.learned();
+        let learned = self.0.learned.lock();
         let others = self.0.configured.iter().filter(|address| !learned.contains(address));
         learned.iter().chain(others).cloned().collect()
     }
@@ -62,7 +62,7 @@ impl KnownMembers {
     }
 
     pub(super) fn learn(&self, links: Vec<String>) {
-        let mut learned = self.learned();
+        let mut learned = self.0.learned.lock();
         if *learned != links {
             tracing::info!(members = links.join(","), "learned the addresses of the members");
             *learned = links;
@@ -77,7 +77,8 @@ impl KnownMembers {
             if failures == 0 {
                 self.0.changed.notified().await;
             }
-            let content = serde_json::to_vec(&*self.learned()).expect("strings have a JSON form");
+            let content =
+                serde_json::to_vec(&*self.0.learned.lock()).expect("strings have a JSON form");
             let Err(error) = self.0.file.replace(content).await else {
                 failures = 0;
                 continue;
@@ -86,9 +87,5 @@ impl KnownMembers {
             rt::sleep(doubling(MAKE_WAIT_FIRST, failures, MAKE_WAIT_MAX)).await;
             failures = failures.saturating_add(1);
         }
-    }
-
-    fn learned(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.learned.lock()
     }
 }

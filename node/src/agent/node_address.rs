@@ -1,6 +1,6 @@
 //! Passes a new address of the machine to the running agent.
 use link::session::Session;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Where other machines reach the node.
@@ -22,7 +22,7 @@ impl CurrentAddress {
     /// Returns the address. The session is closed when the address changes, because the leader
     /// signs the certificate of the kubelet port only for the address from which a session began.
     pub(super) fn for_session(&self, session: &Session) -> String {
-        let mut current = self.lock();
+        let mut current = self.0.lock();
         current.1 = Some(session.clone());
         current.0.clone()
     }
@@ -36,7 +36,7 @@ impl CurrentAddress {
         if let Some(mut changes) = changes {
             while let Some(address) = changes.recv().await {
                 let (old, session) =
-                    std::mem::replace(&mut *self.lock(), (address.ip.clone(), None));
+                    std::mem::replace(&mut *self.0.lock(), (address.ip.clone(), None));
                 tracing::info!(old, new = address.ip, "the node's address has changed");
                 on_move(address);
                 if let Some(session) = session {
@@ -45,9 +45,5 @@ impl CurrentAddress {
             }
         }
         std::future::pending().await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (String, Option<Session>)> {
-        self.0.lock()
     }
 }

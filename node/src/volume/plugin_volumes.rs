@@ -8,7 +8,7 @@ use super::plugin::{Location, Publication, Users, VolumePlugin, VolumeRequest};
 use crate::state_file::StateFile;
 use api::kinds::core::persistent_volume::source_name;
 use messages::CsiNodeDriver;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -73,18 +73,18 @@ impl PluginVolumes {
     /// The uids of the pods that may have a volume mounted.
     #[must_use]
     pub fn pods(&self) -> BTreeSet<String> {
-        self.records().iter().map(|record| record.pod.clone()).collect()
+        self.records.lock().iter().map(|record| record.pod.clone()).collect()
     }
 
     #[must_use]
     pub fn has_pod(&self, uid: &str) -> bool {
-        self.records().iter().any(|record| record.pod == uid)
+        self.records.lock().iter().any(|record| record.pod == uid)
     }
 
     /// The unique names of the attached volumes that may be mounted.
     #[must_use]
     pub fn in_use(&self) -> BTreeSet<String> {
-        self.records().iter().filter_map(|record| record.in_use.clone()).collect()
+        self.records.lock().iter().filter_map(|record| record.in_use.clone()).collect()
     }
 
     pub(crate) fn csi_drivers(&self) -> Option<watch::Receiver<Vec<CsiNodeDriver>>> {
@@ -115,7 +115,7 @@ impl PluginVolumes {
         let _guard = self.lock(&at).await;
         let taken =
             |other: &MountRecord| other.location.target == at.target && !other.is_of(request);
-        if self.records().iter().any(taken) {
+        if self.records.lock().iter().any(taken) {
             return Err(DriverError::TargetTaken(at.target));
         }
 
@@ -137,7 +137,7 @@ impl PluginVolumes {
     /// The first failure. The other volumes are released nevertheless.
     pub async fn unpublish(&self, uid: &str) -> Result<(), DriverError> {
         let records: Vec<MountRecord> =
-            self.records().iter().filter(|record| record.pod == uid).cloned().collect();
+            self.records.lock().iter().filter(|record| record.pod == uid).cloned().collect();
         let mut result = Ok(());
         for record in records {
             result = result.and(self.release(MountRecord { boot: None, ..record }).await);
@@ -201,16 +201,12 @@ impl PluginVolumes {
         found.map(Arc::as_ref).ok_or_else(missing)
     }
 
-    fn records(&self) -> MutexGuard<'_, Vec<MountRecord>> {
-        self.records.lock()
-    }
-
     fn is_published(&self, record: &MountRecord) -> bool {
         record.boot.as_ref() == Some(&self.boot)
     }
 
     fn published(&self, request: &VolumeRequest) -> Option<MountRecord> {
-        let records = self.records();
+        let records = self.records.lock();
         records.iter().find(|record| record.is_of(request) && self.is_published(record)).cloned()
     }
 
@@ -221,7 +217,7 @@ impl PluginVolumes {
             (&other.driver, &other.handle, &other.staging) == (&at.driver, &at.handle, &at.staging)
                 && other.target != at.target
         };
-        self.records().iter().filter(|other| same_volume(&other.location)).cloned().collect()
+        self.records.lock().iter().filter(|other| same_volume(&other.location)).cloned().collect()
     }
 
     fn lock(&self, at: &Location) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
@@ -244,7 +240,7 @@ impl PluginVolumes {
     async fn save(&self, record: &MountRecord) -> Result<(), DriverError> {
         let file = self.file.lock().await;
         let content = {
-            let mut records = self.records();
+            let mut records = self.records.lock();
             records.retain(|other| other.location.target != record.location.target);
             records.push(record.clone());
             encode(records.iter())
@@ -255,9 +251,9 @@ impl PluginVolumes {
     /// Removes records. They count until the file lacks them.
     async fn remove(&self, matches: impl Fn(&MountRecord) -> bool) -> Result<(), DriverError> {
         let file = self.file.lock().await;
-        let content = encode(self.records().iter().filter(|record| !matches(record)));
+        let content = encode(self.records.lock().iter().filter(|record| !matches(record)));
         write(file.as_deref(), content).await?;
-        self.records().retain(|record| !matches(record));
+        self.records.lock().retain(|record| !matches(record));
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use cloud::messages::{
 };
 use cloud::provider::{CloudError, CloudProvider, Reply};
 use model::revision::Revision;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,7 +141,7 @@ impl SimulatedCloud {
 
     /// Advances the clock, and carries out the late calls that are due. `revision` is committed.
     pub(crate) fn tick(&self, revision: Revision) {
-        let state = &mut *self.lock();
+        let state = &mut *self.0.lock();
         state.tick += 1;
         state.revision = state.revision.max(revision);
         let now = state.tick;
@@ -150,7 +150,7 @@ impl SimulatedCloud {
     }
 
     pub(crate) fn set_fault(&self, fault: CloudFault, is_active: bool) {
-        let state = &mut *self.lock();
+        let state = &mut *self.0.lock();
         if !is_active {
             state.faults.remove(&fault);
         } else if !state.faults.contains_key(&fault) {
@@ -162,12 +162,12 @@ impl SimulatedCloud {
     }
 
     pub(crate) fn heal(&self) {
-        self.lock().faults.clear();
+        self.0.lock().faults.clear();
     }
 
     /// Puts a machine in the other zone in the place of the agent's machine.
     pub(crate) fn replace(&self, number: u16) {
-        let state = &mut *self.lock();
+        let state = &mut *self.0.lock();
         let Some(old) = state.end(|machine| machine.number == number, Ending::Fault) else {
             return;
         };
@@ -177,24 +177,24 @@ impl SimulatedCloud {
 
     /// Destroys the oldest machine that Rutter has added.
     pub(crate) fn destroy_added(&self) {
-        self.lock().end(|machine| !machine.instance.group.is_empty(), Ending::Fault);
+        self.0.lock().end(|machine| !machine.instance.group.is_empty(), Ending::Fault);
     }
 
     /// The machines that exist.
     pub(crate) fn machines(&self) -> Vec<CloudMachine> {
-        self.lock().machines()
+        self.0.lock().machines()
     }
 
     /// The node name of the agent with this number, and whether its machine exists.
     pub(crate) fn node(&self, number: u16) -> Option<(String, bool)> {
-        let state = self.lock();
+        let state = self.0.lock();
         let machine = state.history.machines.iter().rfind(|machine| machine.number == number)?;
         Some((machine.instance.node_name.clone(), machine.ended.is_none()))
     }
 
     /// The numbers of the agents whose machines are on.
     pub(crate) fn powered(&self) -> BTreeSet<u16> {
-        let state = self.lock();
+        let state = self.0.lock();
         let is_on = |machine: &&CloudMachine| {
             machine.ended.is_none()
                 && machine.boots_at_tick <= state.tick
@@ -205,24 +205,20 @@ impl SimulatedCloud {
 
     /// The load balancers with their specs, by the uid of their Service.
     pub(crate) fn load_balancers(&self) -> BTreeMap<String, (LoadBalancer, LoadBalancerSpec)> {
-        let state = self.lock();
+        let state = self.0.lock();
         state.load_balancers.iter().map(|((_, uid), found)| (uid.clone(), found.clone())).collect()
     }
 
     pub(crate) fn has_late_calls(&self) -> bool {
-        !self.lock().late.is_empty()
+        !self.0.lock().late.is_empty()
     }
 
     pub(crate) fn history(&self) -> CloudHistory {
-        self.lock().history.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        self.0.lock().history.clone()
     }
 
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&State) -> T) -> Reply<'_, T> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let reply = state.throttle().map(|()| read(&state));
         let delay = Duration::from_millis(state.random.between(5, 200));
         Box::pin(async move {
@@ -235,7 +231,7 @@ impl SimulatedCloud {
         &self,
         change: impl FnOnce(&mut State) -> Result<T, CloudError> + Send + 'static,
     ) -> Reply<'_, T> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let failed = || Err(CloudError::Failed("an internal error".into()));
         let (reply, hangs) = if let Err(error) = state.throttle() {
             (Err(error), false)

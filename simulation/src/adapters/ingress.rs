@@ -6,7 +6,7 @@ use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ProxyConfig, RouteRequest};
 use node_ingress::store::{ConfigStore, SaveError};
 use node_ingress::{IngressProxy, ProxyError};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -31,10 +31,6 @@ impl SimulatedIngress {
         Self { machine: Some(machine.clone()), state: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, IngressState> {
-        self.state.lock()
-    }
-
     /// Returns the endpoint that gets a request from 127.0.0.1 without TLS.
     ///
     /// # Errors
@@ -49,7 +45,7 @@ impl SimulatedIngress {
     /// # Errors
     /// As for [`Self::get`].
     pub fn send(&self, request: RouteRequest<'_>) -> Result<SocketAddr, u16> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.requests += 1;
         let config = state.serving.as_ref().ok_or(0_u16)?;
         let backend = config.backends.get(config.route(request)?).ok_or(503_u16)?;
@@ -59,20 +55,20 @@ impl SimulatedIngress {
     /// Returns the certificate that a client gets for `host`, unless it is the generated one.
     #[must_use]
     pub fn certificate(&self, host: &str) -> Option<TlsCertificate> {
-        let state = self.lock();
+        let state = self.state.lock();
         let config = state.serving.as_ref()?;
         config.certificates.get(config.certificate_name(host)?).cloned()
     }
 
     /// Whether the proxy would serve the same after a restart.
     pub(crate) fn is_saved(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.saved == state.serving
     }
 
     /// Ends the process. The volume remains.
     pub(crate) fn kill(&self) {
-        self.lock().serving = None;
+        self.state.lock().serving = None;
     }
 
     /// Takes the time of one operation, and fails with `error` if the machine injects a fault.
@@ -93,7 +89,7 @@ impl IngressProxy for SimulatedIngress {
                 .try_for_each(|certificate| certificate.parse().map(drop))?;
             self.work(ProxyError::NotLoaded { program: PROGRAM })
                 .await
-                .map(|()| self.lock().serving = Some(config.clone()))
+                .map(|()| self.state.lock().serving = Some(config.clone()))
         })
     }
 
@@ -113,14 +109,14 @@ impl IngressProxy for SimulatedIngress {
 
 impl ConfigStore for SimulatedIngress {
     fn load(&self) -> Option<ProxyConfig> {
-        self.lock().saved.clone()
+        self.state.lock().saved.clone()
     }
 
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {
         Box::pin(async {
             self.work(SaveError::Interrupted)
                 .await
-                .map(|()| self.lock().saved = Some(config.clone()))
+                .map(|()| self.state.lock().saved = Some(config.clone()))
         })
     }
 }

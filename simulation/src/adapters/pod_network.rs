@@ -6,7 +6,7 @@ use super::injected;
 use node::network::address::Cidr;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -37,40 +37,36 @@ impl Allocations {
 }
 
 impl SimulatedPodNetwork {
-    fn lock(&self) -> MutexGuard<'_, Allocations> {
-        self.0.lock()
-    }
-
     /// While `broken` is true, attaching a pod fails.
     pub fn set_broken(&self, broken: bool) {
-        self.lock().broken = broken;
+        self.0.lock().broken = broken;
     }
 
     /// While `fails` is true, the network behaves like a CNI plug-in that crashes halfway.
     pub fn set_plugin_fails(&self, fails: bool) {
-        self.lock().plugin_fails = fails;
+        self.0.lock().plugin_fails = fails;
     }
 
     /// The ids of the sandboxes that hold an address.
     #[must_use]
     pub fn sandboxes(&self) -> Vec<String> {
-        self.lock().addresses.keys().cloned().collect()
+        self.0.lock().addresses.keys().cloned().collect()
     }
 
     /// Releases all addresses, as on a new machine.
     pub fn reinstall(&self) {
-        let mut allocations = self.lock();
+        let mut allocations = self.0.lock();
         let Allocations { broken, plugin_fails, .. } = *allocations;
         *allocations = Allocations { broken, plugin_fails, ..Allocations::default() };
     }
 
     /// Forgets the pod CIDR when a new agent starts.
     pub fn begin(&self) {
-        self.lock().range = None;
+        self.0.lock().range = None;
     }
 
     fn allocate(&self, id: &str, wanted: Option<Ipv4Addr>) -> Result<Attachment, NetworkError> {
-        let mut allocations = self.lock();
+        let mut allocations = self.0.lock();
         if allocations.broken {
             return Err(injected(ErrorKind::NotFound, "the bridge does not exist").into());
         }
@@ -95,7 +91,7 @@ impl SimulatedPodNetwork {
 
 impl PodNetwork for SimulatedPodNetwork {
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
-        self.lock().range = Some(Cidr::parse(cidr)?);
+        self.0.lock().range = Some(Cidr::parse(cidr)?);
         Ok(())
     }
 
@@ -109,7 +105,7 @@ impl PodNetwork for SimulatedPodNetwork {
 
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
         Box::pin(async move {
-            let mut allocations = self.lock();
+            let mut allocations = self.0.lock();
             if allocations.addresses.contains_key(id) {
                 allocations.call_plugin()?;
                 allocations.addresses.remove(id);

@@ -16,7 +16,7 @@ use node::runtime::Mount;
 use node::volume::VolumeError;
 use node::volume::Volumes;
 use node::volume::driver::{DriverFuture, VolumeDriver};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -75,17 +75,13 @@ impl SimulatedVolumes {
         Self(self.0.clone(), faults)
     }
 
-    fn lock(&self) -> MutexGuard<'_, VolumeState> {
-        self.0.lock()
-    }
-
     pub fn set_fault(&self, fault: Option<VolumeFault>) {
-        self.lock().fault = fault;
+        self.0.lock().fault = fault;
     }
 
     /// Removes all volumes, as on a new machine.
     pub fn reinstall(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.installs += 1;
         state.uids.clear();
         state.directories.clear();
@@ -100,12 +96,13 @@ impl SimulatedVolumes {
         directory: &Path,
         body: impl FnOnce(&mut Vec<String>) -> T,
     ) -> Option<T> {
-        self.lock().directories.get_mut(directory).map(body)
+        self.0.lock().directories.get_mut(directory).map(body)
     }
 
     /// The names of the provisioned volumes that have a directory here.
     pub(crate) fn provisioned(&self) -> Vec<String> {
-        self.lock()
+        self.0
+            .lock()
             .directories
             .keys()
             .filter(|path| path.is_relative())
@@ -115,11 +112,11 @@ impl SimulatedVolumes {
 
     /// All uses of volumes so far, in order.
     pub(crate) fn uses(&self) -> Vec<VolumeUse> {
-        self.lock().uses.clone()
+        self.0.lock().uses.clone()
     }
 
     fn works(&self, needs_space: bool) -> Result<(), VolumeError> {
-        match self.lock().fault {
+        match self.0.lock().fault {
             Some(VolumeFault::Broken) => {
                 Err(injected(ErrorKind::TimedOut, "the disk of volumes does not answer").into())
             }
@@ -132,7 +129,7 @@ impl SimulatedVolumes {
 
     /// Waits while the disk hangs, and then fails if it has another fault.
     async fn access(&self, needs_space: bool) -> Result<(), VolumeError> {
-        while self.lock().fault == Some(VolumeFault::Hung) {
+        while self.0.lock().fault == Some(VolumeFault::Hung) {
             rt::sleep(POLL_EVERY).await;
         }
         self.works(needs_space)
@@ -160,9 +157,10 @@ impl VolumeDriver for SimulatedVolumes {
         Box::pin(async move {
             let path = directory(volume);
             let pod = pod.metadata.uid.clone();
-            let known = self.lock().published.get(&pod).is_some_and(|paths| paths.contains(&path));
+            let known =
+                self.0.lock().published.get(&pod).is_some_and(|paths| paths.contains(&path));
             self.access(!known).await?;
-            let state = &mut *self.lock();
+            let state = &mut *self.0.lock();
             let kept = match state.reclaimed.get(text(volume, "/spec/claimRef/uid")) {
                 Some(None) => {
                     let error = injected(ErrorKind::NotFound, "the claim's volume was recycled");
@@ -196,13 +194,13 @@ impl VolumeDriver for SimulatedVolumes {
 
     fn unpublish<'a>(&'a self, pod_uid: &'a str) -> DriverFuture<'a, ()> {
         Box::pin(async move {
-            self.lock().published.remove(pod_uid);
+            self.0.lock().published.remove(pod_uid);
             Ok(())
         })
     }
 
     fn pods(&self) -> Vec<String> {
-        self.lock().published.keys().cloned().collect()
+        self.0.lock().published.keys().cloned().collect()
     }
 
     fn check<'a>(&'a self, _: &'a Value) -> DriverFuture<'a, ()> {
@@ -213,7 +211,7 @@ impl VolumeDriver for SimulatedVolumes {
         Box::pin(async move {
             self.access(false).await?;
             let path = directory(volume);
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             if state.published.values().any(|paths| paths.contains(&path)) {
                 let error = injected(ErrorKind::ResourceBusy, "a pod still uses the volume");
                 return Err(VolumeError::from(error).into());
@@ -254,7 +252,7 @@ impl Volumes for SimulatedVolumes {
             }
             if !pod.spec.volumes.is_empty() {
                 self.access(true).await?;
-                self.lock().uids.insert(pod.metadata.uid.clone());
+                self.0.lock().uids.insert(pod.metadata.uid.clone());
             }
             Ok(())
         })
@@ -277,15 +275,15 @@ impl Volumes for SimulatedVolumes {
     }
 
     fn remove(&self, uid: &str) -> Result<(), VolumeError> {
-        if self.lock().uids.contains(uid) {
+        if self.0.lock().uids.contains(uid) {
             self.works(false)?;
         }
-        self.lock().uids.remove(uid);
+        self.0.lock().uids.remove(uid);
         Ok(())
     }
 
     fn uids(&self) -> Vec<String> {
-        self.lock().uids.iter().cloned().collect()
+        self.0.lock().uids.iter().cloned().collect()
     }
 
     fn used(&self, _: &Pod, _: &Path) -> DiskUsage {

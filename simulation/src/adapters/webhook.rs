@@ -10,7 +10,7 @@ use apiserver::extension::client::{
 use base64::Engine as _;
 use futures::future::BoxFuture;
 use hyper::StatusCode;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,16 +47,12 @@ impl SimulatedWebhooks {
     }
 
     pub(crate) fn set_fault(&self, fault: WebhookFault, is_active: bool) {
-        let faults = &mut self.lock().faults;
+        let faults = &mut self.0.lock().faults;
         _ = if is_active { faults.insert(fault) } else { faults.remove(&fault) };
     }
 
     pub(crate) fn heal(&self) {
-        self.lock().faults.clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Webhooks> {
-        self.0.lock()
+        self.0.lock().faults.clear();
     }
 }
 
@@ -71,10 +67,10 @@ impl ExtensionClient for SimulatedWebhooks {
                 Address::Service { name, .. } if [SIDECAR, GUARD].contains(&&**name) => name,
                 _ => return std::future::pending().await,
             };
-            let delay = self.lock().delay();
+            let delay = self.0.lock().delay();
             rt::sleep(delay).await;
 
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             if state.faults.contains(&WebhookFault::Down) {
                 return Err(CallError::NoEndpoints(name.to_string()));
             }

@@ -5,7 +5,7 @@ use model::command::{Command, Outcome};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::StateHash;
@@ -96,10 +96,6 @@ pub struct Recorder(Arc<Mutex<LogHistory>>);
 impl Recorder {
     /// Reads or extends the history.
     pub fn with<T>(&self, body: impl FnOnce(&mut LogHistory) -> T) -> T {
-        body(&mut self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LogHistory> {
-        self.0.lock()
+        body(&mut self.0.lock())
     }
 }

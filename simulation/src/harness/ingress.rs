@@ -11,7 +11,7 @@ use client::ApiError;
 use client::reflector::{ApiReply, ClusterApi};
 use futures::StreamExt as _;
 use futures::future::{AbortHandle, BoxFuture, abortable};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io;
@@ -43,16 +43,12 @@ struct IngressPod {
 }
 
 impl IngressPods {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, IngressPod>> {
-        self.0.lock()
-    }
-
     /// The proxies whose containers run.
     pub(crate) fn running(&self) -> Vec<SimulatedIngress> {
         let runs = |pod: &&IngressPod| {
             pod.process.as_ref().is_some_and(|(machine, id, _)| machine.running(id))
         };
-        self.lock().values().filter(runs).map(|pod| pod.proxy.clone()).collect()
+        self.0.lock().values().filter(runs).map(|pod| pod.proxy.clone()).collect()
     }
 
     pub(super) fn supervise(
@@ -75,7 +71,7 @@ impl IngressPods {
     }
 
     fn end_programs(&self) {
-        for pod in self.lock().values_mut() {
+        for pod in self.0.lock().values_mut() {
             if let Some((_, _, task)) = pod.process.take_if(|(machine, id, _)| !machine.running(id))
             {
                 task.abort();
@@ -91,7 +87,7 @@ impl IngressPods {
         machine: &Machine,
         clients: &ClientFactory,
     ) {
-        let mut pods = self.lock();
+        let mut pods = self.0.lock();
         for sandbox in
             machine.views(None).into_iter().filter(|sandbox| sandbox.name.starts_with(PROXY_NAME))
         {

@@ -5,7 +5,7 @@ use crate::kubeconfig::{Kubeconfig, KubeconfigFiles};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,7 +111,7 @@ impl Upstream {
             }
             match connect_in_time(&ApiClient::of_cluster(&config)?).await {
                 Ok(connection) => {
-                    self.lock().preferred = server;
+                    self.state.lock().preferred = server;
                     return Ok(connection);
                 }
                 Err(failure) => first_failure = first_failure.or(Some(failure)),
@@ -122,7 +122,7 @@ impl Upstream {
 
     /// The credentials, and the URLs in the order in which they are tried.
     fn servers(&self) -> (Kubeconfig, Vec<String>) {
-        let state = self.lock();
+        let state = self.state.lock();
         let mut servers = vec![state.preferred.clone()];
         for server in std::iter::once(&state.config.server).chain(&state.members) {
             if !servers.contains(server) {
@@ -146,7 +146,7 @@ impl Upstream {
         let Some(Ok(status)) = rt::timeout(MEMBER_TIMEOUT, asking).await else { return };
         let members = status["members"].as_array().into_iter().flatten();
         let addresses = members.filter_map(|member| member["api"].as_str());
-        self.lock().members = addresses.map(|address| format!("https://{address}")).collect();
+        self.state.lock().members = addresses.map(|address| format!("https://{address}")).collect();
     }
 
     /// Reads the kubeconfig again, because tokens expire and certificates are renewed.
@@ -158,7 +158,7 @@ impl Upstream {
         let reading = move || Kubeconfig::log_in(&files, context.as_deref());
         match rt::blocking("console login", reading).await {
             Ok(Ok(config)) => {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 // The page must not change to another cluster.
                 if config.server == state.config.server {
                     state.config = config;
@@ -174,17 +174,13 @@ impl Upstream {
 
     /// Returns false if the last login is too recent.
     fn begin_login(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let now = rt::now();
         let is_due = now.since(state.logged_in) >= LOGIN_INTERVAL_MIN;
         if is_due {
             state.logged_in = now;
         }
         is_due
-    }
-
-    fn lock(&self) -> MutexGuard<'_, UpstreamState> {
-        self.state.lock()
     }
 }
 

@@ -3,6 +3,7 @@
 //! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`.
 //! Decoding validates the archive before use. The structs borrow from the commands, so encoding
 //! copies a text once.
+#![cfg_attr(not(feature = "testing"), allow(dead_code, reason = "only tests encode entries"))]
 use super::error::RecordError;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;

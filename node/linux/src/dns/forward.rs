@@ -5,7 +5,7 @@ use crate::limits::{DNS_ASKED_MAX, DNS_FRESH_MAX, DNS_KEPT_MAX, DNS_STALE_MAX, D
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, WeakShared};
 use node::dns::config::parse_nameservers;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rt::fair::Slots;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Result};
@@ -49,13 +49,9 @@ impl Forwarder {
         Self { file, slots: Slots::new(DNS_ASKED_MAX), state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, ForwarderState> {
-        self.state.lock()
-    }
-
     /// The servers in the host's `resolv.conf`. The file is checked at most once a second.
     pub(super) fn host_servers(&self) -> Vec<SocketAddr> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = rt::now();
         if state.checked_at.is_none_or(|checked_at| now.since(checked_at) >= Duration::from_secs(1))
         {
@@ -83,7 +79,7 @@ impl Forwarder {
         let key: Vec<u8> =
             [u8::from(tcp)].iter().chain(bytes.get(2..).unwrap_or_default()).copied().collect();
         let cached = |age_max: fn(&CachedResponse) -> Duration| {
-            let state = self.state();
+            let state = self.state.lock();
             let cached = state.cached.get(&key)?;
             (rt::now().since(cached.since) < age_max(cached)).then(|| with_id(&cached.reply, bytes))
         };
@@ -109,7 +105,7 @@ impl Forwarder {
         tcp: bool,
     ) -> Option<Vec<u8>> {
         let query = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             // Queries whose clients were evicted have left their keys.
             if state.in_flight.len() >= 2 * DNS_ASKED_MAX {
                 state.in_flight.retain(|_, query| query.upgrade().is_some());
@@ -125,7 +121,7 @@ impl Forwarder {
         };
         let reply = query.await;
 
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.in_flight.remove(key).is_some()
             && let Some(reply) = &reply
         {

@@ -13,7 +13,7 @@ use nix::unistd::{Gid, Uid};
 use node::dns::config::{PORT, ServerConfig};
 use node::dns::zone::ZoneChange;
 use node::system_error::SystemError;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rt::fair::{Slot, Slots};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
@@ -201,12 +201,13 @@ struct DnsServer {
 }
 
 impl DnsServer {
-    fn config(&self) -> MutexGuard<'_, ServerConfig> {
-        self.config.lock()
-    }
-
     fn answer(&self, question: &[u8], tcp: bool) -> QueryAction {
-        answer(&self.config().zone, question, tcp, self.rotation.fetch_add(1, Ordering::Relaxed))
+        answer(
+            &self.config.lock().zone,
+            question,
+            tcp,
+            self.rotation.fetch_add(1, Ordering::Relaxed),
+        )
     }
 
     async fn serve_udp(self: Arc<Self>, socket: Arc<tokio::net::UdpSocket>) {
@@ -220,7 +221,7 @@ impl DnsServer {
                     continue;
                 }
             };
-            if !is_allowed_client(&self.config(), client.ip()) {
+            if !is_allowed_client(&self.config.lock(), client.ip()) {
                 continue;
             }
             match self.answer(&buffer[..length], false) {
@@ -255,12 +256,12 @@ impl DnsServer {
             QueryAction::Ignore => return None,
             QueryAction::Reply(reply) => reply,
             QueryAction::Forward(name) => {
-                let servers = self.config().upstreams.servers(&name, &machine);
+                let servers = self.config.lock().upstreams.servers(&name, &machine);
                 self.forward.resolve(client.ip(), &servers, bytes, tcp).await
             }
             QueryAction::Follow { aliases, target } => {
                 let question = query_for_target(bytes, &target)?;
-                let servers = self.config().upstreams.servers(&target, &machine);
+                let servers = self.config.lock().upstreams.servers(&target, &machine);
                 let upstream = self.forward.resolve(client.ip(), &servers, &question, tcp).await;
                 merge_response(bytes, &aliases, &upstream, tcp)
             }
@@ -274,7 +275,7 @@ impl DnsServer {
                 rt::sleep(Duration::from_millis(50)).await;
                 continue;
             };
-            if !is_allowed_client(&self.config(), client.ip()) {
+            if !is_allowed_client(&self.config.lock(), client.ip()) {
                 continue;
             }
             let Some(slot) = connections.acquire(client.ip()) else { continue };
@@ -339,10 +340,10 @@ impl DnsServer {
                 Ok(ControlRequest::End) => return true,
                 // To change the address, the agent starts a new server.
                 Ok(ControlRequest::Configure(config)) if config.address == self.at.address => {
-                    *self.config() = *config;
+                    *self.config.lock() = *config;
                 }
                 Ok(ControlRequest::Configure(_)) => {}
-                Ok(ControlRequest::Update(change)) => self.config().zone.update(change),
+                Ok(ControlRequest::Update(change)) => self.config.lock().zone.update(change),
                 Err(error) => {
                     eprintln!("invalid request from the agent: {error}");
                     return false;

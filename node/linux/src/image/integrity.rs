@@ -68,6 +68,16 @@ impl LayerSizes {
         Ok(durable::commit(new, layer).cannot(OPERATION)?)
     }
 
+    /// Makes `layer` count as damaged if its content differs from that of the fresh copy `new`.
+    pub(super) fn compare(&self, new: &Path, layer: &Path) -> Result<(), ImageError> {
+        if checksum_of_tree(new) != checksum_of_tree(layer) {
+            durable::write(&self.size_file(layer), b"damaged\n", Readers::All)
+                .cannot("mark a layer as damaged")?;
+            self.checked.lock().remove(layer);
+        }
+        Ok(())
+    }
+
     fn size_file(&self, layer: &Path) -> PathBuf {
         self.dir.join(layer.file_name().unwrap_or_default())
     }
@@ -76,6 +86,15 @@ impl LayerSizes {
 fn size_of_tree(root: &Path) -> String {
     let size = crate::disk_usage::lengths(root);
     format!("{} files, {} bytes\n", size.inodes, size.bytes)
+}
+
+/// The sum of 32 bits of each file's digest.
+fn checksum_of_tree(root: &Path) -> u64 {
+    let of_file = |path: &Path, meta: &fs::Metadata| {
+        let digest = meta.is_file().then(|| digest_of_file(path).ok()).flatten();
+        digest.and_then(|text| u64::from_str_radix(&text[text.len() - 8..], 16).ok()).unwrap_or(0)
+    };
+    crate::disk_usage::measure(root, of_file).bytes
 }
 
 pub(super) fn digest_of_file(path: &Path) -> io::Result<String> {

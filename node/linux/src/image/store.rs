@@ -49,6 +49,13 @@ pub struct ImageStore {
     pub(super) progress: Box<Progress>,
 }
 
+/// What must be right in a stored layer, so that it is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LayerCheck {
+    Size,
+    Content,
+}
+
 /// A mutex for each name.
 #[derive(Default)]
 pub(super) struct KeyedLocks(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
@@ -180,7 +187,7 @@ impl ImageStore {
         reference: &Reference,
         manifest_digest: &str,
     ) -> Result<Image, ImageError> {
-        self.name(reference, self.unpack(reference, manifest_digest)?)
+        self.name(reference, self.unpack(reference, manifest_digest, LayerCheck::Content)?)
     }
 
     /// Like [`Self::register`], for an image that may be collected.
@@ -189,7 +196,10 @@ impl ImageStore {
         reference: &Reference,
         manifest_digest: &str,
     ) -> Result<Image, ImageError> {
-        self.name(reference, Image { pulled: true, ..self.unpack(reference, manifest_digest)? })
+        self.name(
+            reference,
+            Image { pulled: true, ..self.unpack(reference, manifest_digest, LayerCheck::Size)? },
+        )
     }
 
     fn name(&self, reference: &Reference, image: Image) -> Result<Image, ImageError> {
@@ -198,8 +208,13 @@ impl ImageStore {
         Ok(image)
     }
 
-    fn unpack(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, ImageError> {
-        let unpacked = self.unpack_layers(reference, manifest_digest);
+    fn unpack(
+        &self,
+        reference: &Reference,
+        manifest_digest: &str,
+        check: LayerCheck,
+    ) -> Result<Image, ImageError> {
+        let unpacked = self.unpack_layers(reference, manifest_digest, check);
         unpacked.inspect_err(|_| self.remove_damaged_blobs(manifest_digest))
     }
 
@@ -222,6 +237,7 @@ impl ImageStore {
         &self,
         reference: &Reference,
         manifest_digest: &str,
+        check: LayerCheck,
     ) -> Result<Image, ImageError> {
         let manifest: Manifest = self.read_json(manifest_digest)?;
         manifest.check_layer_count()?;
@@ -238,7 +254,8 @@ impl ImageStore {
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
             let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
             let layer_dir = self.layer_dir(&layer.digest, diff, &lowers)?;
-            if self.sizes.layer_state(&layer_dir) != LayerState::Intact {
+            let seems_intact = self.sizes.layer_state(&layer_dir) == LayerState::Intact;
+            if !seems_intact || check == LayerCheck::Content {
                 let temporary = TemporaryPath(self.temporary_path());
                 let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
                 let found = progress::open(&self.blob(&layer.digest)?, &step, &self.progress)
@@ -246,6 +263,9 @@ impl ImageStore {
                     .map_err(|source| ImageError::Unpack { step: step.clone(), source })?;
                 if found != *diff {
                     return Err(ImageError::LayerDigest { found, expected: diff.clone() });
+                }
+                if seems_intact {
+                    self.sizes.compare(&temporary.0, &layer_dir)?;
                 }
                 self.sizes.commit_layer(&temporary.0, &layer_dir)?;
             }
@@ -288,7 +308,8 @@ impl ImageStore {
         let Some(old) = current()? else { return Ok(()) };
         let is_damaged = self.is_damaged(&old);
         tracing::warn!(image = %reference, is_damaged, "unpacking an image again");
-        let unpacked = self.unpack(reference, old.id.rsplit('@').next().unwrap_or_default());
+        let unpacked =
+            self.unpack(reference, old.id.rsplit('@').next().unwrap_or_default(), LayerCheck::Size);
 
         // A pull may have moved the name meanwhile.
         let _naming = self.naming.lock();
@@ -472,7 +493,15 @@ mod tests {
 
     /// Registers an image with the `config` and with `count` layers, whose archives are empty.
     fn register(images: &ImageStore, config: &Value, count: usize) -> Result<Image, ImageError> {
-        let layer = vec![0_u8; 1_024];
+        register_layers(images, config, count, vec![0; 1_024])
+    }
+
+    fn register_layers(
+        images: &ImageStore,
+        config: &Value,
+        count: usize,
+        layer: Vec<u8>,
+    ) -> Result<Image, ImageError> {
         let diff_ids = vec![digest_of(&layer); count];
         let config = json!({"config": config, "rootfs": {"diff_ids": diff_ids}}).to_string();
         let manifest = json!({
@@ -526,6 +555,25 @@ mod tests {
         tree::remove(&new.lowers[0]).expect("removes");
         tree::remove(&images.blob(&diff).expect("a digest")).expect("removes");
         assert_eq!(find_old(), Some(old.clone()));
+    }
+
+    #[test]
+    fn a_load_repairs_damage_that_keeps_the_size() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        std::fs::write(dir.path().join("file"), "right").expect("writes");
+        let mut archive = tar::Builder::new(Vec::new());
+        archive.append_path_with_name(dir.path().join("file"), "file").expect("appends");
+        let layer = archive.into_inner().expect("an archive");
+        let load = || register_layers(&images, &Value::Null, 1, layer.clone()).expect("an image");
+
+        let file = load().lowers[0].join("file");
+        load();
+        let layers = std::fs::read_dir(dir.path().join("layers")).expect("lists");
+        assert_eq!(layers.count(), 1, "an intact layer is kept");
+        std::fs::write(&file, "wrong").expect("writes");
+        load();
+        assert_eq!(std::fs::read(file).expect("reads"), b"right");
     }
 
     #[test]

@@ -117,7 +117,11 @@ impl LocalDriver {
         path: &Path,
         writer: Option<&Pod>,
     ) -> io::Result<()> {
-        let was_reclaimed = reclaimed::contains(&self.agent_dir, volume)?;
+        // A full disk may have prevented the record, so the kept directories count too.
+        let is_named_after_claim =
+            name.strip_prefix("pvc-") == Some(volume.spec().claim_ref().uid());
+        let was_reclaimed = reclaimed::contains(&self.agent_dir, volume)?
+            || is_named_after_claim && self.deleted.contains(name)?;
         let marks = self.agent_dir.join(PROVISIONED);
         if local_path::node_of(volume.json()).is_some() && !marks.join(name).try_exists()? {
             if restored_node(volume.json()).is_none() && !was_reclaimed {

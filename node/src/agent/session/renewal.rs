@@ -2,6 +2,7 @@
 //! has expired. It follows a rotation of the CA. If the Node object was deleted, the agent joins
 //! again once, provided that it was started with an unused token.
 use super::identity::{IdentityStore, NodeIdentity};
+use crate::limits::REJOIN_ATTEMPTS_MAX;
 use crate::limits::{CERTIFICATE_ASK_AGAIN, CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
 use link::error::LinkError;
 use link::join::join;
@@ -69,6 +70,7 @@ struct RenewalState {
     identity: NodeIdentity,
     /// The token from the command line, kept until the leader confirms that the Node exists.
     token: Option<String>,
+    failed_joins: u32,
     /// The deletion of the Node object has been logged.
     deleted: bool,
     /// The last `ClusterTrust::token_header` that was passed on.
@@ -82,7 +84,8 @@ impl Renewal {
         identity: NodeIdentity,
         token: Option<String>,
     ) -> Self {
-        let state = RenewalState { identity, token, deleted: false, token_header: None };
+        let state =
+            RenewalState { identity, token, failed_joins: 0, deleted: false, token_header: None };
         Self { store, sessions, state: Mutex::new(state) }
     }
 
@@ -180,7 +183,9 @@ impl Renewal {
     /// Joins again after the Node object was deleted, if there is an unused token.
     async fn rejoin(&self, state: &mut RenewalState, session: &Session, members: &[String]) {
         let node = state.identity.node.clone();
-        if let Some(token) = state.token.take().and_then(|token| Token::parse(&token).ok()) {
+        if let Some(Ok(token)) = state.token.as_deref().map(Token::parse)
+            && state.failed_joins < REJOIN_ATTEMPTS_MAX
+        {
             let runtime = &state.identity.runtime;
             let before = Some(&state.identity);
             let joined = join_cluster(&*self.store, &node, members, &token, runtime, before).await;
@@ -190,10 +195,13 @@ impl Renewal {
             }) {
                 Ok(identity) => {
                     state.identity = identity;
+                    state.token = None;
                     tracing::info!(node, "the node has joined again with its token");
                     return session.close("the node has joined again");
                 }
                 Err(error) => {
+                    // The member ends a refused session, and the next one tries again.
+                    state.failed_joins += 1;
                     tracing::warn!(node, error, "joining again with the node's token failed")
                 }
             }
@@ -201,8 +209,8 @@ impl Renewal {
         if !std::mem::replace(&mut state.deleted, true) {
             tracing::warn!(
                 node,
-                "the Node object was deleted: start the agent with a new token to bring the node \
-                 back"
+                "the Node object was deleted, or belongs to another machine: start the agent with \
+                 a new token to bring the node back"
             );
         }
     }

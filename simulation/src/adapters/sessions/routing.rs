@@ -6,7 +6,7 @@ use crate::world::trace::Node;
 use link::peer::Peer;
 use link::sessions::IncomingSession;
 use model::backoff::doubling;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,16 +49,12 @@ impl Addresses {
 
     /// Registers the listener at `address`, replacing the previous one.
     pub(super) fn open(&self, address: &str, listener: Listener) {
-        self.lock().insert(address.to_owned(), listener);
+        self.open.lock().insert(address.to_owned(), listener);
     }
 
     /// Returns the last listener at `address`, even if its process is dead.
     pub(super) fn at(&self, address: &str) -> Option<Listener> {
-        self.lock().get(address).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Listener>> {
-        self.open.lock()
+        self.open.lock().get(address).cloned()
     }
 
     /// Whether the process is still alive.
@@ -69,7 +65,8 @@ impl Addresses {
 
     /// Whether a live process listens on the node. It resets the sessions of earlier processes.
     pub(super) fn listens(&self, node: Node) -> bool {
-        self.lock()
+        self.open
+            .lock()
             .values()
             .any(|listener| listener.process.node == node && self.is_alive(listener.process))
     }

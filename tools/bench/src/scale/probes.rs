@@ -12,7 +12,7 @@ use super::tally::Tally;
 use crate::measure::{Measurement, round};
 use cli::client::ApiClient;
 use cli::failure::Failure;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -103,19 +103,15 @@ impl Probes {
         probes
     }
 
-    fn states(&self) -> MutexGuard<'_, [ProbeState; 5]> {
-        self.states.lock()
-    }
-
     /// Disables all other probes. An operation that has begun goes on.
     pub(super) fn enable(&self, enabled: &[Probe]) {
-        for (state, probe) in self.states().iter_mut().zip(Probe::ALL) {
+        for (state, probe) in self.states.lock().iter_mut().zip(Probe::ALL) {
             state.is_enabled = enabled.contains(&probe);
         }
     }
 
     pub(super) fn running(&self) -> Vec<&'static str> {
-        let states = self.states();
+        let states = self.states.lock();
         let running = |probe: &Probe| states[*probe as usize].running_since.is_some();
         Probe::ALL.into_iter().filter(running).map(Probe::name).collect()
     }
@@ -127,7 +123,7 @@ impl Probes {
     /// Adds the latencies since the last call to a phase's result. An unfinished operation counts
     /// if it has missed its goal already.
     pub(super) fn take_results(&self, result: &mut Value) {
-        for (state, probe) in self.states().iter_mut().zip(Probe::ALL) {
+        for (state, probe) in self.states.lock().iter_mut().zip(Probe::ALL) {
             let mut measured = std::mem::take(&mut state.measured);
             let unfinished = state.running_since.map(|since| rt::now().since(since));
             let late = unfinished.filter(|time| *time > probe.goal());
@@ -143,7 +139,7 @@ impl Probes {
 
     async fn run(self: Arc<Self>, probe: Probe, mut caller: Caller) {
         for number in 0_u64.. {
-            while !self.states()[probe as usize].is_enabled {
+            while !self.states.lock()[probe as usize].is_enabled {
                 rt::sleep(REQUEST_PROBE_PAUSE).await;
             }
             if let Err(failure) = self.run_once(probe, &mut caller, number).await {
@@ -181,10 +177,10 @@ impl Probes {
 
     async fn time<T>(&self, probe: Probe, operation: impl Future<Output = T>) -> T {
         let began = rt::now();
-        self.states()[probe as usize].running_since = Some(began);
+        self.states.lock()[probe as usize].running_since = Some(began);
         let result = operation.await;
 
-        let state = &mut self.states()[probe as usize];
+        let state = &mut self.states.lock()[probe as usize];
         state.running_since = None;
         state.measured.latencies_us.push(rt::now().since(began).as_micros() as u64);
         result

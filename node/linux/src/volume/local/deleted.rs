@@ -43,6 +43,10 @@ impl DeletedVolumes {
         durable::rename(path, &self.dir.join(format!("{volume}@{}", now.0)))
     }
 
+    pub(super) fn contains(&self, volume: &str) -> io::Result<bool> {
+        Ok(self.entries()?.iter().any(|entry| entry.volume == volume))
+    }
+
     /// Moves the volume's last directory to `path`.
     pub(super) fn bring_back(&self, volume: &str, path: &Path) -> io::Result<()> {
         let Some(entry) = self.entries()?.into_iter().rfind(|entry| entry.volume == volume) else {
