@@ -12,12 +12,11 @@ pub(crate) mod watchdog;
 use crate::world::clock::{Clock, Nanos};
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, Trace};
-use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -133,8 +132,9 @@ struct NodeState {
     asleep: Vec<(u64, Timer)>,
 }
 
+/// The watchdog competes for the lock, and parking_lot would then read the host's clock in a task.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl World {
