@@ -35,11 +35,12 @@ pub(super) async fn run(
             waiting.is_some_and(|(_, since)| rt::now().since(since) > SUBMIT_TIMEOUT / 2);
         service.cannot_write.store(is_stuck, Relaxed);
 
+        let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
         let lead = shared.leadership();
         // Its heartbeats prevent an election, although the others may be able to commit without it.
         if is_stuck
             && lead.leader == Some(shared.me)
-            && shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2
+            && is_disk_stalled
             && let Some(Ok(to)) =
                 rt::timeout(SERVICE_CHECK_INTERVAL, transfer_leadership(&raft, None)).await
         {
@@ -50,7 +51,9 @@ pub(super) async fn run(
             if let Some(leader) = lead.leader
                 && leader != shared.me
             {
-                let request = Request::Serving(can_read && !service.is_withdrawn.load(Relaxed));
+                // With a stalled disk it falls behind at some point, although it can still read.
+                let serves = can_read && !is_disk_stalled && !service.is_withdrawn.load(Relaxed);
+                let request = Request::Serving(serves);
                 // The next round repeats a lost report.
                 let _ = peers.call_id(leader, &request, SERVICE_CHECK_INTERVAL).await;
             }

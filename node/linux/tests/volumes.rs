@@ -128,6 +128,7 @@ async fn a_recovered_claim_gets_its_data_although_the_removal_was_not_recorded()
     let driver = disk.driver();
     let [[mut volume, _], ..] = directory_volumes(disk.dir.path());
     volume["metadata"]["name"] = "pvc-1".into();
+    volume["spec"]["local"]["path"] = "/storage/pvc-1".into();
     volume["spec"]["claimRef"]["uid"] = "1".into();
     let path = driver.publish(&volume, &pod("p"), false).await.expect("it is published");
     fs::write(path.join("data"), "").expect("writes");
