@@ -62,7 +62,7 @@ struct VolumeState {
     published: BTreeMap<String, BTreeSet<PathBuf>>,
     /// The files of deleted volumes, and `None` for recycled ones, by the uid of their claim.
     reclaimed: BTreeMap<String, Option<Vec<String>>>,
-    /// The claim whose files each static `local` volume holds.
+    /// The claim whose files each static volume holds.
     claims: BTreeMap<PathBuf, String>,
     fault: Option<VolumeFault>,
     installs: u32,
@@ -171,7 +171,7 @@ impl VolumeDriver for SimulatedVolumes {
             let files = state.directories.entry(path.clone()).or_insert(kept.unwrap_or_default());
             let claim = text(volume, "/spec/claimRef/uid").to_owned();
             let local = source_name(volume) == "local";
-            if local && path.is_absolute() {
+            if path.is_absolute() {
                 let is_recycled = text(volume, "/spec/persistentVolumeReclaimPolicy") == "Recycle";
                 if is_recycled && state.claims.get(&path).is_some_and(|last| *last != claim) {
                     let error = injected(ErrorKind::Other, "it has the files of another claim");

@@ -26,6 +26,7 @@ file_cases! { the_seed_passes:
     seed_52200038_timed_out_writes_arrive_late,
     seed_41011355_member_without_writes_is_healthy,
     seed_41011464_second_deletion_changes_the_policy,
+    seed_41012241_stalled_follower_stays_in_the_service,
     seed_52400066_terminating_pod_on_a_dead_node,
 }
 

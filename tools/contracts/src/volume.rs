@@ -59,7 +59,7 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     bound["spec"]["claimRef"] = json!({"uid": "recovered"});
     check_recovered_claim(storage, &bound).await;
     let is_recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
-    if is_recycled && volume["spec"]["local"].is_object() {
+    if is_recycled {
         check_lost_claim(storage, volume).await;
     }
 

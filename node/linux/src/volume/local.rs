@@ -249,6 +249,9 @@ impl VolumeDriver for LocalDriver {
                     kind: host.r#type().into(),
                 })
                 .map_err(VolumeError::from)?;
+                if !mark.exists() {
+                    reclaimed::assign(&self.agent_dir, name, volume).map_err(failed)?;
+                }
             } else if mark.exists() {
                 fs::metadata(&path).map_err(failed)?;
             } else {

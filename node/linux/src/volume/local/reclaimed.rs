@@ -32,7 +32,7 @@ pub(super) fn check_not_recycled(agent_dir: &Path, volume: PersistentVolume<'_>)
     ))
 }
 
-/// Records that the static `local` volume `name` holds the files of its claim. Refuses a volume
+/// Records that the static volume `name` holds the files of its claim. Refuses a volume
 /// that still holds another claim's files, although its policy is `Recycle`.
 pub(super) fn assign(agent_dir: &Path, name: &str, volume: PersistentVolume<'_>) -> io::Result<()> {
     let claim = volume.spec().claim_ref().uid();
