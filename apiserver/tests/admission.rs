@@ -1,18 +1,12 @@
 //! Admission as clients see it: rejections, mutations and warnings.
 
-use crate::serve::{Reply, ask, standalone};
+use crate::serve::{Reply, ask, send, standalone};
 use apiserver::server::ApiServer;
 use hyper::header::WARNING;
 use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
-
-async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
-    let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string())
-        .await
-}
 
 async fn make(server: &ApiServer, path: &str, body: Value) -> Value {
     let made = send(server, "POST", path, body).await;

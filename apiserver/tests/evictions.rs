@@ -1,18 +1,12 @@
 //! Evictions and PodDisruptionBudgets, including concurrent evictions against one budget.
 
-use crate::serve::{Reply, ask, standalone};
+use crate::serve::{Reply, ask, send, standalone};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
-
-async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
-    let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string())
-        .await
-}
 
 async fn get(server: &ApiServer, path: &str) -> Value {
     ask(server, "GET", path, &[], "").await.json()

@@ -4,7 +4,7 @@ mod changes;
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use crate::serve::{Reply, ask, ask_as, standalone};
+use crate::serve::{Reply, ask, ask_as, revision, standalone};
 use api::user::UserInfo;
 use apiserver::http::request::{Chunks, Content, Request};
 use apiserver::server::ApiServer;
@@ -58,13 +58,6 @@ async fn by(api: &ApiServer, name: &str, method: &str, path: &str, body: &Value)
 
 async fn get(api: &ApiServer, name: &str, path: &str) -> Reply {
     by(api, name, "GET", path, &Value::Null).await
-}
-
-fn revision(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"]
-        .as_str()
-        .and_then(|text| text.parse().ok())
-        .expect("a revision")
 }
 
 async fn now(api: &ApiServer) -> u64 {

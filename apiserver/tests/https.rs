@@ -3,10 +3,10 @@
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use apiserver::state::nodes::StreamKind;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use https::{Identity, Tls, Trust};
+use messages::StreamKind;
 use std::time::Duration;
 use testing::{Need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

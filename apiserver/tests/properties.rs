@@ -2,7 +2,7 @@
 //! the current list; the pages of a list add up to the whole list; past revisions read as they
 //! were.
 
-use crate::serve::{ask, standalone};
+use crate::serve::{ask, revision, standalone};
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
@@ -95,13 +95,6 @@ type List = (u64, BTreeMap<String, Value>);
 
 fn qualified_name(object: &Value) -> String {
     format!("{}/{}", object["metadata"]["namespace"], object["metadata"]["name"])
-}
-
-fn revision(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"]
-        .as_str()
-        .and_then(|text| text.parse().ok())
-        .expect("a revision")
 }
 
 async fn list(api: &ApiServer, path: &str) -> List {

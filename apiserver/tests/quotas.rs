@@ -1,17 +1,11 @@
 //! Quota admission: messages, concurrent writes, required resources, and the charge of an update.
 
-use crate::serve::{Reply, ask, standalone};
+use crate::serve::{Reply, ask, send, standalone};
 use apiserver::server::ApiServer;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 const ALL: &str = "/api/v1/namespaces/default";
-
-async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
-    let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string())
-        .await
-}
 
 async fn quota(server: &ApiServer, hard: Value) {
     let body = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}});

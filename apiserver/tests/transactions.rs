@@ -2,7 +2,7 @@
 mod properties;
 mod restores;
 
-use crate::serve::{Reply, ask_as, standalone};
+use crate::serve::{Reply, ask_as, revision, standalone};
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
@@ -53,12 +53,12 @@ impl Cluster {
     }
 
     async fn revision(&self) -> u64 {
-        revision_of(&self.get("/api/v1/namespaces").await)
+        revision(&self.get("/api/v1/namespaces").await)
     }
 
     /// Returns the revision of a merge patch.
     async fn patch(&self, user: &str, path: &str, patch: Value) -> u64 {
-        revision_of(&self.ok(user, "PATCH", path, patch).await)
+        revision(&self.ok(user, "PATCH", path, patch).await)
     }
 
     /// Returns the status of a Transaction or a Restore that must succeed.
@@ -84,13 +84,6 @@ impl Cluster {
     async fn undo(&self, user: &str, undo: Value) -> Value {
         self.write(user, "transactions", json!({"undo": undo})).await
     }
-}
-
-fn revision_of(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"]
-        .as_str()
-        .and_then(|text| text.parse().ok())
-        .expect("a revision")
 }
 
 fn object(kind: &str, name: &str, mut fields: Value) -> Value {
@@ -296,7 +289,7 @@ async fn undo_takes_back_the_last_operation_or_a_range() {
     cluster.apply("ann", json!([map("x", json!({"k": "0"})), map("y", json!({"k": "0"}))])).await;
     let first = cluster.patch("ann", &format!("{MAPS}/x"), json!({"data": {"k": "1"}})).await;
     cluster.patch("ann", &format!("{MAPS}/y"), json!({"data": {"k": "1"}})).await;
-    let last = revision_of(&cluster.ok("bob", "POST", MAPS, map("z", json!({}))).await);
+    let last = revision(&cluster.ok("bob", "POST", MAPS, map("z", json!({}))).await);
 
     let single =
         cluster.write("ann", "transactions?dryRun=All", json!({"undo": {"revision": first}})).await;

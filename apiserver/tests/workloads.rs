@@ -1,6 +1,6 @@
 //! Pods and Deployments: generation, status, scale, binding, graceful deletion, eviction, patches.
 
-use crate::serve::{Reply, ask, standalone};
+use crate::serve::{ask, send, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -25,15 +25,6 @@ fn deployment(name: &str) -> Value {
             },
         },
     })
-}
-
-async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
-    let kind = match method {
-        "PATCH" if body.is_array() => "Content-Type: application/json-patch+json",
-        "PATCH" => "Content-Type: application/merge-patch+json",
-        _ => "Content-Type: application/json",
-    };
-    ask(server, method, path, &[kind], body.to_string()).await
 }
 
 async fn get(server: &ApiServer, path: &str) -> Value {

@@ -1,7 +1,7 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
 //! and misbehaving nodes.
 use apiserver::state::metrics_source::MetricsSource as _;
-use apiserver::state::nodes::{Nodes as _, PodStream, StreamKind};
+use apiserver::state::nodes::Nodes as _;
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL, NODE_QUEUE_MAX, POD_STREAMS_MAX};
 use control::nodes::Nodes;
@@ -10,6 +10,7 @@ use link::error::LinkError;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use messages::{Features, FromNode, NodeStream, StreamReply, ToNode};
+use messages::{PodStream, StreamKind};
 use model::command::{Change, Condition, Write};
 use model::object::key::Key as ObjectKey;
 use model::usage::{Sample, Usage, UsageReport, UsageSubject};
@@ -381,7 +382,7 @@ async fn streams_reach_the_node() {
         loop {
             let (mut sender, mut receiver) = session.accept().await.expect("a stream");
             match receiver.json::<NodeStream>().await.expect("reads").expect("a head") {
-                NodeStream::Forward { port: 80, .. } => {
+                NodeStream::Pod(PodStream { what: StreamKind::Forward { port: 80 }, .. }) => {
                     sender.json(&StreamReply::Ready).await.expect("sends");
                     let mut bytes = Vec::new();
                     receiver.read_to_end(&mut bytes).await.expect("reads");

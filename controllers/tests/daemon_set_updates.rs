@@ -5,23 +5,6 @@ use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, daemon_set};
 use serde_json::{Value, json};
 
-/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of
-/// the controllers.
-fn turns(cluster: &mut Cluster) -> Vec<String> {
-    let mut turns = Vec::new();
-    loop {
-        cluster.run_controllers();
-        let now = pods(cluster);
-        if turns.last() != Some(&now) {
-            turns.push(now);
-        }
-        if !cluster.kubelet() {
-            cluster.settle();
-            return turns;
-        }
-    }
-}
-
 fn uids(cluster: &Cluster) -> Vec<String> {
     let uid = |pod: &Value| pod["metadata"]["uid"].as_str().unwrap_or("").to_owned();
     cluster.active("default").iter().map(uid).collect()
@@ -50,7 +33,7 @@ fn on_delete_updates_a_daemon_pod_only_when_it_is_deleted() {
 fn a_rolling_update_replaces_one_pod_at_a_time() {
     let mut cluster = converged(3, |_| {});
     set_image(&mut cluster, "two");
-    let turns = turns(&mut cluster);
+    let turns = cluster.turns(pods);
     for turn in &turns {
         assert!(turn.matches("(n").count() + turn.matches('?').count() <= 1, "{turns:?}");
     }
@@ -117,7 +100,7 @@ fn max_surge_creates_the_new_pod_before_deleting_the_old_one() {
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge);
     set_image(&mut cluster, "two");
-    let turns = turns(&mut cluster);
+    let turns = cluster.turns(pods);
     assert_eq!(turns[0], "?:two n1:one n2:one");
     for turn in &turns {
         let available =

@@ -1,5 +1,6 @@
 //! Tests of ResourceQuota usage, and of controllers that exceed a quota.
 
+use crate::cluster::daemons::event_messages;
 use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
 use serde_json::{Value, json};
 
@@ -16,12 +17,6 @@ fn quota(hard: Value) -> Value {
 
 fn used(cluster: &Cluster) -> Value {
     cluster.get(QUOTAS, "default", "q").expect("the quota")["status"]["used"].clone()
-}
-
-fn event_messages(cluster: &Cluster, reason: &str) -> Vec<String> {
-    let events = cluster.list("events", "default");
-    let recorded = events.iter().filter(|event| event["reason"] == reason);
-    recorded.map(|event| event["message"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
 #[test]

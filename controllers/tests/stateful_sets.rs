@@ -48,23 +48,6 @@ fn pods(cluster: &Cluster) -> String {
     cluster.list("pods", "default").iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of
-/// the controllers.
-fn turns(cluster: &mut Cluster) -> Vec<String> {
-    let mut turns = Vec::new();
-    loop {
-        cluster.run_controllers();
-        let now = pods(cluster);
-        if turns.last() != Some(&now) {
-            turns.push(now);
-        }
-        if !cluster.kubelet() {
-            cluster.settle();
-            return turns;
-        }
-    }
-}
-
 fn uid(cluster: &Cluster, name: &str) -> String {
     let pod = cluster.get("pods", "default", name).expect("the pod");
     pod["metadata"]["uid"].as_str().unwrap_or("").to_owned()
@@ -87,7 +70,7 @@ fn rolled_out(set: &Value) -> bool {
 #[test]
 fn pods_are_created_in_order_with_stable_identities() {
     let mut cluster = converged(|value| value["spec"]["ordinals"] = json!({"start": 5}));
-    let first = turns(&mut cluster);
+    let first = cluster.turns(pods);
     assert_eq!(first, ["db-5:one", "db-5:one db-6:one", "db-5:one db-6:one db-7:one"]);
     let pod = cluster.get("pods", "default", "db-6").expect("the pod");
     let set = db(&cluster);
@@ -129,7 +112,7 @@ fn ordered_ready_waits_for_an_unready_pod() {
 #[test]
 fn parallel_pods_are_created_and_deleted_at_once() {
     let mut cluster = converged(|value| value["spec"]["podManagementPolicy"] = "Parallel".into());
-    assert_eq!(turns(&mut cluster), ["db-0:one db-1:one db-2:one"]);
+    assert_eq!(cluster.turns(pods), ["db-0:one db-1:one db-2:one"]);
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
     cluster.run_controllers();
     assert_eq!(pods(&cluster), "db-0:one (db-1:one) (db-2:one)");
@@ -172,7 +155,7 @@ fn scale_down_deletes_the_highest_ordinal_only_while_all_pods_are_healthy() {
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
     sick(&mut cluster, "db-0", "True");
     assert_eq!(
-        turns(&mut cluster),
+        cluster.turns(pods),
         ["db-0:one db-1:one (db-2:one)", "db-0:one (db-1:one)", "db-0:one"]
     );
     assert_eq!(db(&cluster)["status"]["replicas"], 1);
@@ -186,7 +169,7 @@ fn failed_surplus_pods_do_not_block_a_scale_down() {
         cluster.update("pods", "default", name, |value| value["status"]["phase"] = "Failed".into());
     }
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
-    turns(&mut cluster);
+    cluster.turns(pods);
     assert_eq!(pods(&cluster), "db-0:one");
 }
 
@@ -197,7 +180,7 @@ fn only_one_surplus_pod_terminates_at_a_time() {
     cluster.delete("pods", "default", "db-1", "");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
     assert_eq!(
-        turns(&mut cluster),
+        cluster.turns(pods),
         ["db-0:one (db-1:one) db-2:one", "db-0:one (db-2:one)", "db-0:one"]
     );
 }
@@ -210,7 +193,7 @@ fn a_rolling_update_stops_at_its_partition_and_can_be_rolled_back() {
     let first = db(&cluster)["status"]["currentRevision"].clone();
     set_image(&mut cluster, "two");
     assert_eq!(
-        turns(&mut cluster),
+        cluster.turns(pods),
         [
             "db-0:one db-1:one (db-2:one)",
             "db-0:one db-1:one db-2:two",

@@ -12,7 +12,7 @@ use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError, SandboxView};
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::session::{Receiver, Sender, Session};
-use messages::{NodeStream, StreamReply};
+use messages::{NodeStream, PodStream, StreamKind, StreamReply};
 use model::revision::Millis;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +74,13 @@ async fn serve_stream(
             return reject(&mut sender, &StreamReply::Refused { code: 400, message }).await;
         }
     };
-    let half_close = matches!(head, NodeStream::Forward { .. });
+    let half_close = matches!(
+        head,
+        NodeStream::Pod(PodStream {
+            what: StreamKind::Forward { .. } | StreamKind::Proxy { .. },
+            ..
+        })
+    );
     let shared = runtime.clone();
     let opened =
         rt::spawn_may_block(
@@ -133,18 +139,21 @@ async fn open(
     if runtime.info().hollow {
         return Err(refuse(400, HOLLOW));
     }
-    match head {
+    let PodStream { namespace, pod, uid, what } = match head {
+        NodeStream::Pod(stream) => stream,
         NodeStream::Metrics { path } => {
             let page = match kubelet_port {
                 Some(port) => port.page(&path).await,
                 None => Err(PageError::NotFound(path)),
             };
-            page.map(OpenedStream::Page).map_err(|error| refuse(error.code(), &error.to_string()))
+            let page = page.map_err(|error| refuse(error.code(), &error.to_string()))?;
+            return Ok(OpenedStream::Page(page));
         }
-        NodeStream::Logs {
-            namespace,
-            pod,
-            uid,
+    };
+    let target = Target { namespace, pod, uid };
+    let sandboxes = target.sandboxes(runtime.as_ref()).await?;
+    match what {
+        StreamKind::Logs {
             container,
             follow,
             previous,
@@ -154,8 +163,6 @@ async fn open(
             since_time,
             limit_bytes,
         } => {
-            let target = Target { namespace, pod, uid };
-            let sandboxes = target.sandboxes(runtime.as_ref()).await?;
             let view = target::log_source(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
             let since = since_seconds.map(|seconds| rt::wall() - Duration::from_secs(seconds));
@@ -168,29 +175,23 @@ async fn open(
             let log = log_follow::LogStream::open(uid, &view, options, tail_lines, follow).await?;
             Ok(OpenedStream::Log(Box::new(log)))
         }
-        NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty } => {
-            let target = Target { namespace, pod, uid };
-            let view =
-                target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+        StreamKind::Exec { container, command, stdin, tty } => {
+            let view = target::running(&sandboxes, &target, &container)?;
             if command.is_empty() {
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
             let opened = runtime.exec(&view.id, ExecSpec { command, stdin, tty }).await;
             opened.map(OpenedStream::Bytes).map_err(refused)
         }
-        NodeStream::Attach { namespace, pod, uid, container, stdin, tty: _ } => {
-            let target = Target { namespace, pod, uid };
-            let view =
-                target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+        StreamKind::Attach { container, stdin, tty: _ } => {
+            let view = target::running(&sandboxes, &target, &container)?;
             runtime.attach(&view.id, stdin).await.map(OpenedStream::Bytes).map_err(refused)
         }
-        NodeStream::Forward { namespace, pod, uid, port, pod_address } => {
-            let target = Target { namespace, pod, uid };
-            let sandboxes = target.sandboxes(runtime.as_ref()).await?;
+        StreamKind::Proxy { port } => {
+            connect(target::ready(&sandboxes, &target)?, host_ip, port).await
+        }
+        StreamKind::Forward { port } => {
             let sandbox = target::ready(&sandboxes, &target)?;
-            if pod_address {
-                return connect(sandbox, host_ip, port).await;
-            }
             match runtime.forward(&sandbox.id, port).await {
                 Ok(stream) => Ok(OpenedStream::Bytes(stream)),
                 // The server may listen only on the pod's address, or in a network stack of the

@@ -2,11 +2,12 @@
 //! `util/proxy/proxy.go`). A member needs no route to pods: it reaches them through their nodes.
 use super::client::{Address, CallError};
 use crate::http::request::Duplex;
-use crate::state::nodes::{Nodes, PodStream, StreamKind};
+use crate::state::nodes::Nodes;
 use api::typed::ServiceType;
 use api::typed::core_v1::{Pod, Service};
 use api::typed::discovery_v1::{self, EndpointSlice};
 use consensus::Member;
+use messages::{PodStream, StreamKind};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -3,41 +3,7 @@ use crate::http::request::Duplex;
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-
-/// A stream request for a pod. Mirrors `messages::NodeStream`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PodStream {
-    pub namespace: String,
-    pub pod: String,
-    pub uid: String,
-    pub what: StreamKind,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StreamKind {
-    /// The text of a container's log.
-    Logs {
-        container: String,
-        follow: bool,
-        previous: bool,
-        timestamps: bool,
-        tail_lines: Option<u64>,
-        since_seconds: Option<u64>,
-        /// Milliseconds since the epoch.
-        since_time: Option<u64>,
-        limit_bytes: Option<u64>,
-    },
-    /// Channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize, 255
-    /// end of a channel), length (u32, big endian), bytes. Channel 3 carries
-    /// `{"code": i32, "error": string}` once, at the end.
-    Exec { container: String, command: Vec<String>, stdin: bool, tty: bool },
-    /// As `Exec`, but connected to the container's main process.
-    Attach { container: String, stdin: bool, tty: bool },
-    /// The bytes of one TCP connection to the pod's port, both ways.
-    Forward { port: u16 },
-    /// As `Forward`, but to the pod's address and never to its loopback address.
-    Proxy { port: u16 },
-}
+use messages::PodStream;
 
 pub trait Nodes: Send + Sync {
     /// Opens a stream to `node` and waits until its `StreamReply` reports success.

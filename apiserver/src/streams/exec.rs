@@ -2,8 +2,8 @@
 //! streams.
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
-use crate::state::nodes::StreamKind;
 use api::status::Status;
+use messages::StreamKind;
 use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;

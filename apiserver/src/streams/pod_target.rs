@@ -2,8 +2,9 @@
 use crate::http::request::Duplex;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
-use crate::state::nodes::{Nodes, PodStream, StreamKind};
+use crate::state::nodes::Nodes;
 use api::status::Status;
+use messages::{PodStream, StreamKind};
 use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;

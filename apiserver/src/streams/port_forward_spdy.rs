@@ -7,7 +7,6 @@ use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websock
 use crate::http::request::{Content, Duplex, Response, TEXT};
 use crate::http::websocket::Handshake;
 use crate::request::resource::ResourceRequest;
-use crate::state::nodes::StreamKind;
 use api::status::Status;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -15,6 +14,7 @@ use futures::future::{BoxFuture, select};
 use futures::stream::BoxStream;
 use https::spdy::{self, Frame, FrameReader, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
+use messages::StreamKind;
 use model::object::Object;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -7,10 +7,11 @@ use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::http::{HttpServer, ServerIdentity};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
+use apiserver::state::nodes::Nodes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
+use messages::{PodStream, StreamKind};
 use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -279,4 +280,21 @@ fn write_kubeconfig(file: &Path, directory: &Path, port: u16) {
          context: {{cluster: past, user: admin}}}}]\n"
     );
     std::fs::write(file, text).expect("written");
+}
+
+/// Sends JSON. A `PATCH` is a JSON patch if `body` is a list, and a merge patch otherwise.
+pub async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
+    let kind = match method {
+        "PATCH" if body.is_array() => "Content-Type: application/json-patch+json",
+        "PATCH" => "Content-Type: application/merge-patch+json",
+        _ => "Content-Type: application/json",
+    };
+    ask(server, method, path, &[kind], body.to_string()).await
+}
+
+pub fn revision(object: &Value) -> u64 {
+    object["metadata"]["resourceVersion"]
+        .as_str()
+        .and_then(|text| text.parse().ok())
+        .expect("a revision")
 }

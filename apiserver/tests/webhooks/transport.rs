@@ -3,10 +3,11 @@ use super::*;
 use api::status::Status;
 use apiserver::extension::https_client::HttpsExtensionClient;
 use apiserver::http::request::Duplex;
-use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
+use apiserver::state::nodes::Nodes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use messages::{PodStream, StreamKind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A TLS server that allows every request, and the node `n1` that runs it as the pod `p`.

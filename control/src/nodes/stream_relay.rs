@@ -7,13 +7,13 @@ use crate::nodes::evictable_stream::EvictableStream;
 use api::status::Status;
 use api::typed::core_v1::Node;
 use apiserver::http::request::Duplex;
-use apiserver::state::nodes::{PodStream, StreamKind};
 use bytes::Bytes;
 use feed::report::uses_link;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::session::{Receiver, Sender};
+use messages::PodStream;
 use messages::{NodeStream, StreamReply};
 use rt::fair::{Slot, Slots};
 
@@ -26,7 +26,7 @@ impl apiserver::state::nodes::Nodes for Nodes {
         let nodes = self.clone();
         let node = node.to_owned();
         async move {
-            let (sender, receiver, slot) = nodes.open_ready(&node, head(stream)).await?;
+            let (sender, receiver, slot) = nodes.open_ready(&node, NodeStream::Pod(stream)).await?;
             Ok(Box::new(EvictableStream::new(sender, receiver, slot)) as Box<dyn Duplex>)
         }
         .boxed()
@@ -134,10 +134,7 @@ type OpenedStream = (Sender, Receiver, Slot<String>);
 /// Takes a slot for the namespace of the stream's pod. All requests for metrics have one share.
 fn acquire(slots: &Slots<String>, node: &str, head: &NodeStream) -> Result<Slot<String>, Status> {
     let holder = match head {
-        NodeStream::Logs { namespace, .. }
-        | NodeStream::Exec { namespace, .. }
-        | NodeStream::Attach { namespace, .. }
-        | NodeStream::Forward { namespace, .. } => namespace,
+        NodeStream::Pod(stream) => &stream.namespace,
         // No namespace has this name.
         NodeStream::Metrics { .. } => "/metrics",
     };
@@ -161,45 +158,5 @@ fn refused(code: u16, message: String) -> Status {
         404 => Status::new(404, "NotFound", message),
         503 => Status::unavailable(message),
         _ => Status::internal(message),
-    }
-}
-
-fn head(stream: PodStream) -> NodeStream {
-    let PodStream { namespace, pod, uid, what } = stream;
-    match what {
-        StreamKind::Logs {
-            container,
-            follow,
-            previous,
-            timestamps,
-            tail_lines,
-            since_seconds,
-            since_time,
-            limit_bytes,
-        } => NodeStream::Logs {
-            namespace,
-            pod,
-            uid,
-            container,
-            follow,
-            previous,
-            timestamps,
-            tail_lines,
-            since_seconds,
-            since_time,
-            limit_bytes,
-        },
-        StreamKind::Exec { container, command, stdin, tty } => {
-            NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty }
-        }
-        StreamKind::Attach { container, stdin, tty } => {
-            NodeStream::Attach { namespace, pod, uid, container, stdin, tty }
-        }
-        StreamKind::Forward { port } => {
-            NodeStream::Forward { namespace, pod, uid, port, pod_address: false }
-        }
-        StreamKind::Proxy { port } => {
-            NodeStream::Forward { namespace, pod, uid, port, pod_address: true }
-        }
     }
 }

@@ -182,6 +182,23 @@ impl Cluster {
         self.model.submit(Command { note: note.into(), ..store::testing::command(0, writes) })
     }
 
+    /// Alternates the controllers and the kubelet until convergence. Returns the pods after each
+    /// run of the controllers.
+    pub fn turns(&mut self, pods: fn(&Self) -> String) -> Vec<String> {
+        let mut turns = Vec::new();
+        loop {
+            self.run_controllers();
+            let now = pods(self);
+            if turns.last() != Some(&now) {
+                turns.push(now);
+            }
+            if !self.kubelet() {
+                self.settle();
+                return turns;
+            }
+        }
+    }
+
     /// Runs the controllers and the kubelet until the cluster converges, then checks it.
     pub fn settle(&mut self) {
         self.run_controllers();

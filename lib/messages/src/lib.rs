@@ -235,56 +235,48 @@ impl ToNode {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum NodeStream {
-    /// Answered by a `StreamReply`, then the log's text until its end.
-    #[serde(rename_all = "camelCase")]
+    Pod(PodStream),
+    /// Answered by a `StreamReply`, then one frame with the page that the node's kubelet port has
+    /// at `path`.
+    Metrics {
+        path: String,
+    },
+}
+
+/// A stream request for a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodStream {
+    pub namespace: String,
+    pub pod: String,
+    pub uid: String,
+    pub what: StreamKind,
+}
+
+/// What follows the `StreamReply`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StreamKind {
+    /// The text of a container's log.
     Logs {
-        namespace: String,
-        pod: String,
-        uid: String,
         container: String,
         follow: bool,
         previous: bool,
         timestamps: bool,
         tail_lines: Option<u64>,
         since_seconds: Option<u64>,
+        /// Milliseconds since the epoch.
         since_time: Option<u64>,
         limit_bytes: Option<u64>,
     },
-    /// Answered by a `StreamReply`, then channel frames both ways: channel (u8: 0 stdin, 1 stdout,
-    /// 2 stderr, 3 exit, 4 resize, 255 end of a channel), length (u32, big endian), bytes. Channel
-    /// 3 carries `ExecExit` once, at the end.
-    Exec {
-        namespace: String,
-        pod: String,
-        uid: String,
-        container: String,
-        command: Vec<String>,
-        stdin: bool,
-        tty: bool,
-    },
-    /// As `Exec`, but to the container's first process.
-    Attach {
-        namespace: String,
-        pod: String,
-        uid: String,
-        container: String,
-        stdin: bool,
-        tty: bool,
-    },
-    /// Answered by a `StreamReply`, then the bytes of one TCP connection to the pod's port, both
-    /// ways.
-    #[serde(rename_all = "camelCase")]
-    Forward {
-        namespace: String,
-        pod: String,
-        uid: String,
-        port: u16,
-        /// Connect to the pod's address, as a proxy does, and not to its loopback address.
-        pod_address: bool,
-    },
-    /// Answered by a `StreamReply`, then one frame with the page that the node's kubelet port has
-    /// at `path`.
-    Metrics { path: String },
+    /// Channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize, 255
+    /// end of a channel), length (u32, big endian), bytes. Channel 3 carries
+    /// `ExecExit` once, at the end.
+    Exec { container: String, command: Vec<String>, stdin: bool, tty: bool },
+    /// As `Exec`, but connected to the container's main process.
+    Attach { container: String, stdin: bool, tty: bool },
+    /// The bytes of one TCP connection to the pod's port, both ways.
+    Forward { port: u16 },
+    /// As `Forward`, but to the pod's address and never to its loopback address.
+    Proxy { port: u16 },
 }
 
 /// The first frame back on a node stream.

@@ -5,7 +5,7 @@ use crate::runtime_fixture;
 use link::memory::pair;
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
-use messages::{ExecExit, NodeStream, StreamReply};
+use messages::{ExecExit, NodeStream, PodStream, StreamKind, StreamReply};
 use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -186,11 +186,12 @@ struct LogOptions {
     limit: Option<u64>,
 }
 
+fn to_pod(uid: &str, what: StreamKind) -> NodeStream {
+    NodeStream::Pod(PodStream { namespace: "d".into(), pod: "p".into(), uid: uid.into(), what })
+}
+
 fn logs(uid: &str, container: &str, ask: LogOptions) -> NodeStream {
-    NodeStream::Logs {
-        namespace: "d".into(),
-        pod: "p".into(),
-        uid: uid.into(),
+    let what = StreamKind::Logs {
         container: container.into(),
         follow: ask.follow,
         previous: ask.previous,
@@ -199,7 +200,8 @@ fn logs(uid: &str, container: &str, ask: LogOptions) -> NodeStream {
         since_seconds: ask.since_seconds,
         since_time: ask.since_time,
         limit_bytes: ask.limit,
-    }
+    };
+    to_pod(uid, what)
 }
 
 /// The whole log of a container, as a member gets it.
@@ -214,40 +216,18 @@ pub(crate) async fn read_log(runtime: Arc<dyn Runtime>, uid: &str, container: &s
 
 fn exec(uid: &str, container: &str, command: &[&str]) -> NodeStream {
     let command = command.iter().map(|&word| word.to_owned()).collect();
-    let namespace = "d".into();
-    let pod = "p".into();
-    NodeStream::Exec {
-        namespace,
-        pod,
-        uid: uid.into(),
-        container: container.into(),
-        command,
-        stdin: true,
-        tty: false,
-    }
+    let what = StreamKind::Exec { container: container.into(), command, stdin: true, tty: false };
+    to_pod(uid, what)
 }
 
 fn attach(uid: &str, container: &str) -> NodeStream {
-    let namespace = "d".into();
-    let pod = "p".into();
-    NodeStream::Attach {
-        namespace,
-        pod,
-        uid: uid.into(),
-        container: container.into(),
-        stdin: false,
-        tty: false,
-    }
+    let what = StreamKind::Attach { container: container.into(), stdin: false, tty: false };
+    to_pod(uid, what)
 }
 
 fn forward(uid: &str, port: u16) -> NodeStream {
-    NodeStream::Forward {
-        namespace: "d".into(),
-        pod: "p".into(),
-        uid: uid.into(),
-        port,
-        pod_address: false,
-    }
+    let what = StreamKind::Forward { port };
+    to_pod(uid, what)
 }
 
 fn add(path: &Path, text: &str) {
@@ -432,11 +412,7 @@ async fn a_forwarded_connection_supports_half_close() {
 async fn a_proxy_reaches_only_the_pods_address_and_a_port_forward_tries_it_second() {
     let runtime = fake_runtime(vec![], echo);
     let session = member(runtime.clone());
-    let proxy = |port| {
-        let namespace = "d".into();
-        let pod = "p".into();
-        NodeStream::Forward { namespace, pod, uid: "u".into(), port, pod_address: true }
-    };
+    let proxy = |port| to_pod("u", StreamKind::Proxy { port });
     let (code, message) = refusal(&session, &proxy(1)).await;
     assert!(code == 503 && message.starts_with("dial tcp 127.0.0.2:1: "), "{code} {message}");
 

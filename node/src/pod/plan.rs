@@ -720,4 +720,4 @@ fn discard_old(attempts: &[ContainerRun], observed: &Observed, now: Millis, plan
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

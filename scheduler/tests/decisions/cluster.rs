@@ -1,13 +1,14 @@
-//! A store with a scheduler, and builders of objects.
+//! The model of a cluster, in which a test asks the scheduler for each decision,
+//! and builders of objects.
 use model::command::{Change, Condition, Outcome, Write};
 use model::decision::Decision;
 use model::object::key::Key;
 use model::revision::Millis;
+use reconciler::cluster_model::Model;
 use scheduler::Cache;
 use scheduler::explanation::Explanation;
 use serde_json::{Value, json};
 use store::context::Context;
-use store::testing::ViewBuilder;
 use store::view::View;
 
 pub const HOST: &str = "kubernetes.io/hostname";
@@ -17,9 +18,8 @@ pub const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 pub const GROUPS: &str = "podgroups.scheduling.k8s.io";
 pub const BUDGETS: &str = "poddisruptionbudgets.policy";
 
-#[derive(Default)]
 pub struct TestCluster {
-    state: ViewBuilder,
+    model: Model,
     pub cache: Cache,
     pub now: u64,
     /// The number of events that asked for a decision.
@@ -28,7 +28,8 @@ pub struct TestCluster {
 
 impl TestCluster {
     pub fn new() -> Self {
-        let mut world = Self { now: 1_800_000_000_000, ..Self::default() };
+        let model = Model::with_reconcilers(&View::default(), Millis(0), Vec::new());
+        let mut world = Self { model, cache: Cache::default(), now: 1_800_000_000_000, wakes: 0 };
         world.put(
             "namespaces",
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}),
@@ -37,15 +38,16 @@ impl TestCluster {
     }
 
     pub fn view(&self) -> View {
-        self.state.view()
+        self.model.view().clone()
     }
 
     pub fn submit(&mut self, writes: Vec<Write>) -> Outcome {
-        let mut applied = self.state.apply(Millis(self.now), writes);
-        for event in &applied.events {
+        self.model.set_time(Millis(self.now));
+        let outcome = self.model.write("test", "test", writes);
+        for event in self.model.take_written().iter().flat_map(|written| &written.events) {
             self.wakes += scheduler::keys(event).len();
         }
-        applied.outcomes.pop().expect("one outcome for one command")
+        outcome
     }
 
     /// Creates or replaces.

@@ -18,7 +18,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The interval for checking whether a container has stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The channel of an exec's exit (`messages::NodeStream::Exec`).
+/// The channel of an exec's exit (`messages::StreamKind::Exec`).
 const EXIT_CHANNEL: u8 = 3;
 
 pub struct SimulatedRuntime {

@@ -41,7 +41,7 @@ fn attempt(name: &str, number: u32, level: u32, state: ContainerState) -> Contai
     }
 }
 
-fn exited(code: i32, finished: u64) -> ContainerState {
+pub(crate) fn exited(code: i32, finished: u64) -> ContainerState {
     ContainerState::Exited(Exit {
         code,
         signal: 0,

@@ -2,6 +2,7 @@
 use super::*;
 use crate::pod::eviction::Eviction;
 use crate::pod::observed::{Failure, ObservedSandbox};
+use crate::pod::plan::tests::exited;
 
 fn pod(spec: Value) -> Pod {
     Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec}))
@@ -34,17 +35,6 @@ fn attempt(number: u32, level: u32, state: ContainerState) -> ContainerRun {
         user: json!({"linux": {"uid": 7, "gid": 0}}),
         state,
     }
-}
-
-fn exited(code: i32, finished: u64) -> ContainerState {
-    ContainerState::Exited(Exit {
-        code,
-        signal: 0,
-        reason: "Error".into(),
-        message: String::new(),
-        started: Millis(0),
-        finished: Millis(finished),
-    })
 }
 
 fn host() -> HostInfo {
