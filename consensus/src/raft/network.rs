@@ -104,7 +104,17 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
-        let call = self.transport.call(to, request.class(), encode_request(request));
+        self.call_as(request.class(), to, request, limit)
+    }
+
+    fn call_as(
+        &self,
+        class: RequestClass,
+        to: &MemberInfo,
+        request: &Request,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
+        let call = self.transport.call(to, class, encode_request(request));
         let shared = self.shared.clone();
         async move {
             let bytes = match rt::timeout(limit, call).await {
@@ -132,6 +142,7 @@ impl Peers {
     /// Like `call`, at the member's newest address: openraft keeps a client when its member moves.
     fn call_latest(
         &self,
+        class: RequestClass,
         to: &MemberInfo,
         request: &Request,
         limit: Duration,
@@ -139,7 +150,7 @@ impl Peers {
         let known = self.known.lock();
         let moved = known.get(&to.id).filter(|known| known.link != to.link).cloned();
         drop(known);
-        self.call(moved.as_ref().unwrap_or(to), request, limit)
+        self.call_as(class, moved.as_ref().unwrap_or(to), request, limit)
     }
 
     pub(crate) fn call_id(
@@ -179,9 +190,18 @@ type RpcError = RPCError<Types>;
 
 impl Peer {
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
+        self.call_as(request.class(), request, limit).await
+    }
+
+    async fn call_as(
+        &self,
+        class: RequestClass,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Response, RpcError> {
         let contacts = &self.peers.shared.metrics.contacts;
         let began = rt::now();
-        let response = self.peers.call_latest(&self.info, request, limit).await;
+        let response = self.peers.call_latest(class, &self.info, request, limit).await;
         match &response {
             Ok(Response::Refused(error)) => contacts.failed(&self.info, error),
             Ok(_) => contacts.answered(self.info.id, rt::now().since(began)),
@@ -205,11 +225,14 @@ impl Peer {
     /// distant follower as short as at a near one. They are sent after the original, so any answer
     /// proves as much as the original's.
     async fn heartbeat(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
-        let mut calls = FuturesUnordered::from_iter([self.call(request, limit)]);
-        for _ in 0..HEARTBEAT_REPEATS_MAX {
+        let mut calls =
+            FuturesUnordered::from_iter([self.call_as(request.class(), request, limit)]);
+        for repeat in 0..HEARTBEAT_REPEATS_MAX {
+            // A lost packet stops the shared stream for a round trip, and two could end the lease.
+            let class = if repeat == 1 { RequestClass::Rare } else { request.class() };
             match rt::timeout(Duration::from_millis(HEARTBEAT_MS), calls.next()).await.flatten() {
                 Some(response) => return response,
-                None => calls.push(self.call(request, limit)),
+                None => calls.push(self.call_as(class, request, limit)),
             }
         }
         calls.next().await.expect("no call has ended")
