@@ -36,9 +36,11 @@ pub struct AuditAttributes<'a> {
 
 /// Pod subresources that give access to a running pod and leave no entry in the Raft log.
 const ALWAYS_AUDITED: [&str; 3] = ["exec", "attach", "portforward"];
+/// This URL gives the keys of the CA and of Secrets.
+const BACKUP_KEYS: &str = "/rutter/v1/backup/keys";
 
-/// The first matching rule decides. Unmatched requests are not logged, except exec, attach and
-/// port-forward.
+/// The first matching rule decides. Unmatched requests are not logged, except exec, attach,
+/// port-forward and the keys of a backup.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     rules: Vec<AuditRule>,
@@ -123,7 +125,8 @@ impl Policy {
         let request = &attributes.request;
         let within = request.group.is_empty()
             && request.resource == "pods"
-            && ALWAYS_AUDITED.contains(&request.subresource);
+            && ALWAYS_AUDITED.contains(&request.subresource)
+            || request.path.contains(BACKUP_KEYS);
         let least =
             if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
         match self.rules.iter().find(|rule| rule.matches(attributes)) {

@@ -116,6 +116,7 @@ pub mod storage {
 }
 
 use crate::kind::Kind;
+use model::limits::{OBJECT_BYTES_MAX, OBJECT_RESERVE_BYTES};
 use model::object::facet::Facet;
 use model::object::{Body, BodyError};
 use serde_json::Value;
@@ -309,7 +310,16 @@ pub fn facet(resource: &str, object: &Value) -> Facet {
 /// # Errors
 /// If the object lacks apiVersion, kind or name, or is too large or too deeply nested.
 pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
-    Body::new(object, facet(resource, object))
+    check_size(Body::new(object, facet(resource, object))?)
+}
+
+/// Applies the limit of controllers and nodes.
+pub(crate) fn check_size(body: Body) -> Result<Body, BodyError> {
+    let reserve = if body.facet.deleting.is_some() { 3 * OBJECT_RESERVE_BYTES } else { 0 };
+    if body.text.len() > OBJECT_BYTES_MAX + reserve {
+        return Err(BodyError::TooLarge(body.text.len()));
+    }
+    Ok(body)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub mod component_status;
 pub mod dispatch;
 pub mod eviction;
 pub mod history;
+pub(crate) mod large_request;
 pub mod non_resource;
 pub mod resource_metrics;
 pub mod reviews;

@@ -5,6 +5,7 @@ pub mod console;
 pub(crate) mod forwarding;
 pub(crate) mod large_response;
 pub mod request;
+pub(crate) mod unsent;
 pub(crate) mod websocket;
 
 use crate::authentication::x509;

@@ -177,6 +177,8 @@ pub const CONVERSION_BYTES_MAX: usize = 512 * 1024;
 /// Reviews of stored objects that are open or wait, for one conversion webhook. They outlive their
 /// requests.
 pub const CONVERSION_CALLS_MAX: usize = 256;
+/// Each client may have this many, whatever the others have.
+pub const CONVERSION_CALLS_RESERVED: usize = 8;
 /// Size of the cached results of all conversion webhooks.
 pub const CONVERTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Size of an `Audit-ID` supplied by the client.
@@ -198,12 +200,12 @@ pub const STREAMS_LINGER: Duration = Duration::from_secs(5);
 /// Buffer size for an incomplete terminal resize message.
 pub const RESIZE_BYTES_MAX: usize = 4 * 1024;
 
-/// The costly evaluations of expressions that run at once, each on a blocking thread.
-pub const EXPRESSION_THREADS_MAX: usize = 8;
+/// The costly expressions and large requests that run at once, each on a blocking thread.
+pub const WORKER_THREADS_MAX: usize = 8;
 /// The queues over which the clients that wait for such a thread are spread.
-pub const EXPRESSION_QUEUES: usize = 61;
+pub const WORKER_QUEUES: usize = 61;
 /// The threads that the clients of one queue can have.
-pub const EXPRESSION_THREADS_PER_QUEUE: usize = 2;
+pub const WORKER_THREADS_PER_QUEUE: usize = 2;
 /// Open requests of one member to one aggregated API server, shared fairly between clients. Each
 /// needs a stream of a node's session, which has 192.
 pub const AGGREGATED_REQUESTS_MAX: usize = 64;
@@ -241,3 +243,14 @@ pub const OPENED_SECRETS_KEPT: usize = 16;
 pub const TRANSACTION_ATTEMPTS: usize = 16;
 /// The bytes of the objects that a transaction reads and writes.
 pub const TRANSACTION_BYTES_MAX: usize = 48 << 20;
+
+/// Bytes of the responses that clients have not read yet. Smaller pieces are not counted.
+pub const UNSENT_BYTES_MAX: usize = 512 << 20;
+pub const CHARGED_BYTES_MIN: usize = 1024;
+/// A request whose decoded objects need more memory than this runs on a worker thread.
+pub const INLINE_DECODED_BYTES_MAX: usize = 512 << 10;
+/// That memory for all such requests, and for those of one queue. Further ones wait.
+pub const DECODED_BYTES_MAX: usize = 512 << 20;
+pub const DECODED_BYTES_PER_QUEUE: usize = 128 << 20;
+/// The metrics of deleted kinds are dropped at each scrape, and after this many new series.
+pub const NEW_SERIES_MAX: u64 = 256;

@@ -3,7 +3,7 @@ pub mod flow_control;
 pub(crate) mod monitored;
 pub mod page;
 
-use crate::limits::METRIC_SHARDS;
+use crate::limits::{METRIC_SHARDS, NEW_SERIES_MAX};
 use crate::request::context::RequestContext;
 use dashmap::DashMap;
 use rt::monitor::{Labels, Metric, Series};
@@ -33,6 +33,8 @@ type SeriesByLabels = DashMap<Labels, Series, BuildHasherDefault<DefaultHasher>>
 pub struct Metrics {
     requests: SeriesByLabels,
     durations: SeriesByLabels,
+    /// The series created since those of deleted kinds were last dropped.
+    new_series: AtomicU64,
     watch_events: AtomicU64,
     audit_events: AtomicU64,
     audit_lost: AtomicU64,
@@ -44,6 +46,7 @@ impl Default for Metrics {
         Self {
             requests: DashMap::with_hasher_and_shard_amount(Default::default(), METRIC_SHARDS),
             durations: DashMap::with_hasher_and_shard_amount(Default::default(), METRIC_SHARDS),
+            new_series: AtomicU64::default(),
             watch_events: AtomicU64::default(),
             audit_events: AtomicU64::default(),
             audit_lost: AtomicU64::default(),
@@ -56,11 +59,23 @@ impl Metrics {
     pub fn count_request(&self, context: &RequestContext, code: u16, took: Duration) {
         let code = code.to_string();
         let labels = labels(context, &code);
-        series(&self.requests, &REQUESTS, &labels).add(1);
+        self.series(&self.requests, &REQUESTS, &labels).add(1);
         if !context.long_running() {
             let [_code, others @ ..] = labels;
-            series(&self.durations, &DURATIONS, &others).observe(took);
+            self.series(&self.durations, &DURATIONS, &others).observe(took);
         }
+    }
+
+    fn series(&self, all: &SeriesByLabels, metric: &Metric, labels: &[(&str, &str)]) -> Series {
+        let create = || {
+            self.new_series.fetch_add(1, Ordering::Relaxed);
+            Series::new(metric)
+        };
+        all.entry(Labels::new(labels)).or_insert_with(create).clone()
+    }
+
+    pub(crate) fn has_many_new_series(&self) -> bool {
+        self.new_series.load(Ordering::Relaxed) >= NEW_SERIES_MAX
     }
 
     pub fn count_watch_events(&self, events: u64) {
@@ -70,10 +85,6 @@ impl Metrics {
     pub fn count_audit_event(&self, kept: bool) {
         if kept { &self.audit_events } else { &self.audit_lost }.fetch_add(1, Ordering::Relaxed);
     }
-}
-
-fn series(all: &SeriesByLabels, metric: &Metric, labels: &[(&str, &str)]) -> Series {
-    all.entry(Labels::new(labels)).or_insert_with(|| Series::new(metric)).clone()
 }
 
 /// The labels of a request, sorted by name.

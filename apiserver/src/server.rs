@@ -8,7 +8,7 @@
 //! 3. `serve_resource`: timeout.
 //! 4. `filter`: audit, the member's health, authorization, priority and fairness; then the past
 //!    view, the body and the kind.
-//! 5. `handlers::dispatch`: the handler of the verb.
+//! 5. `handlers::dispatch`: the handler of the verb, for large objects on a worker thread.
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server. The console's
 //! files pass none of the steps.
@@ -24,10 +24,11 @@ use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
 use crate::handlers::dispatch::dispatch;
 use crate::handlers::history::reading::resolve_mark;
+use crate::handlers::large_request;
 use crate::handlers::non_resource::{self, NonResourceRequest};
-use crate::http::console;
 use crate::http::large_response::{self, Preferences};
 use crate::http::request::{Content, PendingBody, Request, Response};
+use crate::http::{console, unsent};
 use crate::limits::{PIECE_BYTES, REQUEST_MAX};
 use crate::request::context::{AUDIT_ID, RequestContext};
 use crate::request::info::{self, RequestInfo, Route};
@@ -139,13 +140,19 @@ impl ApiServer {
             let code = response.code.as_u16();
             tracing::debug!(parent: &context.span, code, "request served");
             state.metrics.count_request(&context, code, rt::now().since(context.began));
+            if state.metrics.has_many_new_series() {
+                crate::metrics::page::forget_deleted(state);
+            }
             let response = response.with(AUDIT_ID, &context.audit_id);
             let response = match context.admission.take_warnings() {
                 warnings if warnings.is_empty() => response,
                 warnings => response.warn(&warnings),
             };
             let response = state.flows.add_headers(state.member(), &context, response);
-            let response = audit::record_response(state, context, response);
+            let mut response = audit::record_response(state, context, response);
+            if let Some(connection) = connection {
+                response = unsent::charge(response, connection);
+            }
             match pace {
                 Some(pace) => large_response::send(response, preferences, pace),
                 None => response,
@@ -299,7 +306,10 @@ async fn serve_resource(
     }
     let serving = async {
         let request = filter(state, context, request, target, body).await?;
-        dispatch(request, context.verb).await
+        match large_request::decoded_bytes(&request, context.verb) {
+            Some(bytes) => Box::pin(large_request::serve(request, context.verb, bytes)).await,
+            None => dispatch(request, context.verb).await,
+        }
     };
     timeout::within(limit, pin!(serving)).await
 }
@@ -320,7 +330,8 @@ async fn filter(
     if let Some(reason) = state.member().unhealthy_reason() {
         return Err(Status::unavailable(reason));
     }
-    context.kind_served = resolve::kind_in(state, &state.member().view(), &target).is_some();
+    context.kind_served = resolve::kind_in(state, &state.member().view(), &target)
+        .is_some_and(|kind| is_served(&kind, &target));
 
     let fields = attributes::required_fields(query.get("fieldSelector"));
     let attributes = attributes::of(&target, context.verb, &fields);
@@ -355,7 +366,7 @@ async fn filter(
     http.body = seat.receive(body).await?;
     context.body = http.body.clone();
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
-    context.kind_served = true;
+    context.kind_served = is_served(&kind, &target);
     let format = resolve::response_format(&http, &query, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;
     let origin = context.origin();
@@ -375,6 +386,10 @@ async fn filter(
         origin,
         draft: None,
     })
+}
+
+fn is_served(kind: &api::kind::Kind, target: &RequestInfo) -> bool {
+    target.subresource.is_empty() || kind.subresource(&target.subresource).is_some()
 }
 
 /// Waits for the request's seats. A stream needs one only if it rebuilds a past view.

@@ -1,10 +1,10 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
 pub(crate) mod consistency;
-pub(crate) mod expression_threads;
 pub mod metrics_source;
 pub mod nodes;
 pub mod operator;
 pub(crate) mod served_kinds;
+pub(crate) mod worker_threads;
 
 use crate::admission::cache::AdmissionCache;
 use crate::audit::sink::AuditConfig;
@@ -32,7 +32,6 @@ use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use consensus::Member;
 use dashmap::DashMap;
-use expression_threads::ExpressionThreads;
 use model::revision::Revision;
 use parking_lot::Mutex;
 use rt::fair::{Slot, Slots};
@@ -43,6 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use store::view::View;
 use tokio::sync::{Notify, Semaphore};
+use worker_threads::WorkerThreads;
 
 /// Clients cannot choose watch ids, so the hasher needs no random keys.
 type WatchIdHasher = BuildHasherDefault<DefaultHasher>;
@@ -108,7 +108,7 @@ pub(crate) struct ServerState {
     catalog: CatalogCache,
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
-    pub expressions: ExpressionThreads,
+    pub workers: WorkerThreads,
     pub flows: FlowControl,
     pub conversions: ConversionCache,
     watches: Arc<OpenWatches>,
@@ -123,6 +123,7 @@ pub(crate) struct ServerState {
     pub turns: Turns<Holder>,
     /// Views that clients are paging through, by revision, with the time of last use.
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
+    pub(crate) forecasts: worker_threads::SharedLimit,
     /// The clients that wait for an answer of the debugger.
     debugger_queues: Mutex<BTreeMap<Holder, Weak<Semaphore>>>,
 }
@@ -163,7 +164,7 @@ impl ServerState {
             catalog: CatalogCache::default(),
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
-            expressions: ExpressionThreads::default(),
+            workers: WorkerThreads::default(),
             flows: FlowControl::default(),
             conversions: ConversionCache::default(),
             watches,
@@ -175,6 +176,7 @@ impl ServerState {
             metrics: Metrics::default(),
             turns: Turns::new(TURN),
             pages: Mutex::default(),
+            forecasts: worker_threads::SharedLimit::new(1, 1),
             debugger_queues: Mutex::default(),
         }
     }

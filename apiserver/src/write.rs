@@ -11,6 +11,7 @@ pub mod managed_fields;
 pub mod patch;
 pub mod quota;
 mod secrets;
+mod size;
 pub mod submit;
 pub mod subresource;
 mod validation;

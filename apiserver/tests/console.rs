@@ -26,6 +26,9 @@ async fn the_consoles_files_need_no_credentials_and_are_not_compressed_again() {
     assert_eq!((page.code, page.body.len()), (200, LARGE_BYTES));
     assert_eq!(ask_as(&api, None, "GET", "/api/v1/pods", &[], "").await.code, 401);
 
+    let proxied = ask_as(&api, None, "GET", "/console/", &["X-Forwarded-For: ::1"], "").await;
+    assert_eq!(proxied.code, 403, "the pages of pods would share its origin");
+
     let without = serve::standalone().await;
     assert_eq!(ask_as(&without, None, "GET", "/console/", &[], "").await.code, 401);
 }

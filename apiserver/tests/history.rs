@@ -171,6 +171,57 @@ fn revisions_older_than_an_hour_need_the_history_permission() {
 }
 
 #[test]
+fn no_answer_about_the_past_has_a_value_from_any_field_of_a_secret() {
+    with_clock(async |later| {
+        let api = with_roles().await;
+        let before = now(&api).await;
+        // "marker" is "bWFya2Vy" in base64.
+        let annotations = json!({LAST_APPLIED: "marker", "kapp.k14s.io/original": "marker"});
+        let secret = json!({
+            "metadata": {"name": "s", "annotations": annotations},
+            "data": {"a": "bWFya2Vy"}, "stringData": {"b": "marker"},
+        });
+        made(&api, SECRETS, secret).await;
+        let then = now(&api).await;
+        let emptied = json!({"metadata": {"name": "s"}});
+        let change =
+            revision(&by(&api, "root", "PUT", &format!("{SECRETS}/s"), &emptied).await.json());
+        later.advance(HOUR / 4);
+        made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
+
+        let group = "/apis/history.rutter.dev/v1";
+        let mut replies = vec![get(&api, "root", &format!("/asof/{then}{SECRETS}")).await];
+        for resource in
+            get(&api, "root", group).await.json()["resources"].as_array().expect("a list")
+        {
+            let name = resource["name"].as_str().expect("a name");
+            let (suffix, spec) = match name {
+                "changes" | "blames" => {
+                    ("?fieldSelector=object=secret/s,all=true".into(), Value::Null)
+                }
+                "versions" => (format!("/{then}"), Value::Null),
+                "differences" | "timelines" => {
+                    (format!("?fieldSelector=since={before},until={then}"), Value::Null)
+                }
+                "explanations" => (String::new(), json!({"revision": change})),
+                "transactions" => ("?dryRun=All".into(), json!({"undo": {"revision": change}})),
+                "restores" => {
+                    ("?dryRun=All".into(), json!({"object": "secret/s", "at": then.to_string()}))
+                }
+                "forecasts" => continue,
+                _ => panic!("add a question for {name}"),
+            };
+            let method = if spec.is_null() { "GET" } else { "POST" };
+            let path = format!("{group}/namespaces/a/{name}{suffix}");
+            replies.push(by(&api, "root", method, &path, &json!({"spec": spec})).await);
+        }
+        for Reply { code, body, .. } in replies {
+            assert!(code < 300 && !body.contains("marker") && !body.contains("bWFya2Vy"), "{body}");
+        }
+    });
+}
+
+#[test]
 fn values_of_old_secrets_are_not_shown() {
     with_clock(async |later| {
         let api = with_roles().await;

@@ -122,7 +122,7 @@ fn rows() -> Vec<Row> {
             "",
             options(64 * 1024),
             413,
-            "for options and subresources",
+            "for a body that is not stored",
         ),
     ]
 }

@@ -476,7 +476,7 @@ async fn a_node_registers_only_with_allowed_labels() {
 }
 
 /// Changes that make a mirror pod forbidden, each with the reason.
-const FORBIDDEN_MIRRORS: [(fn(&mut Value), &str); 13] = [
+const FORBIDDEN_MIRRORS: [(fn(&mut Value), &str); 14] = [
     (
         |pod| {
             let spec = json!({
@@ -524,6 +524,10 @@ const FORBIDDEN_MIRRORS: [(fn(&mut Value), &str); 13] = [
     (
         |pod| pod["spec"]["volumes"] = json!([{"name": "v", "secret": {"secretName": "s"}}]),
         "can not create pods that reference secrets",
+    ),
+    (
+        |pod| pod["spec"]["resourceClaims"] = json!([{"name": "a", "resourceClaimName": "a"}]),
+        "can not create pods that reference resourceclaims",
     ),
     (
         |pod| pod["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "c"}}]),

@@ -353,7 +353,11 @@ async fn a_token_of_a_secret_is_valid_while_the_secret_exists() {
     assert_eq!(who(&server, &token).await, Err(401), "the Secret has another token");
     let none = json!({"data": {"token": null}}).to_string();
     assert_eq!(ask(&server, "PATCH", &format!("{secrets}/old"), &merge, none).await.code, 200);
-    assert!(who(&server, &token).await.is_ok(), "it is filled again");
+    assert_eq!(who(&server, &token).await, Err(401), "the revoked token does not return");
+    let filled = ask(&server, "GET", &format!("{secrets}/old"), &[], "").await.json();
+    let token = STANDARD.decode(filled["data"]["token"].as_str().expect("it is filled again"));
+    let token = String::from_utf8(token.expect("base64")).expect("text");
+    assert!(who(&server, &token).await.is_ok());
     assert_eq!(ask(&server, "DELETE", &format!("{secrets}/old"), &[], "").await.code, 200);
     assert_eq!(who(&server, &token).await, Err(401));
 }

@@ -202,7 +202,7 @@ impl Connection {
     ) -> Result<Value, Failure> {
         let (status, bytes) =
             self.call(method, path, body.map(|body| Bytes::from(body.to_string()))).await?;
-        let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let value = model::json::value(&bytes).unwrap_or_default();
         if status < 300 {
             return Ok(value);
         }

@@ -27,10 +27,14 @@ pub async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
     })
 }
 
-/// A join token for `role`: member or node.
-pub async fn token(target: &ApiClient, role: pki::token::Role) -> Result<String, Failure> {
+/// A join token for `role`, and only for `node` if that is given.
+pub async fn token(
+    target: &ApiClient,
+    role: pki::token::Role,
+    node: Option<String>,
+) -> Result<String, Failure> {
     let response =
-        call(target, &OperatorRequest::CreateToken { role, valid_seconds: None }).await?;
+        call(target, &OperatorRequest::CreateToken { role, valid_seconds: None, node }).await?;
     let text = response.get("token").and_then(Value::as_str);
     text.map(str::to_owned)
         .ok_or_else(|| Failure::new("the member returned no token", "see its log"))

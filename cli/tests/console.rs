@@ -13,7 +13,7 @@ use testing::{Process, TIMEOUT, eventually};
 const NAMESPACES: &str = "/api/v1/namespaces";
 
 /// A running `rutter console`.
-struct Console {
+pub(crate) struct Console {
     child: Process,
     host: String,
     /// The random path, with its leading slash.
@@ -35,7 +35,7 @@ impl Reply {
 
 impl Console {
     /// Starts it with `--dir` or `--kubeconfig`.
-    fn start(flag: &str, path: &Path) -> Self {
+    pub(crate) fn start(flag: &str, path: &Path) -> Self {
         Self::spawn(Command::new(rutter()).args(["console", "--no-open", flag]).arg(path))
     }
 
@@ -78,6 +78,11 @@ impl Console {
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
         let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a code");
         Reply { code, head: head.to_lowercase(), body: body.to_owned() }
+    }
+
+    /// The status code of a request without a body.
+    pub(crate) fn code(&self, method: &str, path: &str) -> u16 {
+        self.ask(method, &format!("{}{path}", self.prefix), &["Content-Length: 0"]).code
     }
 
     /// Gets a path below the random one.

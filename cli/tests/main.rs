@@ -1,4 +1,5 @@
 //! The integration tests of this crate, in one executable to save link time.
+mod access;
 mod addresses;
 mod aggregation;
 mod asof;

@@ -236,7 +236,8 @@ fn an_image_from_a_private_registry() {
         return;
     }
     let port = PORT + 40;
-    let cluster = Cluster::start(PORT + 200, &["--members", "1"]);
+    let trusted = format!("--registry=127.0.0.1:{port}=http://127.0.0.1:{port}");
+    let cluster = Cluster::start(PORT + 200, &["--members", "1", &trusted]);
     let config = cluster.path("registry.yml");
     let root = cluster.path("registry");
     let users = cluster.path("registry.users");

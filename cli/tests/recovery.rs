@@ -23,7 +23,7 @@ fn command(dir: &Path, line: &str) -> Command {
 }
 
 /// Returns the standard output of a success, or the standard error of a failure.
-fn run(dir: &Path, line: &str, answer: &str) -> Result<String, String> {
+pub(crate) fn run(dir: &Path, line: &str, answer: &str) -> Result<String, String> {
     let mut child = command(dir, line).spawn().expect("rutter runs");
     // The command may end without reading.
     let _ = child.stdin.take().expect("it is piped").write_all(answer.as_bytes());

@@ -167,6 +167,10 @@ pub(crate) const OBJECT_OVERHEAD_BYTES: u64 = 128;
 pub(crate) const UPKEEP_PARTS: u64 = 4;
 /// The Events about refused writes may exceed a limit by one of this many parts.
 pub(crate) const NOTICE_PARTS: u64 = 8;
+/// A node may grow an object's status, and its other fields, to this size at any limit.
+pub(crate) const NODE_REPORT_BYTES_MAX: usize = 32 * 1024;
+/// Beyond that, it may add one of this many parts of the state's limit in a day.
+pub(crate) const NODE_PARTS: u64 = 16;
 /// Bytes by which one step of a deletion may grow an object at a limit.
 pub(crate) const DELETION_GROWTH_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of a Lease whose renewal counts as upkeep.

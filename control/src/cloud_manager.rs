@@ -244,7 +244,7 @@ impl CloudManager {
         let by = Actor { actor: MEMBER_ACTOR, agent: SCALER_AGENT };
         let valid_millis = NODE_PROVISION_MAX.as_secs() * 1_000;
         let authority = self.authority.get();
-        let token = self.tokens.create(by, &authority, valid_millis);
+        let token = self.tokens.create(by, &authority, valid_millis, node);
         let token = token.await.map_err(|status| CallError::Api(status.message.clone()))?;
         let members = self.tokens.members();
         Ok(NewInstance { node_name: node.into(), group, members, token: token.to_string() })

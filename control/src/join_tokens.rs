@@ -1,7 +1,8 @@
 //! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of
 //! Kubernetes' bootstrap tokens, but with a keyed hash instead of the secret.
 use api::status::Status;
-use api::typed::core_v1::Secret;
+use api::typed::core_v1::{Node, Secret};
+use apiserver::authentication::agent::AgentCertificate;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
@@ -24,6 +25,18 @@ const USED_BY: &str = "used-by";
 const USED_KEY: &str = "used-key";
 /// The key that marks a token whose machine has registered its Node.
 const REGISTERED: &str = "registered";
+/// The key for the only name under which the token admits a node.
+const NODE: &str = "node";
+/// The key that marks a token whose machine took an existing Node. It has that Node's last join.
+const PREDECESSOR: &str = "predecessor";
+
+/// Whose place the machine of a token may take.
+#[derive(Clone, Copy)]
+pub(crate) enum Replaces<'a> {
+    Nobody,
+    Member(u64),
+    Node(&'a str),
+}
 
 fn key(id: &str) -> Key {
     Key::new(Secret::RESOURCE, NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
@@ -43,8 +56,9 @@ impl NodeTokens {
         by: Actor<'_>,
         authority: &Authority,
         valid_ms: u64,
+        node: &str,
     ) -> Result<Token, Status> {
-        create(&self.0, by, authority, Role::Node, valid_ms, None).await
+        create(&self.0, by, authority, Role::Node, valid_ms, Replaces::Node(node)).await
     }
 
     /// The link addresses at which a token is accepted.
@@ -53,8 +67,7 @@ impl NodeTokens {
     }
 }
 
-/// Creates a token and stores its hash. `replaces` is the ID of the member that the new one
-/// replaces.
+/// Creates a token and stores its hash.
 ///
 /// # Errors
 /// If the write cannot be committed.
@@ -64,14 +77,18 @@ pub(crate) async fn create(
     authority: &Authority,
     role: Role,
     valid_ms: u64,
-    replaces: Option<u64>,
+    replaces: Replaces<'_>,
 ) -> Result<Token, Status> {
     let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
     let expires = Millis(member.now().0.saturating_add(valid_ms));
     // All 128 bits must be unpredictable.
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);
-    let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
+    let member_id = if let Replaces::Member(id) = replaces { Some(id) } else { None };
+    let mut object = object(&token, &token.to_stored(&authority.token_key(), member_id));
+    if let Replaces::Node(name) = replaces {
+        Secret::FIELD.data().insert(&mut object, NODE, STANDARD.encode(name));
+    }
     let body = api::kinds::body(Secret::RESOURCE, &object)
         .map_err(|why| Status::internal(why.to_string()))?;
     let writes = vec![Write {
@@ -149,6 +166,9 @@ pub(crate) async fn redeem(
         let same = same && is_registered(view, &token.id) != Some(true);
         return if same { Ok(()) } else { Err(used(&by)) };
     }
+    if let Some(join) = last_join(view, name) {
+        Secret::FIELD.data().insert(&mut value, PREDECESSOR, STANDARD.encode(join));
+    }
     Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
     Secret::FIELD.data().insert(&mut value, USED_KEY, STANDARD.encode(fingerprint));
     let body = api::kinds::body(Secret::RESOURCE, &value)
@@ -170,8 +190,42 @@ pub(crate) async fn redeem(
     }
 }
 
+/// `None` if there is no such Node.
+fn last_join(view: &View, name: &str) -> Option<String> {
+    let node = view.get(Node::RESOURCE, "", name)?;
+    Some(AgentCertificate::for_node(node).join.unwrap_or_else(|| "none".into()))
+}
+
+/// Checks that the token admits a node of this name. An existing Node gives its machine the Secrets
+/// of its pods, so it needs a token that was made for it.
+///
+/// # Errors
+/// If the token is for another name, or another machine has taken the Node since it was used.
+pub(crate) fn check_node(view: &View, id: &str, name: &str) -> Result<(), LinkError> {
+    let secret = view.get_key(&key(id)).map(|secret| secret.value()).unwrap_or_default();
+    let [node, used_by, predecessor] =
+        [NODE, USED_BY, PREDECESSOR].map(|key| decoded(Secret::new(&secret), key));
+    let problem = match (node, last_join(view, name)) {
+        (Some(other), _) if other != name => format!("the token is for node {other}"),
+        (_, None) => return Ok(()),
+        // `redeem` decides about a repeated request.
+        (_, Some(join)) if join.starts_with(&format!("{id}@")) => return Ok(()),
+        (Some(_), join) if used_by.is_none() || join == predecessor => return Ok(()),
+        _ => format!("node {name} already exists"),
+    };
+    Err(LinkError::Refused(format!(
+        "{problem}: choose another name, or make a token with `rutter token --node {name}`"
+    )))
+}
+
+/// Whether the token's machine has never had a Node; `None` if the token does not exist.
+pub(crate) fn may_create_node(view: &View, id: &str) -> Option<bool> {
+    let secret = view.get_key(&key(id))?.value();
+    Some([REGISTERED, PREDECESSOR].iter().all(|key| Secret::new(&secret).data().get(key).is_none()))
+}
+
 /// Whether the token's machine has registered its Node; `None` if the token does not exist.
-pub(crate) fn is_registered(view: &View, id: &str) -> Option<bool> {
+fn is_registered(view: &View, id: &str) -> Option<bool> {
     let secret = view.get_key(&key(id))?.value();
     Some(Secret::new(&secret).data().get(REGISTERED).is_some())
 }
@@ -216,9 +270,13 @@ mod tests {
         let member = Member::standalone();
         let now = rt::wall();
         let authority = Authority::generate("c", now).expect("founds");
-        let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
+        let token = create(&member, BY, &authority, Role::Node, 60_000, Replaces::Nobody)
+            .await
+            .expect("made");
         let replacement =
-            create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
+            create(&member, BY, &authority, Role::Member, 60_000, Replaces::Member(7))
+                .await
+                .expect("made");
         let view = member.view();
         let secret = authority.token_key();
         assert_eq!(kept(&view, &replacement.id).expect("kept").replaces, Some(7));
@@ -244,8 +302,9 @@ mod tests {
     async fn a_token_admits_only_one_machine() {
         let member = Member::standalone();
         let authority = Authority::generate("c", rt::wall()).expect("founds");
-        let token =
-            create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
+        let token = create(&member, BY, &authority, Role::Member, 60_000, Replaces::Nobody)
+            .await
+            .expect("made");
         let before = member.view();
         let spend = async |view: &View, name: &str, key: &str| {
             redeem(&member, view, &token, name, key).await

@@ -86,6 +86,12 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 pub const VERSION_BYTES_MAX: usize = 128;
 /// Messages queued for one node. Further updates wait in the log.
 pub const NODE_QUEUE_MAX: usize = 256;
+/// Bytes of the reports of one node that wait. Only a status may be larger alone, and is refused.
+pub const NODE_QUEUE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// How often the certificate of a node that does not read is checked.
+pub const BLOCKED_SESSION_CHECK: Duration = Duration::from_secs(1);
+/// Sessions of one machine on one member, including refused ones.
+pub const MACHINE_SESSIONS_MAX: usize = 32;
 /// Attempts to write a node's report after write conflicts.
 pub const REPORT_RETRIES: u32 = 10;
 /// The timeout of a request to another member, and of opening a stream.

@@ -15,7 +15,7 @@ use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use api::typed::core_v1::Node;
-use apiserver::authentication::agent::AgentCertificate;
+use apiserver::authentication::agent::{AgentCertificate, token_of};
 use bytes::Bytes;
 use consensus::{ChangeError, Health, Member, MemberInfo};
 use link::error::LinkError;
@@ -27,7 +27,7 @@ use messages::frame::FrameError;
 use model::cluster::Format;
 use pki::authority::{Authority, CertificateSubject};
 use pki::error::PkiError;
-use pki::token::{Role, Token};
+use pki::token::{Role, StoredToken, Token};
 use rt::fair::{Slots, address_holder};
 use rt::monitor::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -177,7 +177,10 @@ impl LinkServer {
                 Err(error) => session.close(&error.to_string()),
             },
             Peer::Member(name) => {
-                while let Ok((sender, receiver)) = session.accept().await {
+                let token = session.certificate().and_then(token_of);
+                while let Some((sender, receiver)) =
+                    self.accept_from_member(&name, token.as_deref(), &session).await
+                {
                     let link_server = self.clone();
                     let name = name.clone();
                     let session = session.clone();
@@ -206,6 +209,36 @@ impl LinkServer {
                     Some(None) => session.close("timed out waiting for the join request"),
                     None => session.close("too many machines are joining; try again"),
                 }
+            }
+        }
+    }
+
+    /// Returns the next stream. The certificate that came with a token counts only while that token
+    /// is valid, or from the address of the member of its name. Later ones prove the CA's key.
+    async fn accept_from_member(
+        &self,
+        name: &str,
+        token: Option<&str>,
+        session: &Session,
+    ) -> Option<(Sender, Receiver)> {
+        let Some(token) = token else {
+            return session.accept().await.ok();
+        };
+        let host =
+            |address: &str| address.parse().ok().map(|at: SocketAddr| at.ip().to_canonical());
+        loop {
+            // The timeout also ends the streams that are open already.
+            let accepted = rt::timeout(HELLO_TIMEOUT, session.accept()).await;
+            let is_member = self.member.members().iter().any(|entry| {
+                entry.info.name == name && host(&entry.info.link) == host(session.remote())
+            });
+            let is_valid = |token: StoredToken| token.expires > self.member.now();
+            if !is_member && !join_tokens::kept(&self.member.view(), token).is_some_and(is_valid) {
+                session.close("the join token has expired or was deleted; join with a new one");
+                return None;
+            }
+            if let Some(accepted) = accepted {
+                return accepted.ok();
             }
         }
     }
@@ -468,6 +501,10 @@ impl LinkServer {
         let Ok(Some(request)) = receiver.json::<JoinRequest>().await else {
             return session.close("invalid join request");
         };
+        // A stranger must not fill the journal with long names.
+        if request.name.len() > pki::limits::NAME_BYTES_MAX {
+            return session.close("the name is too long");
+        }
         let answer = match self.admit(&request).await {
             Ok(answer) => answer,
             Err(why) => {
@@ -510,6 +547,7 @@ impl LinkServer {
         let (holder, reset_secret, member_id) = match token.role {
             Role::Node => {
                 check_node_name(&view, &name)?;
+                join_tokens::check_node(&view, &token.id, &name)?;
                 (CertificateSubject::NewNode { name }, None, None)
             }
             Role::Member => {
@@ -518,13 +556,14 @@ impl LinkServer {
                 (CertificateSubject::Member { name }, Some(secret), Some(self.member.free_id()))
             }
         };
-        let join = (token.role == Role::Node).then(|| format!("{}@{}", token.id, now.0 / 1_000));
-        let uris = AgentCertificate { join: join.clone(), ..AgentCertificate::default() }.uris();
+        let join = format!("{}@{}", token.id, now.0 / 1_000);
+        let uris =
+            AgentCertificate { join: Some(join.clone()), ..AgentCertificate::default() }.uris();
         let certificate = authority.sign_with(&holder, &uris, &request.public_key, now)?;
         join_tokens::redeem(&self.member, &view, &token, &request.name, &request.public_key)
             .await?;
-        if let Some(join) = &join {
-            admit_machine(&self.member, &request.name, join).await?;
+        if token.role == Role::Node {
+            admit_machine(&self.member, &request.name, &join).await?;
         }
         tracing::info!(
             name = request.name,

@@ -123,8 +123,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let authority = wired.authority.get();
         let network = network::load(config, &directory, &wired.member).await?;
         if !identity.entered {
-            identity.entered = true;
-            directory.save(&identity, &Credentials::Authority(authority.clone()))?;
+            enter(&directory, &mut identity, &authority, &endpoint)?;
         }
         let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
@@ -307,6 +306,20 @@ async fn open_link(
     let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
     let bind = || Endpoint::serve_members_apart(config.link, &own, secret, raft.spawner());
     Ok(wait_for_release::retry_while_in_use(taken, bind).await?)
+}
+
+/// Saves the CA of a new member, and replaces the certificate that ends with its join token.
+fn enter(
+    directory: &Directory,
+    identity: &mut MemberIdentity,
+    authority: &Arc<Authority>,
+    endpoint: &Endpoint,
+) -> Result<(), ControlError> {
+    identity.entered = true;
+    let credentials = Credentials::Authority(authority.clone());
+    directory.save(identity, &credentials)?;
+    let (own, _) = link_identity(&identity.name, &credentials, rt::wall())?;
+    Ok(link::sessions::Sessions::renew(endpoint, &own)?)
 }
 
 /// The member's link certificate and its secret for QUIC stateless resets.

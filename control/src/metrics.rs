@@ -57,6 +57,7 @@ pub(crate) fn register(member: &Member) -> Registration {
         if leader.leading().is_some() {
             let view = leader.view();
             report_nodes(&view, report);
+            report_runtimes(&view, report);
             report_pods(&view, leader.now(), report);
         }
     })
@@ -107,6 +108,38 @@ fn report_nodes(view: &View, report: &mut Report) {
     }
 }
 
+/// It is only a notice, because a distribution may have patched an old version.
+fn report_runtimes(view: &View, report: &mut Report) {
+    let version = Node::FIELD.status().node_info().container_runtime_version();
+    let nodes = view.list(Node::RESOURCE, None);
+    let mut affected =
+        nodes.filter(|node| version.decode(node).as_str().is_some_and(has_known_escapes));
+    if let Some(first) = affected.next() {
+        let others = match affected.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        report.notices.push(format!(
+            "The runc of node {}{others} has known container escapes (CVE-2025-31133, \
+             CVE-2025-52565, CVE-2025-52881): before you run untrusted pods, install runc 1.2.8, \
+             1.3.3 or later, and restart the agent.",
+            first.key.name
+        ));
+    }
+}
+
+fn has_known_escapes(runtime: &str) -> bool {
+    runtime.split("+runc-").skip(1).any(|version| {
+        let numbers = version.split(|one: char| !one.is_ascii_digit());
+        let numbers: Vec<u32> = numbers.filter_map(|number| number.parse().ok()).collect();
+        match numbers[..] {
+            [1, 4, 0, ..3, ..] => version.contains("rc"),
+            [0, ..] | [1, ..2, ..] | [1, 2, ..8, ..] | [1, 3, ..3, ..] => true,
+            _ => false,
+        }
+    })
+}
+
 fn report_pods(view: &View, now: Millis, report: &mut Report) {
     let starting = view.list(Pod::RESOURCE, None).filter(|pod| {
         pod.facet.field("status.phase") == Some("Pending")
@@ -115,4 +148,17 @@ fn report_pods(view: &View, now: Millis, report: &mut Report) {
     let oldest = starting.map(|pod| pod.created.0).min();
     let millis = oldest.map_or(0, |created| now.0.saturating_sub(created));
     report.count(&START_WAIT, &[], millis / 1_000);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_versions_of_runc_before_the_fixes_have_known_escapes() {
+        let is_affected = |version| has_known_escapes(&format!("oci://0.1.0+runc-{version}"));
+        assert_eq!(["1.1.5+ds1", "1.2.7", "1.3.2", "1.4.0-rc.2"].map(is_affected), [true; 4]);
+        assert_eq!(["1.2.8", "1.3.10", "1.4.0-rc.3", "1.4.0+ds1"].map(is_affected), [false; 4]);
+        assert!(!has_known_escapes("process://0.1.0"));
+    }
 }

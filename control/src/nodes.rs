@@ -21,16 +21,17 @@ mod usage;
 mod watches;
 mod writes;
 
-pub(crate) use guard::admit_machine;
+pub use guard::admit_machine;
 
 use crate::authority::CurrentAuthority;
 use crate::leader::while_leading;
 use crate::limits::{
-    HELLO_TIMEOUT, NODE_QUEUE_MAX, POD_STREAMS_MAX, SESSIONS_MAX, VERSION_BYTES_MAX,
+    HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX, POD_STREAMS_MAX,
+    SESSIONS_MAX, VERSION_BYTES_MAX,
 };
 use crate::peers::Peers;
 use crate::stop::Stop;
-use apiserver::authentication::agent::NodeRefusal;
+use apiserver::authentication::agent::{NodeRefusal, token_of};
 use apiserver::authentication::signer::Signer;
 use apiserver::encryption::Keys;
 use apiserver::node_access::NodeAccess;
@@ -57,6 +58,9 @@ use tokio::sync::{Semaphore, mpsc};
 use usage::UsageTable;
 use writes::ReportWriter;
 
+/// The name of a node, and the id of the token with which it has joined.
+type Machine = (String, Option<String>);
+
 /// Serves the node sessions of one member. Clones share their state.
 #[derive(Clone)]
 pub struct Nodes {
@@ -66,6 +70,8 @@ pub struct Nodes {
     /// Connections to the other members, if there are any.
     peers: Option<Peers>,
     table: Arc<SessionTable>,
+    /// Each session holds a clone of its machine's value.
+    machines: Arc<parking_lot::Mutex<std::collections::BTreeMap<Machine, Arc<()>>>>,
     /// The streams to pods that the leader relays for this member, by namespace.
     relayed: Slots<String>,
     shared: Arc<SharedFeed>,
@@ -88,6 +94,7 @@ impl Nodes {
             name: name.into(),
             peers,
             table: Arc::default(),
+            machines: Arc::default(),
             relayed: Slots::new(POD_STREAMS_MAX),
             shared: Arc::default(),
             first_syncs: Arc::new(Semaphore::new(1)),
@@ -136,6 +143,12 @@ impl Nodes {
         let Peer::Node(node) = session.peer().clone() else {
             return session.close("the peer is not a node");
         };
+        // A deleted node can still connect, and each session has buffers.
+        let machine = (node.clone(), session.certificate().and_then(token_of));
+        let counted = self.machines.lock().entry(machine.clone()).or_default().clone();
+        if Arc::strong_count(&counted) > MACHINE_SESSIONS_MAX + 1 {
+            return session.close("this machine has too many sessions");
+        }
         let error = match self.run_session(&session, &node).await {
             Err(error) | Ok(error) => error,
         };
@@ -144,6 +157,11 @@ impl Nodes {
             "node session ended; the node becomes NotReady unless it reconnects"
         );
         session.close(&error.to_string());
+        let mut machines = self.machines.lock();
+        if Arc::strong_count(&counted) == 2 {
+            machines.remove(&machine);
+        }
+        drop(counted);
     }
 
     /// How many nodes have a session here.
@@ -268,7 +286,8 @@ impl Nodes {
         let record_usage = |report| self.usage.record(&self.member.view(), node, report);
         let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
         let writing = std::pin::pin!(author.write_reports(work, outbox));
-        let sending = std::pin::pin!(outbox::send(sender, queue));
+        let refusal = || author.guard.check(&self.member.view()).err().map(guard::refused);
+        let sending = std::pin::pin!(outbox::send(sender, queue, refusal));
         let incoming = race(when_woken(feeding), when_woken(receiving));
         race(incoming, race(when_woken(writing), when_woken(sending))).await
     }
@@ -326,15 +345,27 @@ impl Nodes {
 /// reports.
 async fn receive(
     mut receiver: Receiver,
-    reports: mpsc::Sender<Box<FromNode>>,
+    reports: mpsc::Sender<writes::QueuedReport>,
     outbox: mpsc::Sender<Bytes>,
     record_usage: impl Fn(UsageReport),
 ) -> LinkError {
+    receiver.allow_large_frames();
+    let space = Arc::new(Semaphore::new(NODE_QUEUE_BYTES_MAX));
     loop {
-        let message = match receiver.json::<FromNode>().await {
-            Ok(Some(message)) => message,
+        let frame = match receiver.frame().await {
+            Ok(Some(frame)) => frame,
             Ok(None) => return LinkError::Closed("the node closed its stream".into()),
             Err(error) => return error,
+        };
+        // A tenant's pod can make a message too large, and must not end the node's session so. A
+        // status needs an answer, and is not decoded here.
+        if frame.len() > NODE_QUEUE_BYTES_MAX && !frame.starts_with(br#"{"status":"#) {
+            continue;
+        }
+        let bytes = frame.len().min(NODE_QUEUE_BYTES_MAX) as u32;
+        let message = match serde_json::from_slice(&frame) {
+            Ok(message) => message,
+            Err(error) => return FrameError::Malformed(error.to_string()).into(),
         };
         let handled = match message {
             FromNode::Ping { sent } => {
@@ -348,10 +379,14 @@ async fn receive(
             FromNode::Hello { .. } => {
                 Err(FrameError::Malformed("duplicate hello message".into()).into())
             }
-            report => reports
-                .send(Box::new(report))
-                .await
-                .map_err(|_| LinkError::Closed("the session is closing".into())),
+            report => {
+                let share = space.clone().acquire_many_owned(bytes).await;
+                let queued = (Box::new(report), share.expect("the semaphore is never closed"));
+                reports
+                    .send(queued)
+                    .await
+                    .map_err(|_| LinkError::Closed("the session is closing".into()))
+            }
         };
         if let Err(error) = handled {
             return error;

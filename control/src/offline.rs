@@ -41,8 +41,6 @@ pub async fn serve(member: Member, keys: Keys) -> Result<String, ControlError> {
 #[derive(Default)]
 pub struct SecretKeys {
     pub keys: Keys,
-    /// The text of `KEY_FILE`.
-    pub(crate) file: Option<String>,
 }
 
 impl SecretKeys {
@@ -60,6 +58,6 @@ impl SecretKeys {
         let parsed = file.as_deref().map(config::parse).transpose();
         let keys = Keys::default();
         keys.set(parsed.map_err(ControlError::KeyFile)?.unwrap_or_default());
-        Ok(Self { keys, file })
+        Ok(Self { keys })
     }
 }

@@ -13,6 +13,7 @@ use crate::backup;
 use crate::controller_manager::timings::SchedulerTimings;
 use crate::error::Cause;
 use crate::join_tokens;
+use crate::join_tokens::Replaces;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{
@@ -64,8 +65,9 @@ impl Operator {
         let answer = match OperatorRequest::parse(&operation)? {
             OperatorRequest::Status => json!(self.status().await),
             OperatorRequest::ListTokens => json!({"tokens": join_tokens::list(&member.view())}),
-            OperatorRequest::CreateToken { role, valid_seconds } => {
-                self.token(by, role, valid_seconds, None).await?
+            OperatorRequest::CreateToken { role, valid_seconds, node } => {
+                let replaces = node.as_deref().map_or(Replaces::Nobody, Replaces::Node);
+                self.token(by, role, valid_seconds, replaces).await?
             }
             OperatorRequest::ListMembers => json!({"members": members(&member.members())}),
             OperatorRequest::RemoveMember { name } => self.remove(by, &name).await?,
@@ -224,8 +226,15 @@ impl Operator {
         by: Actor<'_>,
         role: Role,
         valid_seconds: Option<u64>,
-        replaces: Option<u64>,
+        replaces: Replaces<'_>,
     ) -> Result<Value, Status> {
+        if let Replaces::Node(name) = replaces {
+            pki::subject::check_name(name)
+                .map_err(|error| Status::bad_request(error.to_string()))?;
+            if role != Role::Node {
+                return Err(Status::bad_request("node: only a node's token can name a node"));
+            }
+        }
         let default_ms = if role == Role::Member { MEMBER_TOKEN_MS } else { NODE_TOKEN_MS };
         let valid_ms = valid_seconds.map_or(default_ms, |seconds| seconds.saturating_mul(1_000));
         if u128::from(valid_ms) > TOKEN_MAX.as_millis() || valid_ms == 0 {

@@ -207,3 +207,30 @@ async fn a_users_certificate_with_a_nodes_name_opens_no_session() {
     let agent = cluster.connect(&cluster.sign(&subject, &Default::default(), rt::wall())).await;
     assert!(agent.closed().await.contains("not issued to a Rutter agent"));
 }
+
+#[tokio::test]
+async fn a_deleted_node_loses_its_session_although_it_does_not_read() {
+    let cluster = Cluster::new();
+    let (_, renewed) = cluster.join().await;
+    let mut agent = cluster.connect(&renewed).await;
+    let pause = Duration::from_millis(200);
+    while rt::timeout(pause, agent.send(FromNode::Ping { sent: 1 })).await.is_some() {}
+    cluster.put_node(json!({"labels": {"a": "b"}})).await;
+    rt::sleep(pause).await;
+
+    cluster.delete_node().await;
+    assert!(agent.closed().await.contains("the node is refused"));
+}
+
+#[tokio::test]
+async fn a_deleted_node_has_few_sessions_with_small_frames() {
+    let cluster = Cluster::new();
+    let (_, renewed) = cluster.join().await;
+    cluster.delete_node().await;
+    let mut agents = Vec::new();
+    for _ in 0..=control::limits::MACHINE_SESSIONS_MAX {
+        agents.push(cluster.connect(&renewed).await);
+    }
+    assert!(agents.pop().expect("an agent").closed().await.contains("too many sessions"));
+    assert!(agents[0].session.call(&vec![b' '; 100_000]).await.is_err());
+}

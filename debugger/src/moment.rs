@@ -16,8 +16,8 @@ use store::history::query::ChangeQuery;
 /// The name of the ConfigMap that maps the names of marks to revisions.
 pub const MARKS: &str = "rutter-marks";
 
-/// Returns the revision that was the newest at the moment. A mark is looked up in `namespace`, and
-/// then in `default`.
+/// Returns the revision that was the newest at the moment. A mark is looked up in `namespace` and
+/// in `default`, which must agree.
 ///
 /// # Errors
 /// 400 for an invalid or future moment or an unknown mark, 410 before the retained history.
@@ -115,9 +115,20 @@ fn mark(past: Past<'_>, namespace: &str, name: &str) -> Result<Revision, Status>
         // The marks of a deleted namespace help to restore it.
         let object = last_version(past, &Key::new(ConfigMap::RESOURCE, namespace, MARKS))?;
         let data = object.map(|object| object.value_at(&["data"])).unwrap_or_default();
-        for (name, revision) in data.as_object().into_iter().flatten() {
-            let revision = revision.as_str().and_then(|text| text.parse().ok());
-            marks.extend(revision.map(|revision| (name.clone(), Revision(revision))));
+        for (own, revision) in data.as_object().into_iter().flatten() {
+            let Some(revision) = revision.as_str().and_then(|text| text.parse().ok()) else {
+                continue;
+            };
+            // A tenant must not choose the moment that an administrator means.
+            if let Some(other) = marks.insert(own.clone(), Revision(revision))
+                && own == name
+                && other.0 != revision
+            {
+                return Err(Status::bad_request(format!(
+                    "the mark {name} is ambiguous: it is revision {other} in the namespace \
+                     default, and {revision} in {namespace}; give the revision"
+                )));
+            }
         }
     }
     marks.get(name).copied().ok_or_else(|| {

@@ -1,5 +1,6 @@
 //! Plans transactions: `apply`, `undo` and `restore`. A plan lists whole objects, which the API
 //! server passes through authorization, admission and quotas, and writes as one command.
+mod access;
 mod conflicts;
 mod helm;
 mod kinds;
@@ -13,7 +14,7 @@ mod version;
 mod volumes;
 
 pub use conflicts::of_apply as conflicts_of_apply;
-pub use kinds::needs_token;
+pub use kinds::{gives_access, needs_token};
 pub(crate) use kinds::{is_derived, is_initial};
 pub use reversal::plan;
 pub use selection::Caller;

@@ -24,6 +24,14 @@ pub const ATTEMPTS_KEPT: usize = 2;
 pub const SLOW_MOUNT_CHECKS: u32 = 4;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Each such volume also has at most an equal share of this.
+pub const POD_VOLUMES_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Bytes of a container's variables, and of its expanded command. Linux usually accepts 2 MiB.
+pub const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Each container also has at most an equal share of this.
+pub const POD_EXPANDED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of the expanded command of a probe.
+pub const PROBE_COMMAND_BYTES_MAX: usize = 256 * 1024;
 /// The first and the longest back-off between connection attempts. A node must reach a new leader
 /// before that counts it as silent (10 s).
 pub const RECONNECT_WAIT_FIRST: Duration = Duration::from_millis(200);
@@ -189,6 +197,8 @@ pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
 /// get all pairs. The Services of a namespace that have more ports share the further pairs.
 pub const SERVICE_PORTS_COMPLETE: usize = 8;
 pub const SERVICE_PAIRS_SHARED: usize = 8_192;
+/// A pair with session affinity has a set of its own, and counts as this many of the shared pairs.
+pub const SERVICE_AFFINITY_PAIRS: usize = 32;
 /// The interval between checks whether a process has taken or released the port of a load balancer.
 pub const SERVICE_PORTS_EVERY: Duration = Duration::from_secs(30);
 /// Concurrent streams from members. A session allows a few more, so that the agent can send a

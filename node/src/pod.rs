@@ -4,6 +4,7 @@ pub mod action_key;
 pub mod admission;
 pub mod api_servers;
 pub mod backoff;
+pub mod budget;
 pub mod env;
 pub mod eviction;
 #[cfg(test)]

@@ -62,5 +62,5 @@ pub(crate) fn split_service_key(key: &str) -> (&str, &str) {
 
 /// Null if the text is not JSON, which the agent's cache rules out.
 pub(crate) fn decode_text(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_default()
+    model::json::decode(text).unwrap_or_default()
 }

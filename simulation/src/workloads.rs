@@ -12,6 +12,7 @@ pub(crate) mod forecasts;
 mod history;
 mod hogs;
 mod host_ports;
+mod hostile;
 pub(crate) mod ingress;
 mod jobs;
 mod leases;
@@ -35,6 +36,7 @@ pub(crate) mod volumes;
 pub(crate) mod webhooks;
 mod worker;
 
+pub(crate) use hostile::HOSTILE;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -42,7 +44,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 31] = [
+pub const ALL: [&Workload; 32] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -74,14 +76,15 @@ pub const ALL: [&Workload; 31] = [
     &transactions::WORKLOAD,
     &undo::WORKLOAD,
     &bindings::WORKLOAD,
+    &hostile::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 3] =
-    [log::WORKLOAD.name, forecasts::WORKLOAD.name, bindings::WORKLOAD.name];
+pub(crate) const NEVER_DRAWN: [&str; 4] =
+    [log::WORKLOAD.name, forecasts::WORKLOAD.name, bindings::WORKLOAD.name, hostile::WORKLOAD.name];
 
 /// Looks up a workload by its current or its old name.
 ///
@@ -113,6 +116,7 @@ impl WorkloadClient {
             && namespaces::clean_up(self).await
             && quotas::clean_up(self).await
             && webhooks::clean_up(self).await
+            && hostile::clean_up(self).await
             && cloud::clean_up(self).await
     }
 }

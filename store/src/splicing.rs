@@ -25,6 +25,7 @@ fn splice(write: &Write, view: &View) -> Option<Splice> {
     let old = view.get_key(&write.key)?;
     // A splice's checksum would hide the injected bug.
     if write.condition != Condition::Revision(old.revision)
+        || new.text.len() as u64 > model::splice::TEXT_BYTES_MAX
         || old.hash.is_multiple_of(SPLICE_CHAIN_LENGTH)
         || injected(Bug::RevisionConditionIgnored)
     {

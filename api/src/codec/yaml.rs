@@ -7,7 +7,9 @@ use crate::codec::json;
 use crate::status::Status;
 use model::json::depth;
 use model::json::parsed::Parsed;
-use model::limits::{YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_NODES_MAX};
+use model::limits::{
+    REQUEST_BYTES_MAX, YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_EXPANSION_MAX, YAML_NODES_MAX,
+};
 use serde_json::Value;
 
 /// Parses a YAML body.
@@ -26,6 +28,8 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     let bad =
         |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
     let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
+    // A file may be larger than a request.
+    let expanded_max = REQUEST_BYTES_MAX.max(bytes.len());
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
         with_snippet: false,
@@ -33,6 +37,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
             max_nodes: YAML_NODES_MAX,
             max_depth: YAML_DEPTH_MAX,
             max_documents: 1,
+            max_total_scalar_bytes: (bytes.len() * YAML_EXPANSION_MAX).min(expanded_max),
         },
         alias_limits: serde_saphyr::alias_limits! {
             max_total_replayed_events: YAML_ALIAS_EVENTS_MAX,

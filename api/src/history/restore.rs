@@ -14,6 +14,7 @@ fn schema() -> Value {
             "A revision, a time, an age like -15m, or a mark. Existing objects then get their \
              earlier fields too. Default: just before the last deletion.",
         ),
+        "intoNewNamespace": field("boolean", "Allow objects of an earlier namespace of this name."),
         "inParts": field("boolean", "Bring back only as many missing objects as one change holds."),
     });
     with_spec(

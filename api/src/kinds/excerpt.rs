@@ -6,7 +6,6 @@
 use crate::kinds;
 use crate::server_side_apply::managed_fields::UPDATERS_MAX;
 use crate::typed::core_v1::Pod;
-use model::limits::OBJECT_BYTES_MAX;
 use model::object::cursor::JsonCursor;
 use model::object::edit::{self, Edit};
 use model::object::{Body, BodyError, Object, raw};
@@ -88,10 +87,7 @@ impl PodRemainder<'_> {
             ("spec", Edit::With(&spec)),
         ];
         let text = edit::apply(&short.text, &edits).expect("a body is canonical JSON");
-        if text.len() > OBJECT_BYTES_MAX {
-            return Err(BodyError::TooLarge(text.len()));
-        }
-        Ok(Body { text: text.into(), ..short })
+        super::check_size(Body { text: text.into(), ..short })
     }
 }
 

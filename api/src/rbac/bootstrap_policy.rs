@@ -200,7 +200,7 @@ pub fn reconcile(expected: &Value, existing: &Value) -> Option<Value> {
         let lacking = missing_items(expected.pointer(selectors), existing.pointer(selectors));
         append(&mut complete["aggregationRule"]["clusterRoleSelectors"], lacking);
     } else if expected.get("rules").is_some() {
-        let more = missing(&Rule::all_of(existing), &Rule::all_of(expected));
+        let more = missing(&Rule::all_of(existing), &Rule::all_of(expected)).unwrap_or_default();
         append(&mut complete["rules"], more.iter().map(Rule::to_value).collect());
     }
     if expected.get("subjects").is_some() {

@@ -1,5 +1,5 @@
 //! A PolicyRule: matching it against a request, and comparing rules for the escalation check.
-use model::limits::RULE_PARTS_MAX;
+use model::limits::{MISSING_RULES_BYTES_MAX, RULE_COMPARISONS_MAX, RULE_PARTS_MAX};
 use serde_json::{Value, json};
 
 /// Allows verbs on resources or on non-resource URLs.
@@ -21,6 +21,11 @@ fn has(list: &[Box<str>], text: &str) -> bool {
 
 fn has_or_all(list: &[Box<str>], text: &str) -> bool {
     list.iter().any(|known| &**known == ALL || &**known == text)
+}
+
+fn has_resource(list: &[Box<str>], text: &str) -> bool {
+    let has_all = |sub| list.iter().any(|known| known.strip_prefix("*/") == Some(sub));
+    has_or_all(list, text) || text.split_once('/').is_some_and(|(_, sub)| has_all(sub))
 }
 
 impl Rule {
@@ -90,13 +95,6 @@ impl Rule {
         let all = |mine: &[Box<str>], theirs: &[Box<str>]| {
             has(mine, ALL) || theirs.iter().all(|text| has(mine, text))
         };
-        let resource = |text: &str| {
-            let sub = text.split_once('/').map(|(_, sub)| sub);
-            has_or_all(&self.resources, text)
-                || sub.is_some_and(|sub| {
-                    self.resources.iter().any(|known| known.strip_prefix("*/") == Some(sub))
-                })
-        };
         let names = match other.names.is_empty() {
             true => self.names.is_empty(),
             false => self.names.is_empty() || other.names.iter().all(|name| has(&self.names, name)),
@@ -104,56 +102,24 @@ impl Rule {
         all(&self.verbs, &other.verbs)
             && all(&self.groups, &other.groups)
             && names
-            && other.resources.iter().all(|text| resource(text))
+            && other.resources.iter().all(|text| has_resource(&self.resources, text))
             && other
                 .paths
                 .iter()
                 .all(|path| self.paths.iter().any(|known| path_covers(known, path)))
     }
 
-    /// Splits the rule into rules of one verb, group, resource and name, or one verb and path. A
-    /// rule that would have more than `RULE_PARTS_MAX` parts is returned whole.
-    #[must_use]
-    pub fn parts(&self) -> Vec<Self> {
-        let counts = [&self.verbs, &self.groups, &self.resources].map(|list| list.len());
-        let of_resources = counts
-            .into_iter()
-            .chain([self.names.len().max(1)])
-            .try_fold(1_usize, usize::checked_mul);
-        let count = of_resources
-            .and_then(|count| count.checked_add(self.paths.len().checked_mul(self.verbs.len())?));
-        if count.is_none_or(|count| count > RULE_PARTS_MAX) {
-            return vec![self.clone()];
-        }
-        let mut parts = Vec::new();
-        for group in &self.groups {
-            for resource in &self.resources {
-                for verb in &self.verbs {
-                    let part = Self {
-                        verbs: vec![verb.clone()],
-                        groups: vec![group.clone()],
-                        resources: vec![resource.clone()],
-                        ..Self::default()
-                    };
-                    parts.extend(
-                        self.names
-                            .iter()
-                            .map(|name| Self { names: vec![name.clone()], ..part.clone() }),
-                    );
-                    if self.names.is_empty() {
-                        parts.push(part);
-                    }
-                }
-            }
-        }
-        for path in &self.paths {
-            parts.extend(self.verbs.iter().map(|verb| Self {
-                verbs: vec![verb.clone()],
-                paths: vec![path.clone()],
-                ..Self::default()
-            }));
-        }
-        parts
+    fn strings(&self) -> impl Iterator<Item = &str> {
+        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
+        lists.into_iter().flatten().map(|text| &**text)
+    }
+
+    /// The number of its combinations of verb, group, resource and name, or verb and path.
+    fn part_count(&self) -> usize {
+        let targets = self.groups.len().saturating_mul(self.resources.len());
+        let targets =
+            targets.saturating_mul(self.names.len().max(1)).saturating_add(self.paths.len());
+        targets.saturating_mul(self.verbs.len())
     }
 
     /// Formats the rule as Kubernetes' escalation error does.
@@ -204,11 +170,111 @@ fn path_covers(known: &str, path: &str) -> bool {
         || known.ends_with('*') && path.starts_with(known.trim_end_matches('*'))
 }
 
-/// Returns the parts of `wanted` that no rule in `have` covers.
+/// Returns the parts of `wanted` that no rule in `have` covers, up to `MISSING_RULES_BYTES_MAX`. A
+/// part has one verb, group, resource and name, or one verb and path. A rule with more than
+/// `RULE_PARTS_MAX` parts is compared whole. `None` after `RULE_COMPARISONS_MAX` comparisons.
 #[must_use]
-pub fn missing(have: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
-    let parts = wanted.iter().flat_map(Rule::parts);
-    parts.filter(|part| !have.iter().any(|rule| rule.covers(part))).collect()
+pub fn missing(have: &[Rule], wanted: &[Rule]) -> Option<Vec<Rule>> {
+    let have: Vec<&Rule> = have.iter().collect();
+    let mut search = Search::default();
+    let is_complete = wanted.iter().try_for_each(|rule| search.add(&have, rule)).is_some();
+    (is_complete || !search.missing.is_empty()).then_some(search.missing)
+}
+
+/// Its methods return `None` at a limit.
+#[derive(Default)]
+struct Search {
+    missing: Vec<Rule>,
+    missing_bytes: usize,
+    comparisons: usize,
+}
+
+/// A long string counts as several comparisons.
+fn weight(text: &str) -> usize {
+    1 + text.len() / 64
+}
+
+impl Search {
+    fn add(&mut self, have: &[&Rule], rule: &Rule) -> Option<()> {
+        if rule.part_count() > RULE_PARTS_MAX {
+            let own: usize = rule.strings().map(weight).sum();
+            for held in have {
+                self.charge(own.saturating_mul(held.strings().map(weight).sum()))?;
+                if held.covers(rule) {
+                    return Some(());
+                }
+            }
+            return self.record(rule.clone());
+        }
+
+        for group in &rule.groups {
+            let have = self.narrow(have, group, |held| &held.groups, has_or_all)?;
+            for resource in &rule.resources {
+                let have = self.narrow(&have, resource, |held| &held.resources, has_resource)?;
+                for verb in &rule.verbs {
+                    let have = self.narrow(&have, verb, |held| &held.verbs, has_or_all)?;
+                    self.add_names(&have, [verb, group, resource], &rule.names)?;
+                }
+            }
+        }
+        for path in &rule.paths {
+            let covers =
+                |list: &[Box<str>], path: &str| list.iter().any(|one| path_covers(one, path));
+            let have = self.narrow(have, path, |held| &held.paths, covers)?;
+            for verb in &rule.verbs {
+                let have = self.narrow(&have, verb, |held| &held.verbs, has_or_all)?;
+                if !have.iter().any(|held| held.names.is_empty()) {
+                    self.record(Rule {
+                        verbs: vec![verb.clone()],
+                        paths: vec![path.clone()],
+                        ..Rule::default()
+                    })?;
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// `have` has the rules that allow the verb, group and resource of `part`.
+    fn add_names(&mut self, have: &[&Rule], part: [&str; 3], names: &[Box<str>]) -> Option<()> {
+        if have.iter().any(|held| held.names.is_empty()) {
+            return Some(());
+        }
+        let with = |names| {
+            let [verbs, groups, resources] = part.map(|text| vec![text.into()]);
+            Rule { verbs, groups, resources, names, paths: Vec::new() }
+        };
+        for name in names {
+            if self.narrow(have, name, |held| &held.names, has)?.is_empty() {
+                self.record(with(vec![name.clone()]))?;
+            }
+        }
+        if names.is_empty() { self.record(with(Vec::new())) } else { Some(()) }
+    }
+
+    /// Keeps the rules whose `list` allows `text`.
+    fn narrow<'a>(
+        &mut self,
+        have: &[&'a Rule],
+        text: &str,
+        list: fn(&Rule) -> &[Box<str>],
+        allows: fn(&[Box<str>], &str) -> bool,
+    ) -> Option<Vec<&'a Rule>> {
+        let strings: usize = have.iter().map(|held| 1 + list(held).len()).sum();
+        self.charge((1 + strings).saturating_mul(weight(text)))?;
+        Some(have.iter().copied().filter(|held| allows(list(held), text)).collect())
+    }
+
+    fn charge(&mut self, comparisons: usize) -> Option<()> {
+        self.comparisons = self.comparisons.saturating_add(comparisons);
+        (self.comparisons <= RULE_COMPARISONS_MAX).then_some(())
+    }
+
+    fn record(&mut self, part: Rule) -> Option<()> {
+        self.missing_bytes += size_of::<Rule>() + part.strings().map(str::len).sum::<usize>();
+        self.missing.push(part);
+        (self.missing_bytes <= MISSING_RULES_BYTES_MAX).then_some(())
+    }
 }
 
 /// Merges the verbs of rules that have the same group, resource and name.
@@ -300,7 +366,7 @@ mod tests {
             rule("get - secrets"),
             rule("get . . . /a/b,/c"),
         ];
-        let left = compact(&missing(&have, &wanted));
+        let left = compact(&missing(&have, &wanted).expect("few rules"));
         let shown: Vec<String> = left.iter().map(Rule::describe).collect();
         let want = [
             r#"{APIGroups:[""], Resources:["pods"], Verbs:["watch" "delete"]}"#,
@@ -323,8 +389,16 @@ mod tests {
             names: many("n"),
             ..Rule::default()
         };
-        assert_eq!(rule.parts().len(), 1);
-        assert!(missing(&[self::rule("* * *")], std::slice::from_ref(&rule)).is_empty());
-        assert_eq!(missing(&[self::rule("* * r1")], std::slice::from_ref(&rule)).len(), 1);
+        assert!(rule.part_count() > RULE_PARTS_MAX);
+        assert_eq!(missing(&[self::rule("* * *")], &vec![rule.clone(); 5_000]), None);
+        assert!(
+            missing(&[self::rule("* * *")], std::slice::from_ref(&rule))
+                .expect("one rule")
+                .is_empty()
+        );
+        assert_eq!(
+            missing(&[self::rule("* * r1")], std::slice::from_ref(&rule)).expect("one rule").len(),
+            1
+        );
     }
 }

@@ -6,10 +6,13 @@ pub mod tokens;
 
 use api::admission::node_restriction::{addresses, check_new_node, check_node_update, events};
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
+use api::kinds::core::node::LINK_ANNOTATION;
 use api::status::Status;
+use api::typed::AnyObject;
 use api::user::{AGENT, MASTERS, UserInfo};
 use base64::Engine as _;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
 pub(crate) const PLUGIN: Plugin =
@@ -30,7 +33,19 @@ fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Statu
         None => check_create(request, node, object)?,
         Some(old) => check_update(request, node, old, object),
     };
-    forbid(request, reason)
+    forbid(request, reason.or_else(|| check_metadata(node, request.old, object)))
+}
+
+/// With a finalizer, a node could keep an object from being deleted. Without the annotation, its
+/// session would no longer be its heartbeat.
+fn check_metadata(node: &str, old: Option<&Value>, new: &Value) -> Option<String> {
+    let [old, new] = [old.unwrap_or(&Value::Null), new].map(|one| AnyObject::new(one).metadata());
+    let known: BTreeSet<&str> = old.finalizers().iter().collect();
+    if new.finalizers().iter().any(|name| !known.contains(name)) {
+        return Some(format!("node {node:?} is not allowed to add finalizers"));
+    }
+    (old.annotations().get(LINK_ANNOTATION) != new.annotations().get(LINK_ANNOTATION))
+        .then(|| format!("node {node:?} is not allowed to modify the annotation {LINK_ANNOTATION}"))
 }
 
 /// Checks deletions and evictions, which have no mutating pass.
@@ -73,6 +88,9 @@ fn check_create(
             check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new))
         }
         "events" => events::check(request.cluster, node, None, new),
+        "pods" | "resourceslices.resource.k8s.io" if request.user.extra.contains_key(AGENT) => {
+            Some(format!("a Rutter agent creates no {}", request.kind.plural))
+        }
         "pods" => pods::check_create(request.cluster, node, new)?,
         "leases.coordination.k8s.io" => check_lease(request, node, name),
         "csinodes.storage.k8s.io" if name != node => Some(OWN_CSI_NODE.into()),

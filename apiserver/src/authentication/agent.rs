@@ -56,11 +56,7 @@ impl AgentCertificate {
             return None;
         }
 
-        let names = certificate.subject_alternative_name().ok().flatten();
-        let names = names.into_iter().flat_map(|names| &names.value.general_names);
-        let uris: Vec<&str> = names
-            .filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
-            .collect();
+        let uris = uris_of(certificate);
         let millis = |seconds: i64| Millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
         Some(Self {
             uid: find(&uris, UID).map(str::to_owned),
@@ -102,18 +98,33 @@ impl AgentCertificate {
     ///
     /// # Errors
     /// The reason why it is not.
-    pub fn check(&self, node: &Object, now: Millis) -> Result<(), NodeRefusal> {
+    pub fn check(&self, node: &Object) -> Result<(), NodeRefusal> {
         let joined = join_of(node);
         match (&self.uid, &self.join, &joined) {
             (Some(uid), ..) if *uid != node.uid.to_string() => return Err(NodeRefusal::Replaced),
             (None, None, _) => return Err(NodeRefusal::Outdated),
             (_, own, Some(_)) if *own != joined => return Err(NodeRefusal::Replaced),
-            // Another program has created the Node since the join.
-            (None, Some(_), None) if now >= self.expires => return Err(NodeRefusal::Outdated),
+            // A client has created or restored the Node since the join.
+            (None, Some(_), None) => return Err(NodeRefusal::Outdated),
             _ => {}
         }
         if node.facet.deleting.is_some() { Err(NodeRefusal::Deleting) } else { Ok(()) }
     }
+}
+
+/// The id of the join token that a verified certificate of a member or a node names.
+#[must_use]
+pub fn token_of(der: &[u8]) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    Some(find(&uris_of(&certificate), JOIN)?.split_once('@')?.0.to_owned())
+}
+
+fn uris_of<'a>(certificate: &'a X509Certificate<'_>) -> Vec<&'a str> {
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.into_iter().flat_map(|names| &names.value.general_names);
+    names
+        .filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
+        .collect()
 }
 
 fn find<'a>(values: &[&'a str], prefix: &str) -> Option<&'a str> {
@@ -138,9 +149,9 @@ impl Agent {
         Some(Self { certificate: AgentCertificate::of_user(user)?, node: node.to_owned() })
     }
 
-    fn check_in(&self, member: &Member, view: &View) -> Result<(), NodeRefusal> {
+    fn check_in(&self, view: &View) -> Result<(), NodeRefusal> {
         let node = view.get(Node::RESOURCE, "", &self.node).ok_or(NodeRefusal::Deleted)?;
-        self.certificate.check(node, member.now())
+        self.certificate.check(node)
     }
 
     /// Checks the agent's certificate against its Node.
@@ -148,12 +159,12 @@ impl Agent {
     /// # Errors
     /// 401 if the certificate no longer counts, and 503 if the member cannot tell.
     pub(crate) async fn check(&self, member: &Member) -> Result<(), Status> {
-        if self.check_in(member, &member.view()).is_ok() {
+        if self.check_in(&member.view()).is_ok() {
             return Ok(());
         }
         // This member may lag behind the one that issued the certificate.
         let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        self.check_in(member, &view).map_err(|refusal| {
+        self.check_in(&view).map_err(|refusal| {
             tracing::debug!(node = self.node, %refusal, "rejected a node's certificate");
             super::unauthorized()
         })
@@ -166,7 +177,7 @@ impl Agent {
             let name = Some(self.node.as_str().into());
             let filter = WatchFilter { resource, name, ..WatchFilter::default() };
             let Ok(mut watch) = member.watch(filter, member.view().revision()) else { return };
-            while self.check_in(&member, &member.view()).is_ok() && watch.next().await.is_ok() {}
+            while self.check_in(&member.view()).is_ok() && watch.next().await.is_ok() {}
         };
         let content = match response.content {
             Content::Chunks(chunks) => Content::Chunks(Box::pin(chunks.take_until(refused))),
@@ -242,7 +253,7 @@ mod tests {
         .into_iter()
         .enumerate()
         {
-            assert_eq!(certificate.check(node, day(500)), expected, "row {row}");
+            assert_eq!(certificate.check(node), expected, "row {row}");
         }
     }
 }

@@ -49,7 +49,8 @@ impl Claims {
         let Some(expires) = self.expires else {
             let secret = self.secret.as_ref().map_or("", |secret| secret.name.as_str());
             return json!({
-                "iss": LEGACY_ISSUER, "sub": subject, format!("{LEGACY}namespace"): self.namespace,
+                "iss": LEGACY_ISSUER, "sub": subject, "jti": self.id,
+                format!("{LEGACY}namespace"): self.namespace,
                 format!("{LEGACY}secret.name"): secret,
                 format!("{LEGACY}service-account.name"): self.account.name,
                 format!("{LEGACY}service-account.uid"): self.account.uid,

@@ -90,8 +90,10 @@ fn fill(view: &View, keys: &ClusterKeys, secret: &mut Value) {
     put("token", &|| {
         let account = NameAndUid { name: account.clone(), uid: uid.clone() };
         let secret = Some(NameAndUid { name: name.clone(), uid: String::new() });
+        // Signing is deterministic, so a revoked token would otherwise be issued again.
+        let id = model::object::Uid(rt::unique()).to_string();
         keys.signer.sign(
-            &Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }
+            &Claims { id, namespace: namespace.clone(), account, secret, ..Claims::default() }
                 .to_value(),
         )
     });

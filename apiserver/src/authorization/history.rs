@@ -336,9 +336,7 @@ impl<'a> SecretRedactor<'a> {
 /// An open or a sealed Secret without its values.
 pub(crate) fn withheld(secret: &Object) -> Arc<Object> {
     let mut value = secret.value();
-    if encryption::sealed_with(&secret.bytes).is_some() {
-        encryption::key::erase(&secret.key, &mut value);
-    }
+    encryption::key::erase(&secret.key, &mut value);
     let encode = |value: &Value| Body::new(value, (*secret.facet).clone());
     let mut value = redact(value);
     // A Secret of the largest size has no space for the mark beside its other fields.

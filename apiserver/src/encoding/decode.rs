@@ -123,16 +123,25 @@ pub fn untyped(request: &Request) -> Result<Option<Value>, Status> {
     Ok(parse_small_object(request)?.map(|(value, _)| value))
 }
 
+/// Limits a body that is not stored.
+///
+/// # Errors
+/// 413.
+pub fn check_small(request: &Request) -> Result<(), Status> {
+    if request.body.len() > PLAIN_BYTES_MAX {
+        let message = format!(
+            "Request entity too large: limit is {PLAIN_BYTES_MAX} for a body that is not stored"
+        );
+        return Err(Status::new(413, "RequestEntityTooLarge", message));
+    }
+    Ok(())
+}
+
 fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>, Status> {
     if request.body.is_empty() {
         return Ok(None);
     }
-    if request.body.len() > PLAIN_BYTES_MAX {
-        let message = format!(
-            "Request entity too large: limit is {PLAIN_BYTES_MAX} for options and subresources"
-        );
-        return Err(Status::new(413, "RequestEntityTooLarge", message));
-    }
+    check_small(request)?;
     let (value, duplicates) =
         parse(negotiation::body_format(request.header(CONTENT_TYPE))?, &request.body)?;
     if !value.is_object() {

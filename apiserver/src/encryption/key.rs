@@ -114,7 +114,9 @@ pub fn erase(key: &Key, secret: &mut Value) {
     }
 }
 
-fn is_token(key: &Key) -> bool {
+/// Whether the Secret has the name of a bootstrap token or a join token.
+#[must_use]
+pub fn is_token(key: &Key) -> bool {
     &*key.namespace == "kube-system" && key.name.starts_with(JOIN_TOKEN_PREFIX)
 }
 

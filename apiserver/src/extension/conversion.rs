@@ -7,8 +7,8 @@ use crate::encoding::negotiation::ResponseFormat;
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::limits::{
-    CONVERSION_BYTES_MAX, CONVERSION_CALLS_MAX, CONVERSION_OBJECTS_MAX, CONVERSION_TIMEOUT,
-    WEBHOOK_MESSAGE_BYTES_MAX, WEBHOOK_RESPONSE_BYTES_MAX,
+    CONVERSION_BYTES_MAX, CONVERSION_CALLS_MAX, CONVERSION_CALLS_RESERVED, CONVERSION_OBJECTS_MAX,
+    CONVERSION_TIMEOUT, WEBHOOK_MESSAGE_BYTES_MAX, WEBHOOK_RESPONSE_BYTES_MAX,
 };
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
@@ -185,10 +185,11 @@ impl Converter {
         let keys: Vec<Key> = objects.iter().map(|object| self.key(object)).collect();
         let mut cache = self.state.conversions.lock();
         let open = cache.open_calls.entry(self.kind.resource.clone()).or_default();
-        if let Some(call) = open.get(&keys) {
+        if let Some((call, _)) = open.get(&keys) {
             return Ok(call.clone());
         }
-        if open.len() >= CONVERSION_CALLS_MAX {
+        let own = open.values().filter(|(_, holder)| *holder == self.holder).count();
+        if open.len() >= CONVERSION_CALLS_MAX && own >= CONVERSION_CALLS_RESERVED {
             let reason = format!("failed: {}", PostError::Overloaded);
             return Err(self.error(&self.version_of(&objects[0]), &reason));
         }
@@ -209,7 +210,7 @@ impl Converter {
         });
         let interrupted = |_| Err(Status::internal("a conversion was interrupted"));
         let call = task.map(move |result| result.unwrap_or_else(interrupted)).boxed().shared();
-        open.insert(keys, call.clone());
+        open.insert(keys, (call.clone(), self.holder.clone()));
         Ok(call)
     }
 

@@ -49,7 +49,13 @@ pub async fn authorize(
     path: &str,
 ) -> Result<Arc<str>, Status> {
     if let Some(part) = trim_path(path).strip_prefix("/rutter/v1/backup/") {
-        return authorize_backup(state, user, part).await;
+        let verb = if matches!(part, "base" | "entries") { "list" } else { "*" };
+        return authorize_all(state, user, verb).await;
+    }
+    if trim_path(path) == "/rutter/v1/log"
+        || trim_path(path) == "/rutter/v1/token" && method != Method::POST
+    {
+        return authorize_all(state, user, "list").await;
     }
     let method = method.as_str().to_ascii_lowercase();
     let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
@@ -67,12 +73,11 @@ pub async fn authorize(
 
 /// The log reveals every object with its past, and the keys give every right. Many roles for
 /// monitoring may get all URLs, so that is not enough.
-async fn authorize_backup(
+async fn authorize_all(
     state: &ServerState,
     user: &UserInfo,
-    part: &str,
+    verb: &str,
 ) -> Result<Arc<str>, Status> {
-    let verb = if matches!(part, "base" | "entries") { "list" } else { "*" };
     let all = AuthorizationAttributes { verb, group: "*", resource: "*", ..Default::default() };
     let rule = authorization::authorize(state, user, &all).await?;
     authorization::history::authorize(state, user, &all).await?;

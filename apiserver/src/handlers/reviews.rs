@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 /// Answers a review, which is not stored.
 ///
 /// # Errors
-/// 400 for a body that is not a review, 422 for an invalid spec.
+/// 400 for a body that is not a review, 413 for a large one, 422 for an invalid spec.
 pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
+    decode::check_small(&request.http)?;
     let decoded = decode::object(request, crate::request::options::FieldValidation::Ignore).await?;
     let mut review = decoded.value;
     admission::admit_body(request, request.query.get("dryRun").is_some(), &mut review).await?;

@@ -15,6 +15,11 @@ const SANDBOX: HeaderValue =
 /// Returns `None` if the request is not for the console.
 pub(crate) fn serve(handler: ConsoleHandler, request: &Request) -> Option<Response> {
     let (head, body) = handler(&request.method, request.uri.path(), &request.headers)?.into_parts();
+    // Behind a proxy, the pages of pods have no sandbox, and would share the console's origin.
+    if is_through_proxy(request) {
+        let message = "the console is not served through an HTTP proxy; run `rutter console`";
+        return Some(api::status::Status::new(403, "Forbidden", message).into());
+    }
     Some(Response { code: head.status, headers: head.headers, content: Content::Whole(body) })
 }
 

@@ -1,9 +1,14 @@
 //! Collects the metrics that `/metrics` serves.
 use super::flow_control::{REASONS, WAITS};
+use super::monitored::{WEBHOOK_DURATION, WEBHOOK_FAILED_OPEN, WEBHOOK_REJECTIONS};
 use super::{DURATIONS, REQUESTS};
 use crate::state::ServerState;
+use api::typed::admissionregistration_v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
+use api::unstructured::{items, text};
 use rt::monitor::{Labels, Metric, Report};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 const IN_FLIGHT: Metric = Metric::gauge(
@@ -48,6 +53,7 @@ const LEADER: Metric = Metric::gauge("rutter_leader", "Whether this member is th
 /// All metrics of this server and its member.
 #[must_use]
 pub fn render(state: &ServerState) -> String {
+    forget_deleted(state);
     let mut report = state.member().monitor().report();
     for metric in [REQUESTS, DURATIONS, WATCHES, WAITS] {
         report.declare(&metric);
@@ -57,6 +63,31 @@ pub fn render(state: &ServerState) -> String {
     add_store(&mut report, state);
     report.process();
     report.text()
+}
+
+/// Drops the series of the kinds and webhooks that no longer exist.
+pub(crate) fn forget_deleted(state: &ServerState) {
+    let view = state.member().view();
+    let kinds = state.kinds(&view);
+    state.metrics.new_series.store(0, Relaxed);
+    for all in [&state.metrics.requests, &state.metrics.durations] {
+        all.retain(|labels, _| {
+            match ["group", "version", "resource"].map(|name| labels.get(name)) {
+                [_, _, ""] => true,
+                [group, version, resource] => kinds.get(group, version, resource).is_some(),
+            }
+        });
+    }
+
+    let resources =
+        [MutatingWebhookConfiguration::RESOURCE, ValidatingWebhookConfiguration::RESOURCE];
+    let configurations = resources.into_iter().flat_map(|resource| view.list(resource, None));
+    let lists: Vec<_> = configurations.map(|object| object.value_at(&["webhooks"])).collect();
+    let webhooks = lists.iter().flat_map(|list| items(list, ""));
+    let names: BTreeSet<_> = webhooks.map(|webhook| text(webhook, "/name")).collect();
+    for metric in [WEBHOOK_DURATION, WEBHOOK_FAILED_OPEN, WEBHOOK_REJECTIONS] {
+        state.member().monitor().retain(&metric, &|labels| names.contains(labels.get("name")));
+    }
 }
 
 fn add_requests(report: &mut Report, state: &ServerState) {

@@ -1,6 +1,6 @@
 //! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the
-//! log. `control` implements it. Requests are authorized before they arrive here: `backup` by what
-//! it reveals, the others as URLs.
+//! log. `control` implements it. Requests are authorized before they arrive here: backups, the log
+//! and the list of tokens by what they reveal, the others as URLs.
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;

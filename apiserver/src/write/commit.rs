@@ -17,7 +17,7 @@ use api::validation::invalid::invalid;
 use model::command::{Change, Condition, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
-use model::object::{BodyError, Object, Uid};
+use model::object::{Body, BodyError, Object, Uid};
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -263,7 +263,9 @@ pub(super) fn put(
     condition: Condition,
     value: &Value,
 ) -> Result<Write, Status> {
-    let body = kinds::body(&request.kind.resource, &kinds::to_storage(&request.kind, value));
+    let stored = kinds::to_storage(&request.kind, value);
+    // `submit` applies the limit of this client.
+    let body = Body::new(&stored, kinds::facet(&request.kind.resource, &stored));
     Ok(Write { key, condition, change: Change::Put(body.map_err(body_error)?) })
 }
 

@@ -1,6 +1,6 @@
 //! Submits commands to the log and turns failures into a `Status`. The member retries while an
 //! outcome is unknown.
-use super::secrets;
+use super::{secrets, size};
 use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
 use crate::request::draft::Draft;
 use crate::request::resource::ResourceRequest;
@@ -39,6 +39,7 @@ pub async fn submit(
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     if let Some(draft) = &request.draft {
+        size::check(request, &writes)?;
         return Ok(draft.stage(writes).map_err(|(write, refusal)| RefusedWrite { write, refusal }));
     }
     if crate::encryption::applies_to(&request.kind.resource) {
@@ -58,6 +59,7 @@ pub async fn submit_draft(
     transaction: &str,
 ) -> Result<Option<RangeInclusive<Revision>>, Status> {
     let writes = secrets::seal_all(&request.state, &draft.writes()).await?;
+    size::check(request, &writes)?;
     let note = request.origin.note(Some(transaction));
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
     Ok(await_outcome(&request.state, command).await?.ok().map(|done| done.revisions))
@@ -85,6 +87,7 @@ async fn submit_unchanged(
     read: Revision,
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
+    size::check(request, &writes)?;
     submit_command(&request.state, command(request, read, writes)).await
 }
 

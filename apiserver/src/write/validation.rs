@@ -37,5 +37,5 @@ async fn validate_on_thread(
         let change = Change { old: old.as_ref(), new: &new, subresource: &subresource };
         validation::check(&kind, change, effort)
     };
-    request.state.expressions.run(&request.holder, &mut exhausted, work).await?
+    request.state.workers.run(&request.holder, &mut exhausted, work).await?
 }

@@ -266,7 +266,7 @@ async fn a_node_gets_back_neither_its_pod_range_nor_an_earlier_machine() {
     assert_eq!(cluster.get(path).await["spec"]["podCIDR"], Value::Null);
     cluster.patch("root", path, joined("second@0")).await;
     cluster.write("root", "restores", json!({"object": "node/n1", "at": moment})).await;
-    assert_has(&cluster.get(path).await["metadata"]["annotations"], &["second@0"]);
+    assert_eq!(cluster.get(path).await["metadata"]["annotations"]["rutter.dev/join"], Value::Null);
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ pub(crate) async fn add(
         node_name: name.into(),
         group: String::new(),
         members: status.members.into_iter().map(|member| member.link).collect(),
-        token: operator::token(target, pki::token::Role::Node).await?,
+        token: operator::token(target, pki::token::Role::Node, Some(name.into())).await?,
     };
     dir.edit(|state| state.add_machine(&status.cluster, zone, new))??;
     Ok(())

@@ -59,7 +59,11 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
         MemberCommand::Add(cluster) => {
             let response = operator::call(
                 &cluster.target()?,
-                &OperatorRequest::CreateToken { role: Role::Member, valid_seconds: None },
+                &OperatorRequest::CreateToken {
+                    role: Role::Member,
+                    valid_seconds: None,
+                    node: None,
+                },
             )
             .await?;
             output::print(output, &response, |response| {

@@ -239,6 +239,10 @@ fn describe(report: &Report, is_backup: bool) -> String {
     } else if !former.is_empty() {
         lines.push(format!("What {former} wrote without {member} is lost."));
     }
+    if is_backup || !former.is_empty() {
+        lines
+            .push("Repeat each lost revocation: tokens and bindings that return are valid.".into());
+    }
     if !former.is_empty() {
         lines.push(format!("{former} can never come back: if they run again, they are stopped."));
     }
@@ -254,6 +258,7 @@ fn describe_left_out(later: &LeftOut) -> Vec<String> {
     let corrections = &later.corrections;
     for (names, text) in [
         (&later.nodes, "These nodes must join again"),
+        (&corrections.access, "Access that was revoked may return with these objects"),
         (&corrections.shut_out_nodes, "These nodes were deleted since then, and stay shut out"),
         (
             &corrections.newer_secrets,

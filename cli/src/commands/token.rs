@@ -12,6 +12,9 @@ pub(crate) struct Token {
     /// Whether the token is for a node or a member.
     #[arg(long, value_enum, default_value = "node")]
     role: Role,
+    /// Admit only a node of this name. A machine needs such a token to take an existing Node.
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
     /// Lifetime of the token. Default: one day for a node, one hour for a member.
     #[arg(long)]
     valid_seconds: Option<u64>,
@@ -30,7 +33,11 @@ pub(crate) async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
     };
     let response = operator::call(
         &flags.cluster.target()?,
-        &OperatorRequest::CreateToken { role, valid_seconds: flags.valid_seconds },
+        &OperatorRequest::CreateToken {
+            role,
+            valid_seconds: flags.valid_seconds,
+            node: flags.node.clone(),
+        },
     )
     .await?;
     output::print(output, &response, |response| format!("{}\n", field(response, "token")));

@@ -58,6 +58,9 @@ pub(crate) struct Restore {
     /// Bring back the missing objects in several changes, if they are too many for one.
     #[arg(long)]
     in_parts: bool,
+    /// Allow objects of an earlier namespace of the same name. Its new users can then read them.
+    #[arg(long)]
+    into_new_namespace: bool,
     #[command(flatten)]
     writing: WritingFlags,
 }
@@ -106,6 +109,7 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         object: flags.object.required()?,
         at: flags.at.clone().map(|when| when.0),
         in_parts: flags.in_parts,
+        into_new_namespace: flags.into_new_namespace,
         expect: None,
     };
     let mut session = Session::open(&flags.writing, "Restore", output).await?;

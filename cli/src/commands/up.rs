@@ -174,7 +174,9 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     } else {
         for number in 1..=up.nodes {
             await_free_name(&dir, &target, &format!("n{number}")).await;
-            let token = operator::token(&target, pki::token::Role::Node).await?;
+            let token =
+                operator::token(&target, pki::token::Role::Node, Some(format!("n{number}")))
+                    .await?;
             children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
         }
     }

@@ -57,7 +57,7 @@ impl Machines {
         "--token-file=token"
     }
 
-    fn link(&self, name: &str) -> String {
+    pub(crate) fn link(&self, name: &str) -> String {
         self.address(name, 100)
     }
 

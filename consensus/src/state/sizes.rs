@@ -5,10 +5,11 @@ pub(crate) mod priority;
 
 use crate::config::WriteLimits;
 use crate::limits::{
-    NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, REPLACED_BYTES_MIN, REPLACED_PARTS, UPKEEP_PARTS,
+    NODE_PARTS, NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, REPLACED_BYTES_MIN, REPLACED_PARTS,
+    UPKEEP_PARTS,
 };
 use crate::state::disk_alarms::DiskLevel;
-use crate::state::sizes::priority::Priority;
+use crate::state::sizes::priority::{NODE_ACTOR, NODES, Priority};
 use model::command::{Change, Command};
 use model::object::Object;
 use model::revision::{Millis, Revision};
@@ -31,6 +32,8 @@ pub(crate) struct StateSizes {
 struct Sizes {
     total: Usage,
     namespaces: BTreeMap<Arc<str>, Usage>,
+    /// What each node has lately added through this member, in `written`.
+    nodes: BTreeMap<String, Usage>,
     refused_writes: u64,
     /// The revision of the newest checkpoint, and the bytes of its objects that were replaced or
     /// deleted since.
@@ -116,11 +119,15 @@ impl StateSizes {
                 sizes.replaced += before;
             }
             let is_deleted = event.event_type == EventType::Deleted;
+            if is_deleted && &*event.object.key.resource == NODES {
+                sizes.nodes.remove(&*event.object.key.name);
+            }
             let after = if is_deleted { 0 } else { size_of(&event.object) };
             sizes.total.stored = sizes.total.stored + after - before;
             sizes.update(&event.object.key.namespace, &self.limits, |usage| {
                 usage.stored = usage.stored + after - before;
-                usage.written = usage.written_lately(event.time, &self.limits) + after;
+                usage.written =
+                    usage.written_lately(event.time, self.limits.namespace_daily_bytes) + after;
                 usage.written_at = event.time;
             });
         }
@@ -147,6 +154,19 @@ impl StateSizes {
             return Err(reason);
         }
 
+        let added = growth.iter().map(|(_, bytes)| bytes).sum();
+        if let Some(node) = command.actor.strip_prefix(NODE_ACTOR)
+            && let Some(limit) = self.limits.state_bytes.map(|bytes| bytes / NODE_PARTS)
+            && !sizes.charge_node(node, added, limit, view.time())
+            && Priority::of(view, command) != Priority::Essential
+        {
+            sizes.refused_writes += 1;
+            return Err(format!(
+                "node {node} may add {limit} bytes of objects a day: check what it writes, or \
+                 raise --state-bytes on all members"
+            ));
+        }
+
         let mut growth = growth;
         growth.retain(|(_, bytes)| *bytes > 0);
         for (namespace, bytes) in &growth {
@@ -168,6 +188,17 @@ impl Drop for Admitted<'_> {
 }
 
 impl Sizes {
+    /// Counts the bytes for the node, unless they exceed its daily limit.
+    fn charge_node(&mut self, node: &str, bytes: u64, daily: u64, now: Millis) -> bool {
+        let usage = self.nodes.entry(node.to_owned()).or_default();
+        let written = usage.written_lately(now, Some(daily)) + bytes;
+        if written <= daily {
+            usage.written = written;
+            usage.written_at = now;
+        }
+        written <= daily
+    }
+
     /// Changes the usage of a namespace. Forgets an empty one, unless it has written much.
     fn update(
         &mut self,
@@ -222,7 +253,7 @@ impl Sizes {
             }
             let daily = limits.namespace_daily_bytes;
             if exceeded(daily, usage.written).is_some()
-                && let Some(limit) = exceeded(daily, usage.written_lately(rt::wall(), limits))
+                && let Some(limit) = exceeded(daily, usage.written_lately(rt::wall(), daily))
             {
                 return Some(format!(
                     "namespace {namespace} has used its {limit} bytes of history a day: write less \
@@ -235,8 +266,8 @@ impl Sizes {
 }
 
 impl Usage {
-    fn written_lately(&self, now: Millis, limits: &WriteLimits) -> u64 {
-        let Some(daily) = limits.namespace_daily_bytes else { return 0 };
+    fn written_lately(&self, now: Millis, daily: Option<u64>) -> u64 {
+        let Some(daily) = daily else { return 0 };
         // If the log's time was set back, the bytes would otherwise count until it has caught up.
         let elapsed_ms = u128::from(now.0.abs_diff(self.written_at.0));
         let expired = u64::try_from(elapsed_ms * u128::from(daily) / DAY_MS).unwrap_or(u64::MAX);

@@ -22,13 +22,19 @@ pub(super) fn renew(
 }
 
 /// Whether a node whose session comes from `remote` may have a serving certificate for `address`.
-/// With any address, a node could pose as the API server, whose Service has `api_service`. A node
-/// on the member's own machine can do so anyway.
-pub(super) fn may_serve(remote: &str, address: IpAddr, api_service: Ipv4Addr) -> bool {
+/// With any address, a node could pose as the API server, whose Service has `api_service`, or as
+/// one of the `members` behind the same NAT. A node that connects over loopback can do so anyway.
+pub(super) fn may_serve(
+    remote: &str,
+    address: IpAddr,
+    api_service: Ipv4Addr,
+    members: &[IpAddr],
+) -> bool {
     let Ok(remote) = remote.parse::<SocketAddr>() else { return false };
     let remote = remote.ip().to_canonical();
     let address = address.to_canonical();
-    address != api_service && (remote == address || remote.is_loopback())
+    address != api_service
+        && (remote == address && !members.contains(&address) || remote.is_loopback())
 }
 
 #[cfg(test)]
@@ -41,6 +47,7 @@ mod tests {
             ("192.0.2.7:1", "192.0.2.7", true),
             ("[::ffff:192.0.2.7]:1", "192.0.2.7", true),
             ("192.0.2.7:1", "192.0.2.1", false),
+            ("192.0.2.1:1", "192.0.2.1", false),
             ("192.0.2.7:1", "127.0.0.1", false),
             ("127.0.0.1:1", "192.0.2.7", true),
             ("127.0.0.1:1", "10.96.0.1", false),
@@ -49,6 +56,7 @@ mod tests {
                 remote,
                 address.parse().expect("an address"),
                 Ipv4Addr::new(10, 96, 0, 1),
+                &[[192, 0, 2, 1].into()],
             );
             assert_eq!(allowed, expected, "{address} from {remote}");
         }

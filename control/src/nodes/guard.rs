@@ -14,6 +14,7 @@ use model::command::Outcome;
 use model::object::{Object, Uid};
 use model::revision::Revision;
 use parking_lot::Mutex;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
@@ -60,7 +61,7 @@ impl NodeGuard {
             (Some(node), Some((uid, _))) if node.uid != uid => return Err(NodeRefusal::Replaced),
             (Some(node), _) => {
                 match &self.certificate {
-                    Some(certificate) => certificate.check(node, self.member.now())?,
+                    Some(certificate) => certificate.check(node)?,
                     None if node.facet.deleting.is_some() => return Err(NodeRefusal::Deleting),
                     None => {}
                 }
@@ -72,11 +73,21 @@ impl NodeGuard {
         Ok(node)
     }
 
+    /// The addresses for which the node gets no serving certificate.
+    pub(super) fn member_addresses(&self) -> Vec<IpAddr> {
+        let members = self.member.members().into_iter();
+        let addresses = members.flat_map(|entry| [entry.info.api, entry.info.link]);
+        addresses
+            .filter_map(|text| text.parse().ok())
+            .map(|at: SocketAddr| at.ip().to_canonical())
+            .collect()
+    }
+
     fn may_create(&self, view: &View) -> bool {
         let Some(certificate) = &self.certificate else { return true };
         let now = self.member.now();
-        let is_unused = match self.token().map(|token| join_tokens::is_registered(view, token)) {
-            Some(Some(is_registered)) => !is_registered,
+        let is_unused = match self.token().map(|token| join_tokens::may_create_node(view, token)) {
+            Some(Some(may_create)) => may_create,
             Some(None) => now + FIRST_CERTIFICATE_LIFETIME < certificate.expires + REGISTRATION_MAX,
             None => true,
         };
@@ -99,11 +110,7 @@ impl NodeGuard {
 ///
 /// # Errors
 /// If the write cannot be committed.
-pub(crate) async fn admit_machine(
-    member: &Member,
-    node: &str,
-    join: &str,
-) -> Result<(), LinkError> {
+pub async fn admit_machine(member: &Member, node: &str, join: &str) -> Result<(), LinkError> {
     let actor = format!("system:node:{node}");
     let note = format!("a new machine joins as node {node}");
     for _ in 0..REPORT_RETRIES {

@@ -86,7 +86,8 @@ fn heartbeat(view: &View, name: &str) -> Option<Heartbeat> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use feed::report::{LINK_ANNOTATION, put};
+    use api::kinds::core::node::LINK_ANNOTATION;
+    use feed::report::put;
     use model::command::Condition;
     use model::object::key::Key;
     use model::revision::Millis;

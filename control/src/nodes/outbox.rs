@@ -1,5 +1,5 @@
 //! Queues the frames for a node, and writes them to its stream.
-use crate::limits::NODE_WRITE_BYTES;
+use crate::limits::{BLOCKED_SESSION_CHECK, NODE_WRITE_BYTES};
 use bytes::Bytes;
 use link::error::LinkError;
 use link::session::Sender;
@@ -10,8 +10,13 @@ pub(super) async fn enqueue(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Resul
     outbox.send(frame).await.map_err(|_| LinkError::Closed("the node has disconnected".into()))
 }
 
-/// Writes the frames of `queue` until the session fails.
-pub(super) async fn send(mut sender: Sender, mut queue: mpsc::Receiver<Bytes>) -> LinkError {
+/// Writes the frames of `queue` until the session fails. While the node does not read, nothing
+/// else notices that it is shut out, so `refusal` is asked here.
+pub(super) async fn send(
+    mut sender: Sender,
+    mut queue: mpsc::Receiver<Bytes>,
+    refusal: impl Fn() -> Option<LinkError>,
+) -> LinkError {
     while let Some(first) = queue.recv().await {
         let mut bytes = first.len();
         let mut batch = vec![first];
@@ -21,7 +26,15 @@ pub(super) async fn send(mut sender: Sender, mut queue: mpsc::Receiver<Bytes>) -
             bytes += frame.len();
             batch.push(frame);
         }
-        if let Err(error) = sender.send_frames(&batch).await {
+        let refused = async {
+            loop {
+                rt::sleep(BLOCKED_SESSION_CHECK).await;
+                if let Some(error) = refusal() {
+                    return Err(error);
+                }
+            }
+        };
+        if let Err(error) = rt::race(sender.send_frames(&batch), refused).await {
             return error;
         }
     }

@@ -133,12 +133,18 @@ impl NodeRequests {
         match request {
             PortRequest::Certificate { public_key, address } => {
                 let api_service = ClusterNetwork::read(&*self.leader.view()).api_address();
-                let is_own = certificate::may_serve(self.session.remote(), address, api_service);
+                let is_own = certificate::may_serve(
+                    self.session.remote(),
+                    address,
+                    api_service,
+                    &self.guard.member_addresses(),
+                );
                 if !is_own {
                     tracing::warn!(
                         node = self.node, %address, remote = self.session.remote(),
-                        "a node's session does not come from its address, so the certificate of \
-                         its kubelet port names none; its clients must skip verification"
+                        "a node's address is not that of its session, or is a member's, so the \
+                         certificate of its kubelet port names none; its clients must skip \
+                         verification"
                     );
                 }
                 let name = self.node.clone();

@@ -38,6 +38,7 @@ impl apiserver::state::nodes::Nodes for Nodes {
         let head = NodeStream::Metrics { path: path.to_owned() };
         async move {
             let (_sender, mut receiver, slot) = nodes.open_ready(&node, head).await?;
+            receiver.allow_large_frames();
             let page = rt::timeout(REQUEST_TIMEOUT, slot.run(receiver.frame())).await.flatten();
             let page = page.transpose().map_err(|error| unavailable(&node, &error))?;
             let missing = || Status::unavailable(format!("node {node} did not send its metrics"));

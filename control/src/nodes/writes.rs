@@ -19,6 +19,7 @@ use link::error::LinkError;
 use link::session::Session;
 use messages::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
 use model::command::{Condition, Outcome, Write};
+use model::limits::{OBJECT_BYTES_MAX, OWN_NODE_BYTES_MAX};
 use model::object::key::Key;
 use model::revision::Revision;
 use serde_json::Value;
@@ -28,6 +29,9 @@ use std::sync::{Arc, OnceLock};
 use store::view::View;
 use tokio::sync::mpsc;
 
+/// A report, with its share of `NODE_QUEUE_BYTES_MAX`.
+pub(super) type QueuedReport = (Box<FromNode>, tokio::sync::OwnedSemaphorePermit);
+
 /// Writes the reports of one session, with the node as the actor.
 pub(crate) struct ReportWriter {
     pub(crate) leader: Leader,
@@ -35,7 +39,7 @@ pub(crate) struct ReportWriter {
     access: Arc<OnceLock<NodeAccess>>,
     pub(crate) node: String,
     pub(crate) version: String,
-    guard: Arc<NodeGuard>,
+    pub(super) guard: Arc<NodeGuard>,
     /// The node connects over loopback, so it may report loopback addresses.
     local: bool,
 }
@@ -58,10 +62,10 @@ impl ReportWriter {
     /// Writes reports until the session ends, and returns the reason.
     pub(crate) async fn write_reports(
         &self,
-        mut work: mpsc::Receiver<Box<FromNode>>,
+        mut work: mpsc::Receiver<QueuedReport>,
         outbox: mpsc::Sender<Bytes>,
     ) -> LinkError {
-        while let Some(report) = work.recv().await {
+        while let Some((report, _bytes)) = work.recv().await {
             // Boxed, because most sessions have no report at a given time.
             let Some(answer) = Box::pin(self.handle(*report)).await else { continue };
             let Ok(frame) = serde_json::to_vec(&answer) else { continue };
@@ -124,7 +128,6 @@ impl ReportWriter {
             let mut object = object.clone()?;
             if let Some(join) = self.guard.join()
                 && object.is_object()
-                && view.get(Node::RESOURCE, "", node).is_none()
             {
                 Node::FIELD.metadata().annotations().insert(&mut object, JOIN_ANNOTATION, join);
             }
@@ -205,11 +208,21 @@ impl ReportWriter {
             let view = self.leader.view();
             self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
-            let write = self.admit(&view, write).await?;
+            let is_node = &*write.key.resource == Node::RESOURCE;
+            if is_node
+                && write.change.body().is_some_and(|body| body.text.len() > OWN_NODE_BYTES_MAX)
+            {
+                return Err(format!("a node may give its Node at most {OWN_NODE_BYTES_MAX} bytes"));
+            }
+            let mut writes = vec![self.admit(&view, write).await?];
+            // In the same command, because the node can end its session between two.
+            if is_node && let Some(token) = self.guard.token() {
+                writes.extend(join_tokens::mark_registered(&view, token));
+            }
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
             let by = Actor { actor: &actor, agent: &agent };
-            let command = by.command(view.revision(), vec![write]);
+            let command = by.command(view.revision(), writes);
             // A view keeps replaced objects in memory.
             drop(view);
             match self.leader.submit(command).await {
@@ -239,6 +252,9 @@ impl ReportWriter {
 }
 
 fn parsed(raw: &RawValue) -> Result<Value, Rejection> {
+    if raw.get().len() > OBJECT_BYTES_MAX {
+        return Err(format!("a report may have at most {OBJECT_BYTES_MAX} bytes"));
+    }
     serde_json::from_str(raw.get())
         .map_err(|error| format!("the report is not valid JSON: {error}"))
 }

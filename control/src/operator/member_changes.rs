@@ -1,6 +1,7 @@
 //! Operator requests to remove or replace a member, to transfer leadership and to raise the
 //! cluster's format. Removal and replacement first check that a healthy quorum remains.
 use crate::format;
+use crate::join_tokens::Replaces;
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
@@ -114,7 +115,7 @@ impl Operator {
         }
         self.record_change(by, &format!("preparing to replace member {name} (id {})", leaving.id))
             .await?;
-        let mut made = self.token(by, Role::Member, None, Some(leaving.id)).await?;
+        let mut made = self.token(by, Role::Member, None, Replaces::Member(leaving.id)).await?;
         made["replaces"] = name.into();
         made["replacesId"] = leaving.id.into();
         Ok(made)

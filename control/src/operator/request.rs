@@ -21,6 +21,8 @@ pub enum OperatorRequest {
         role: Role,
         #[serde(default, deserialize_with = "number")]
         valid_seconds: Option<u64>,
+        /// The only name under which the token admits a node. That Node may exist.
+        node: Option<String>,
     },
     #[serde(rename = "GET member")]
     ListMembers,
@@ -179,7 +181,7 @@ mod tests {
             OperatorRequest::Status,
             OperatorRequest::RaiseFormat,
             OperatorRequest::Log { from: Some(3), to: None, after: Some(9) },
-            OperatorRequest::CreateToken { role: Role::Member, valid_seconds: None },
+            OperatorRequest::CreateToken { role: Role::Member, valid_seconds: None, node: None },
             OperatorRequest::BackupEntries { cluster: "12".into(), next: 4, chain: "007".into() },
             OperatorRequest::BackupCompleted(BackupCompletion::default()),
         ] {

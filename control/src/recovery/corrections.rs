@@ -1,10 +1,11 @@
 //! What must not go back when a cluster is recovered at an earlier moment: the exclusion of a node,
-//! the loss of a Secret's key, and the deletion of a volume's directory.
+//! the use of a join token, the loss of a Secret's key, and the deletion of a volume's directory.
 use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::persistent_volume::RESTORED;
-use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Secret};
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Secret, ServiceAccount};
 use api::volume_binding::local_path;
 use apiserver::authentication::agent::AgentCertificate;
+use apiserver::encryption::key::is_exempt;
 use apiserver::encryption::sealed_with;
 use apiserver::encryption::state::EncryptionState;
 use controllers::framework::writes::{remove, replace};
@@ -25,6 +26,8 @@ pub struct Corrections {
     pub secrets: u64,
     /// `namespace/name` of the claims whose volumes were deleted or recycled since the moment.
     pub claims: Vec<String>,
+    /// The roles, bindings, accounts and tokens that go back, and may give revoked access again.
+    pub access: Vec<String>,
     #[serde(skip)]
     pub(super) writes: Vec<Write>,
 }
@@ -53,7 +56,28 @@ impl Corrections {
         for secret in changed(Secret::RESOURCE).filter(|secret| is_unreadable(secret)) {
             corrections.secret(secret, later(secret));
         }
+        for (old, new) in view.diff(newest) {
+            corrections.credential(old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+        }
         corrections
+    }
+
+    fn credential(&mut self, old: Option<&Object>, new: Option<&Object>) {
+        let Some(object) = old.or(new) else { return };
+        let key = object.key.clone();
+        if &*key.resource == Secret::RESOURCE && is_exempt(&key, &object.bytes) {
+            // A join token keeps its newest state, so that it admits no second machine.
+            let condition = if old.is_some() { Condition::Exists } else { Condition::Absent };
+            let change = new.map_or(Change::Delete, |new| Change::Put(new.body()));
+            return self.writes.push(Write { key, condition, change });
+        }
+        let is_deleted_account = &*key.resource == ServiceAccount::RESOURCE
+            && new.is_none_or(|new| new.uid != object.uid || new.facet.deleting.is_some());
+        if old.is_some()
+            && (is_deleted_account || debugger::undo::gives_access(&key, &object.value()))
+        {
+            self.access.push(key.to_string());
+        }
     }
 
     fn node(&mut self, old: &Object, new: Option<&Object>) {

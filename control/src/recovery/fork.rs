@@ -6,20 +6,21 @@ use crate::directory::recovery::log_options;
 use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::encryption::key_store::KEY_FILE;
 use crate::error::ControlError;
-use crate::limits::FORK_COMMAND_WRITES_MAX;
+use crate::limits::{FORK_COMMAND_WRITES_MAX, REWRITE_BYTES};
 use crate::offline::SecretKeys;
 use crate::recovery::directory::RecoverError;
 use crate::recovery::{Extent, FORMER_MEMBERS};
 use api::typed::core_v1::{Node, Secret};
 use apiserver::authentication::agent::AgentCertificate;
-use apiserver::encryption::state::EncryptionState;
+use apiserver::encryption::key::EncryptionKey;
+use apiserver::encryption::state::{EncryptionState, KeyRecord};
 use apiserver::encryption::{self, Keys};
 use consensus::{MemberInfo, Recovery, RecoveryError};
 use controllers::framework::writes::{remove, replace};
 use debugger::forecast::external::{self, External};
 use link::error::LinkError;
 use model::cluster::{self, Format};
-use model::command::{Command, CommandId, Entry, Write};
+use model::command::{Change, Command, CommandId, Condition, Entry, Write};
 use model::object::Object;
 use model::revision::Revision;
 use pki::authority::{Authority, CertificateSubject, Identity, Key};
@@ -70,11 +71,9 @@ pub fn write(
 ) -> Result<ForkReport, RecoverError> {
     let recovery = Recovery::of_backup(source, None, extent)?;
     let view = recovery.view();
-    let state = EncryptionState::of(&recovery.newest());
-    // A cluster cannot work with only some of its keys.
-    let has_keys = state.keys.iter().all(|key| secret_keys.keys.get(&key.id).is_some());
-    let SecretKeys { keys, file } = if has_keys { secret_keys } else { SecretKeys::default() };
-    let emptied = empty_secrets(&view, &keys);
+    // With the original's key, a reader of the fork could open the original's later Secrets.
+    let key = Arc::new(EncryptionKey::generate());
+    let (secrets, emptied_secrets) = reseal_secrets(&view, &secret_keys.keys, &key);
 
     let ready = view.list(Node::RESOURCE, None);
     let ready = ready.filter(|node| reconciler::cluster_model::pods::is_node_ready(node));
@@ -85,10 +84,10 @@ pub fn write(
         objects: view.all().filter(|object| &*object.key.resource != cluster::RESOURCE).count(),
         hollow_nodes: ready.map(|node| node.key.name.to_string()).collect(),
         skipped: external::servers(&view).into_iter().map(|(_, server)| server).collect(),
-        emptied_secrets: emptied.len(),
+        emptied_secrets,
     };
-    let mut writes = cluster_state(&view, &report, has_keys.then_some(state));
-    writes.extend(emptied);
+    let mut writes = cluster_state(&view, &report, &key);
+    writes.extend(secrets);
 
     let directory = Directory::open(path)?;
     directory.begin_recovery(COMMAND)?;
@@ -97,15 +96,9 @@ pub fn write(
     // The member records its addresses when it starts.
     let id = recovery.highest_member() + 1;
     let founder = MemberInfo { id, name: MEMBER.into(), ..MemberInfo::default() };
-    recovery.write(
-        &log.map_err(RecoveryError::from)?,
-        &founder,
-        vec![first_entry(&view, &writes)],
-    )?;
+    recovery.write(&log.map_err(RecoveryError::from)?, &founder, first_entries(&view, writes))?;
 
-    if let Some(text) = file {
-        directory.write(KEY_FILE, &text)?;
-    }
+    directory.write(KEY_FILE, &encryption::config::print(&[key]))?;
     save_identity(&directory, &report.cluster, id)?;
     directory.end_recovery()?;
     Ok(report)
@@ -149,48 +142,65 @@ fn save_identity(directory: &Directory, cluster: &str, id: u64) -> Result<(), Co
 }
 
 /// Marks the cluster as a fork, and removes what it knows of the original's authority and members.
-/// Without `encryption`, the first leader makes a new key.
-fn cluster_state(
-    view: &View,
-    report: &ForkReport,
-    encryption: Option<EncryptionState>,
-) -> Vec<Write> {
+fn cluster_state(view: &View, report: &ForkReport, key: &EncryptionKey) -> Vec<Write> {
     let own = view.cluster();
     let mark = json!({"revision": view.revision(), HOLLOW_NODES: report.hollow_nodes});
     let mark = cluster::write(cluster::FORK, mark, view.cluster_object(cluster::FORK));
     let mut writes =
         vec![own.write(view.cluster_object(cluster::SELF)), mark.expect("the object is valid")];
 
-    let mut obsolete =
-        vec![crate::authority::record::NAME, FORMER_MEMBERS, crate::backup::record::NAME];
-    match encryption.filter(|state| !state.keys.is_empty()) {
-        Some(state) => writes.push(state.write(view)),
-        None => obsolete.push(encryption::state::NAME),
-    }
+    let obsolete = [crate::authority::record::NAME, FORMER_MEMBERS, crate::backup::record::NAME];
+    let active = KeyRecord { id: key.id().into(), since: rt::wall().0, provided: false };
+    writes.push(EncryptionState { keys: vec![active], ..EncryptionState::of(view) }.write(view));
     writes.extend(obsolete.into_iter().filter_map(|name| view.cluster_object(name)).map(remove));
     writes
 }
 
-/// Empties the values of the Secrets that `keys` cannot open, so that their pods still start.
-fn empty_secrets(view: &View, keys: &Keys) -> Vec<Write> {
-    let lost = view.list(Secret::RESOURCE, None).filter(|secret| keys.open(secret).is_err());
-    let emptied = lost.filter_map(|secret| {
-        let mut value = secret.value();
-        encryption::key::erase(&secret.key, &mut value);
-        replace(secret, &value).expect("the Secret has become smaller")
-    });
-    emptied.collect()
+/// Seals all Secrets with `key`, and removes the bootstrap tokens, which depend on no CA. Secrets
+/// that `keys` cannot open lose their values, so that their pods still start. Counts those.
+fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>, usize) {
+    let mut writes = Vec::new();
+    let mut emptied = 0;
+    for secret in view.list(Secret::RESOURCE, None) {
+        if encryption::key::is_token(&secret.key) {
+            writes.push(remove(secret));
+        } else if let Ok(opened) = keys.open(secret) {
+            // Only a Secret that was never sealed can be too large, and it stays as it is.
+            let Ok(body) = key.seal(&secret.key, &opened.body()) else { continue };
+            writes.push(Write {
+                key: secret.key.clone(),
+                condition: Condition::Exists,
+                change: Change::Put(body),
+            });
+        } else {
+            let mut value = secret.value();
+            encryption::key::erase(&secret.key, &mut value);
+            writes.extend(replace(secret, &value).unwrap_or_else(|_| Some(remove(secret))));
+            emptied += 1;
+        }
+    }
+    (writes, emptied)
 }
 
-fn first_entry(view: &View, writes: &[Write]) -> Entry {
-    let command = |writes: &[Write]| Command {
+fn first_entries(view: &View, mut writes: Vec<Write>) -> Vec<Entry> {
+    let command = |writes| Command {
         id: CommandId(rt::unique()),
         actor: "system:rutter:fork".into(),
         agent: COMMAND.into(),
         note: format!("forked at revision {}", view.revision()).into(),
-        writes: writes.to_vec(),
+        writes,
         ..Command::default()
     };
-    let commands = writes.chunks(FORK_COMMAND_WRITES_MAX).map(command).collect();
-    Entry::new(rt::wall().max(view.time()), 0, commands)
+    let mut entries = Vec::new();
+    while !writes.is_empty() {
+        let mut bytes = 0;
+        let is_full = |write: &Write| {
+            bytes += write.change.body().map_or(0, |body| body.text.len());
+            bytes > REWRITE_BYTES
+        };
+        let count = writes.iter().position(is_full).map_or(writes.len(), |last| last + 1);
+        let part = writes.drain(..count.min(FORK_COMMAND_WRITES_MAX)).collect();
+        entries.push(Entry::new(rt::wall().max(view.time()), 0, vec![command(part)]));
+    }
+    entries
 }

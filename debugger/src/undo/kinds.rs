@@ -35,6 +35,17 @@ pub fn needs_token(object: &Object) -> bool {
     holds_token(object) && annotation(&object.value(), ACCOUNT_UID).is_empty()
 }
 
+/// Whether this earlier version of an object may give access that was revoked since.
+#[must_use]
+pub fn gives_access(key: &Key, object: &Value) -> bool {
+    let secret = api::typed::core_v1::Secret::new(object);
+    match (&*key.resource, secret.r#type()) {
+        (SECRETS, TOKEN_SECRET) => secret.data().get("token").is_some(),
+        (SECRETS, "bootstrap.kubernetes.io/token") => true,
+        (resource, _) => resource.ends_with(".rbac.authorization.k8s.io"),
+    }
+}
+
 /// Objects of a lower rank are written first.
 pub(super) fn rank(resource: &str) -> u8 {
     match resource {
@@ -197,7 +208,9 @@ pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Valu
             // Another node may have the range by now.
             unset(value, &["spec", "podCIDR"]);
             unset(value, &["spec", "podCIDRs"]);
-            differences.push("its machine must join again with a new token".into());
+            differences.push(
+                "its machine must join again with a new token of `rutter token --node`".into(),
+            );
         }
         JOBS if !unstructured::flag(value, "/spec/manualSelector") => {
             unset(value, &["spec", "selector"]);

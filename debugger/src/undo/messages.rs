@@ -44,6 +44,8 @@ pub struct RestoreSpec {
     pub at: Option<String>,
     /// Bring back only missing objects, and only as many as one command holds.
     pub in_parts: bool,
+    /// Allow objects of an earlier namespace of the same name.
+    pub into_new_namespace: bool,
     /// As in `TransactionSpec`.
     pub expect: Option<String>,
 }
@@ -124,6 +126,8 @@ pub enum Topic {
     Lost,
     /// This comes back, but not as it was.
     Different,
+    /// This may give access that was revoked.
+    Access,
     /// The objects are written, but the second command has failed.
     Incomplete,
     /// A conflict that `force` overrides.

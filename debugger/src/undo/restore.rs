@@ -4,7 +4,7 @@ use super::plan::{Plan, too_large};
 use super::revival::{Existing, Revival};
 use super::selection::is_deletion;
 use super::version::Version;
-use super::{kinds, volumes};
+use super::{access, kinds, volumes};
 use crate::describe::{Author, short_name};
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
@@ -56,6 +56,10 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
     let mut revival = Revival::new(past, moment);
     revival.add(version, if reverts { Existing::Revert } else { Existing::Keep })?;
     revival.finish(&mut plan)?;
+    if !spec.into_new_namespace {
+        access::check_namespaces(past, moment, &plan)?;
+    }
+    access::remark(past, &mut plan);
 
     if plan.status.remaining > 0 && !spec.in_parts {
         return Err(too_large("add --in-parts to bring back the missing ones in several changes"));

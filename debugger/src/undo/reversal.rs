@@ -1,11 +1,11 @@
 //! Merges the reverse of some changes into the present objects.
 use super::conflicts::Conflicts;
-use super::kinds;
 use super::messages::{Topic, UndoSpec};
 use super::plan::{Plan, Step, too_large};
 use super::revival::{self, Existing, Revival};
 use super::selection::{self, Caller, is_deletion};
 use super::version::Version;
+use super::{access, kinds};
 use crate::describe::{self, Author, Detail};
 use crate::limits::{MERGED_FIELDS_MAX, TRANSACTION_OBJECTS_MAX};
 use crate::past::Past;
@@ -44,10 +44,11 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan,
         // The objects of one namespace are adjacent, so that `Revival` reads its past only once.
         by_key.entry((&key.namespace, key)).or_default().push(change);
     }
+    let moment = Revision(changes[0].command.first.0 - 1);
     let mut reversal = Reversal {
         past,
         field: spec.field.as_ref(),
-        revival: Revival::new(past, Revision(changes[0].command.first.0 - 1)),
+        revival: Revival::new(past, moment),
         conflicts: Conflicts::new(past, revisions),
         merged_fields: 0,
         plan,
@@ -55,7 +56,10 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan,
     for ((_, key), changes) in by_key {
         reversal.reverse_object(key, &changes)?;
     }
-    reversal.finish()
+    let mut plan = reversal.finish()?;
+    access::check_namespaces(past, moment, &plan)?;
+    access::remark(past, &mut plan);
+    Ok(plan)
 }
 
 struct Reversal<'a> {

@@ -270,7 +270,7 @@ impl<'a> Revival<'a> {
             let namespace = &key.namespace;
             let message = format!(
                 "the namespace of {name} is deleted; run `rutter restore namespace/{namespace}`, \
-                 or create it"
+                 or create it and add --into-new-namespace"
             );
             return Err(Status::new(409, "Conflict", message));
         }

@@ -75,7 +75,13 @@ struct Metadata {
 #[serde(default)]
 struct WatchEvent {
     r#type: String,
+    #[serde(deserialize_with = "deep_value")]
     object: Value,
+}
+
+/// An object may nest deeper than `serde_json` allows.
+fn deep_value<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Value, D::Error> {
+    model::json::decode(<&RawValue>::deserialize(input)?.get()).map_err(serde::de::Error::custom)
 }
 
 /// The object of an event of the type `ERROR`.
@@ -172,7 +178,7 @@ async fn list(
         }
     };
 
-    let mut objects = items.into_iter().filter_map(|item| serde_json::from_str(item.get()).ok());
+    let mut objects = items.into_iter().filter_map(|item| model::json::decode(item.get()).ok());
     handle(CollectionChange::Listed(&mut objects));
     Ok(revision)
 }

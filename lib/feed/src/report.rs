@@ -4,6 +4,7 @@
 use crate::validation;
 use api::admission::node_restriction::{addresses, check_new_node, check_node_update, events};
 use api::admission::taint_nodes_by_condition;
+use api::kinds::core::node::LINK_ANNOTATION;
 use api::kinds::core::node::PROVIDED_NODE_IP;
 use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
 use api::kinds::core::pod::conditions::{
@@ -22,9 +23,6 @@ use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use store::view::View;
-
-/// Marks a Node whose agent connects over link, so that its session is its heartbeat.
-pub const LINK_ANNOTATION: &str = "rutter.dev/link";
 
 /// The reason for rejecting a report, which is sent back to the node.
 pub type Rejection = String;
@@ -319,11 +317,11 @@ fn merge_status(old: &Value, mut new: Value) -> Value {
     copy(node.config(), old, &mut new);
 
     // Both kinds have their conditions in the same field.
-    let reported = PodStatus::new(&new).conditions();
-    let is_foreign = |kind: &str| {
-        !NODE_OWNED_CONDITIONS.contains(&kind)
-            && reported.iter().all(|condition| condition.r#type() != kind)
-    };
+    let reported = PodStatus::new(&new).conditions().iter();
+    let reported: std::collections::BTreeSet<_> =
+        reported.map(|condition| condition.r#type()).collect();
+    let is_foreign =
+        |kind: &str| !NODE_OWNED_CONDITIONS.contains(&kind) && !reported.contains(kind);
     let conditions = PodStatus::new(old).conditions().iter();
     let foreign: Vec<_> = conditions.filter(|condition| is_foreign(condition.r#type())).collect();
     for condition in foreign {

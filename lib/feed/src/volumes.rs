@@ -1,5 +1,6 @@
 //! Turns a node's reports about CSI drivers and expanded volumes into writes (kubelet:
 //! `nodeinfomanager`, `MarkNodeExpansionFinishedWithRecovery`).
+use crate::limits::{CSI_DRIVERS_MAX, CSI_TOPOLOGY_KEYS_MAX};
 use crate::report::{Rejection, put, put_if_changed};
 use crate::validation;
 use api::admission::node_restriction::check_node_update;
@@ -23,6 +24,7 @@ pub fn label_node(
     node: &str,
     drivers: &[CsiNodeDriver],
 ) -> Result<Option<Write>, Rejection> {
+    check_size(drivers)?;
     let old = view.get(Node::RESOURCE, "", node).ok_or("the Node does not exist")?;
     let before = old.value();
     let mut new = old.value();
@@ -59,6 +61,7 @@ pub fn csi_node(
     node: &str,
     drivers: &[CsiNodeDriver],
 ) -> Result<Option<Write>, Rejection> {
+    check_size(drivers)?;
     let owner = view.get(Node::RESOURCE, "", node).ok_or("the Node does not exist")?;
     let key = Key::new(CSINode::RESOURCE, "", node);
     let empty = json!({
@@ -117,6 +120,17 @@ pub fn expanded(
     }
     expansion::finish(&mut new, capacity);
     put_if_changed(old, &new)
+}
+
+/// The whole Node is validated again for each driver.
+fn check_size(drivers: &[CsiNodeDriver]) -> Result<(), Rejection> {
+    let is_large = |driver: &CsiNodeDriver| driver.topology.len() > CSI_TOPOLOGY_KEYS_MAX;
+    if drivers.len() > CSI_DRIVERS_MAX || drivers.iter().any(is_large) {
+        return Err(format!(
+            "a node may have {CSI_DRIVERS_MAX} CSI drivers with {CSI_TOPOLOGY_KEYS_MAX} keys each"
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

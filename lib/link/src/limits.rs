@@ -3,6 +3,8 @@ use std::time::Duration;
 
 /// Bytes of a frame from a peer without a certificate. A join request is short.
 pub const JOIN_FRAME_BYTES_MAX: usize = 16 * 1024;
+/// Bytes of a node's frame, unless its reader allows more: a hello, a request or a reply.
+pub const NODE_FRAME_BYTES_MAX: usize = 64 * 1024;
 /// Streams that a node may have open at once on a member.
 pub const NODE_STREAMS_MAX: u32 = 16;
 /// Streams that a member may have open at once on a member or on a node: peers' calls, logs, execs,

@@ -261,7 +261,7 @@ impl Endpoint {
             Some(Err(why)) => return Err(handshake_error(address, &why)),
             Some(Ok(connection)) => connection,
         };
-        let session = attempt.finish(connection, MEMBER_STREAMS_MAX)?;
+        let session = attempt.finish(connection, address, MEMBER_STREAMS_MAX)?;
         if matches!(session.peer(), Peer::Member(_)) {
             return Ok(session);
         }
@@ -330,7 +330,7 @@ impl IncomingConnection {
         match finished.ok_or_else(|| unreachable("its address has too many handshakes".into()))? {
             None => Err(unreachable("its handshake took too long".into())),
             Some(Err(why)) => Err(handshake_error(address, &why)),
-            Some(Ok(connection)) => attempt.finish(connection, NODE_STREAMS_MAX),
+            Some(Ok(connection)) => attempt.finish(connection, address, NODE_STREAMS_MAX),
         }
     }
 }
@@ -374,7 +374,12 @@ fn lock(trust: &Mutex<Trust>) -> MutexGuard<'_, Trust> {
 
 impl Attempt {
     /// Makes a session of the connection, unless trust in a CA has ended during its handshake.
-    fn finish(self, connection: quinn::Connection, streams: u32) -> Result<Session, LinkError> {
+    fn finish(
+        self,
+        connection: quinn::Connection,
+        remote: SocketAddr,
+        streams: u32,
+    ) -> Result<Session, LinkError> {
         let transport = Arc::new(QuicTransport(connection));
         let mut trust = lock(&self.trust);
         if trust.generation != self.generation {
@@ -389,11 +394,16 @@ impl Attempt {
         }
         trust.sessions.push(Arc::downgrade(&transport));
         drop(trust);
-        session(transport, streams)
+        session(transport, remote, streams)
     }
 }
 
-fn session(transport: Arc<QuicTransport>, streams: u32) -> Result<Session, LinkError> {
+/// `remote` is the address of the handshake. A forged packet can change the connection's address.
+fn session(
+    transport: Arc<QuicTransport>,
+    remote: SocketAddr,
+    streams: u32,
+) -> Result<Session, LinkError> {
     let connection = &transport.0;
     let shown = connection
         .peer_identity()
@@ -414,8 +424,7 @@ fn session(transport: Arc<QuicTransport>, streams: u32) -> Result<Session, LinkE
         Peer::Member(_) => MEMBER_STREAMS_MAX,
     };
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(streams));
-    let remote = connection.remote_address().to_string();
-    let session = Session::new(peer, &remote, transport);
+    let session = Session::new(peer, &remote.to_string(), transport);
     Ok(match shown.as_deref().and_then(|chain| chain.first()) {
         Some(certificate) => session.with_certificate(certificate),
         None => session,

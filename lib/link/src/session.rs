@@ -1,7 +1,7 @@
 //! A session with an identified peer: bidirectional streams, frames and calls. `SessionTransport`
 //! is implemented by QUIC, and in memory for tests and simulations.
 use crate::error::LinkError;
-use crate::limits::JOIN_FRAME_BYTES_MAX;
+use crate::limits::{JOIN_FRAME_BYTES_MAX, NODE_FRAME_BYTES_MAX};
 use crate::peer::Peer;
 use bytes::{Buf, Bytes};
 use messages::frame::{FrameBuffer, FrameError, HEAD_BYTES, head};
@@ -82,7 +82,11 @@ impl Session {
     }
 
     fn stream(&self, (writer, reader): (Writer, Reader)) -> (Sender, Receiver) {
-        let max = if self.peer == Peer::Anonymous { JOIN_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
+        let max = match self.peer {
+            Peer::Anonymous => JOIN_FRAME_BYTES_MAX,
+            Peer::Node(_) => NODE_FRAME_BYTES_MAX,
+            Peer::Member(_) => FRAME_BYTES_MAX,
+        };
         (Sender { writer }, Receiver { reader, frames: FrameBuffer::default(), max })
     }
 
@@ -110,7 +114,7 @@ impl Session {
     pub async fn call(&self, request: &[u8]) -> Result<Bytes, LinkError> {
         let (mut sender, mut receiver) = self.open().await?;
         // The smaller limit for anonymous peers does not apply to a response.
-        receiver.max = FRAME_BYTES_MAX;
+        receiver.allow_large_frames();
         sender.frame(request).await?;
         sender.finish().await?;
         receiver.frame().await?.ok_or_else(|| LinkError::Closed("the peer gave no answer".into()))
@@ -209,6 +213,11 @@ pub struct Receiver {
 }
 
 impl Receiver {
+    /// Accepts frames of the size that a member may send.
+    pub fn allow_large_frames(&mut self) {
+        self.max = FRAME_BYTES_MAX;
+    }
+
     /// Returns the next frame, or `None` at the end of the stream. This is cancel-safe.
     ///
     /// # Errors

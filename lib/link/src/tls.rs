@@ -25,7 +25,9 @@ const PROTOCOL: &[u8] = b"rutter/1";
 
 /// The crypto provider used in production.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    // A stranger would choose the most costly key exchange.
+    let kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
 }
 
 /// Checks certificate validity against the wall clock of `rt`.

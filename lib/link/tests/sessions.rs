@@ -53,6 +53,7 @@ async fn connect_pair(
 fn echo(session: Session, name: &'static str) {
     rt::spawn("echo", async move {
         while let Ok((mut sender, mut receiver)) = session.accept().await {
+            receiver.allow_large_frames();
             if let Ok(Some(body)) = receiver.frame().await {
                 let _ = sender.frame(&[name.as_bytes(), b": ", &body].concat()).await;
             }

@@ -4,6 +4,14 @@
 /// Bytes of one object as JSON; etcd's default request limit, which stock clients expect, is 1.5
 /// MiB.
 pub const OBJECT_BYTES_MAX: usize = 1_536 * 1024;
+/// One of four steps above `OBJECT_BYTES_MAX`. The first is for an administrator's changes. The
+/// others are for an object that is being deleted: for any client, for controllers and nodes, and
+/// for an administrator. So no writer can use up the space that its removal needs.
+pub const OBJECT_RESERVE_BYTES: usize = 16 * 1024;
+/// Bytes of an object with the whole reserve.
+pub const STORED_OBJECT_BYTES_MAX: usize = OBJECT_BYTES_MAX + 4 * OBJECT_RESERVE_BYTES;
+/// Bytes to which a node may grow its Node. The rest is for taints and conditions.
+pub const OWN_NODE_BYTES_MAX: usize = 512 * 1024;
 /// Bytes of one request body.
 pub const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Pod affinity terms, anti-affinity terms and topology spread constraints of one pod, together.
@@ -44,5 +52,11 @@ pub const PROTOBUF_VALUES_MAX: usize = 500_000;
 pub const YAML_NODES_MAX: usize = 250_000;
 /// Parser events from alias expansion in one YAML body. Nested aliases expand exponentially.
 pub const YAML_ALIAS_EVENTS_MAX: usize = 10_000;
+/// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.
+pub const YAML_EXPANSION_MAX: usize = 32;
+/// Comparisons of short strings in one escalation check.
+pub const RULE_COMPARISONS_MAX: usize = 4_000_000;
+/// That check ends when the missing permissions have this many bytes.
+pub const MISSING_RULES_BYTES_MAX: usize = 256 * 1024;
 /// Parts into which an RBAC rule is split for comparison. A larger rule is compared whole.
 pub const RULE_PARTS_MAX: usize = 16_384;

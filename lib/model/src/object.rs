@@ -9,7 +9,7 @@ pub mod reader;
 pub mod uid;
 
 use crate::json::depth::LEVELS_MAX;
-use crate::limits::OBJECT_BYTES_MAX;
+use crate::limits::{OBJECT_BYTES_MAX, STORED_OBJECT_BYTES_MAX};
 use crate::object::facet::Facet;
 use crate::object::key::Key;
 pub use crate::object::uid::Uid;
@@ -129,7 +129,7 @@ impl Body {
             }
         }
         text.push(b'}');
-        if text.len() > OBJECT_BYTES_MAX {
+        if text.len() > STORED_OBJECT_BYTES_MAX {
             return Err(BodyError::TooLarge(text.len()));
         }
         let hole = u32::try_from(hole).map_err(|_| BodyError::TooLarge(hole))?;

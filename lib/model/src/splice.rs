@@ -56,7 +56,7 @@ pub enum SpliceError {
 
 /// The largest text that a splice may yield. It belongs to the format, so it stays if the API's
 /// limit changes.
-const TEXT_BYTES_MAX: u64 = 1_536 * 1024;
+pub const TEXT_BYTES_MAX: u64 = 1_536 * 1024;
 const _: () = assert!(OBJECT_BYTES_MAX as u64 <= TEXT_BYTES_MAX);
 
 impl Splice {

@@ -38,6 +38,7 @@ impl<K: Ord + Clone> Slots<K> {
         Self(Arc::new(Mutex::new(Table {
             capacity,
             sequence: 0,
+            bytes: 0,
             entries: BTreeMap::new(),
             holders: BTreeMap::new(),
             ranking: BTreeMap::new(),
@@ -81,7 +82,10 @@ impl<K: Ord + Clone> Slots<K> {
 
         let id = table.next_sequence();
         let eviction = Arc::new(Eviction::default());
-        table.insert(id, Entry { holder, uses, standing, since: id, eviction: eviction.clone() });
+        table.insert(
+            id,
+            Entry { holder, uses, standing, bytes: 0, since: id, eviction: eviction.clone() },
+        );
         drop(table);
 
         if let Some(entry) = evicted {
@@ -150,6 +154,19 @@ impl<K: Ord + Clone> Slot<K> {
         }
     }
 
+    /// Counts `bytes` for the slot until the result is dropped. While all slots together have more
+    /// than `bytes_max`, the holder with the most bytes loses its largest slots.
+    #[must_use]
+    pub fn charge(&self, bytes: usize, bytes_max: usize) -> Charge<K> {
+        let mut table = self.0.slots.table();
+        table.change_bytes(self.0.id, |before| before + bytes);
+        if table.bytes > bytes_max {
+            // The search takes linear time, so it frees more than is needed.
+            table.evict_down_to(bytes_max - bytes_max / 8);
+        }
+        Charge { slots: self.0.slots.clone(), id: self.0.id, bytes }
+    }
+
     /// Marks the slot as busy until the result is dropped. Several uses may overlap.
     #[must_use]
     pub fn busy(&self) -> Busy<K> {
@@ -165,6 +182,19 @@ impl<K: Ord + Clone> Drop for Busy<K> {
     fn drop(&mut self) {
         let lease = &self.0.0;
         lease.slots.table().change_uses(lease.id, |uses| uses - 1);
+    }
+}
+
+/// Bytes that count for a slot until this is dropped.
+pub struct Charge<K: Ord + Clone> {
+    slots: Slots<K>,
+    id: u64,
+    bytes: usize,
+}
+
+impl<K: Ord + Clone> Drop for Charge<K> {
+    fn drop(&mut self) {
+        self.slots.table().change_bytes(self.id, |before| before - self.bytes);
     }
 }
 
@@ -204,6 +234,8 @@ struct Entry<K> {
     /// The slot is idle while this is zero.
     uses: usize,
     standing: Standing,
+    /// The sum of the slot's charges.
+    bytes: usize,
     /// The sequence number at which the slot last became idle or busy.
     since: u64,
     eviction: Arc<Eviction>,
@@ -228,6 +260,8 @@ type Rank = (Reverse<usize>, Position);
 struct Table<K> {
     capacity: usize,
     sequence: u64,
+    /// The sum of `Entry::bytes`.
+    bytes: usize,
     /// The slots by id.
     entries: BTreeMap<u64, Entry<K>>,
     /// The ids of each holder's slots. A holder without slots is absent.
@@ -258,15 +292,44 @@ impl<K: Ord + Clone> Table<K> {
         self.change_holder(&entry.holder, |slots| {
             slots.insert(entry.position(), id);
         });
+        self.bytes += entry.bytes;
         self.entries.insert(id, entry);
     }
 
     fn remove(&mut self, id: u64) -> Option<Entry<K>> {
         let entry = self.entries.remove(&id)?;
+        self.bytes -= entry.bytes;
         self.change_holder(&entry.holder, |slots| {
             slots.remove(&entry.position());
         });
         Some(entry)
+    }
+
+    fn change_bytes(&mut self, id: u64, change: impl Fn(usize) -> usize) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.bytes = change(entry.bytes);
+            self.bytes = change(self.bytes);
+        }
+    }
+
+    fn evict_down_to(&mut self, bytes_max: usize) {
+        // A slot's rank is what its holder has without its larger slots.
+        let mut ranked = Vec::new();
+        for ids in self.holders.values() {
+            let mut slots: Vec<_> = ids.values().map(|id| (self.entries[id].bytes, *id)).collect();
+            slots.sort_unstable();
+            let mut held = 0;
+            for (bytes, id) in slots {
+                held += bytes;
+                ranked.push((held, id));
+            }
+        }
+        ranked.sort_unstable();
+        while self.bytes > bytes_max
+            && let Some(entry) = ranked.pop().and_then(|(_, id)| self.remove(id))
+        {
+            entry.eviction.signal();
+        }
     }
 
     /// Does nothing for an evicted slot.
@@ -422,5 +485,16 @@ mod tests {
                 prop_assert!((capacity / holders..=capacity.div_ceil(holders)).contains(&share));
             }
         }
+    }
+
+    #[test]
+    fn the_holder_with_the_most_bytes_loses_a_slot() {
+        let slots = Slots::new(9);
+        let taken = ["a", "b", "b"].map(|holder| slots.acquire(holder).expect("it is free"));
+        drop(taken[0].charge(100, 100));
+        let charges = [(1, 35), (2, 30), (0, 40)].map(|(at, bytes)| taken[at].charge(bytes, 100));
+        assert_eq!(taken.each_ref().map(Slot::is_evicted), [false, true, false]);
+        drop(charges);
+        assert_eq!(slots.table().bytes, 0);
     }
 }

@@ -57,6 +57,11 @@ impl Monitor {
         self.lock().series.entry(key).or_insert_with(|| (*metric, Series::new(metric))).1.clone()
     }
 
+    /// Drops the series of `metric` for which `is_kept` is false.
+    pub fn retain(&self, metric: &Metric, is_kept: &dyn Fn(&Labels) -> bool) {
+        self.lock().series.retain(|(name, labels), _| *name != metric.name || is_kept(labels));
+    }
+
     /// Calls `source` for each report. It must not block.
     pub fn register(&self, source: impl Fn(&mut Report) + Send + Sync + 'static) -> Registration {
         let source: Arc<Source> = Arc::new(source);

@@ -76,6 +76,9 @@ pub const CRI_NETWORK_TRIES: u32 = 20;
 pub const CRI_NETWORK_WAIT: Duration = Duration::from_millis(100);
 /// Bytes of one CRI response, which may hold the whole output of an exec (kubelet: 16 MiB).
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of the configuration of one sandbox, and of an annotation that the runtime receives.
+pub const CRI_SANDBOX_BYTES_MAX: usize = 64 * 1024;
+pub const CRI_ANNOTATION_BYTES_MAX: usize = 8 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
 /// How long one call of a CNI plug-in may take, and the interval between checks for the exit of a

@@ -336,6 +336,9 @@ fn sub_path(
         return Ok(volume_mount.sub_path.clone());
     }
     let known: BTreeMap<String, String> = environment.iter().cloned().collect();
+    let mut budget = node::pod::budget::Budget::new("subPathExpr", nix::libc::PATH_MAX as usize);
+    let path = env::expand(&volume_mount.sub_path_expr, &known, &mut budget)
+        .map_err(VolumeError::Content)?;
     let mut rest = volume_mount.sub_path_expr.as_str();
     while let Some(at) = rest.find('$') {
         rest = &rest[at + 1..];
@@ -348,7 +351,7 @@ fn sub_path(
             return Err(VolumeError::MissingVariable(name.to_owned()));
         }
     }
-    Ok(env::expand(&volume_mount.sub_path_expr, &known))
+    Ok(path)
 }
 
 /// The source of a subPath mount. If mounting is allowed, the open descriptor is bind-mounted, so

@@ -96,7 +96,18 @@ pub(crate) fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
 }
 
 fn store(dir: &Path) -> ImageStore {
-    ImageStore::open(dir, Path::new("/none")).expect("opens")
+    ImageStore::open(dir, Path::new("/none")).expect("opens").with_local_registries()
+}
+
+#[tokio::test]
+async fn a_registry_on_the_node_must_be_configured() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let images = Arc::new(ImageStore::open(dir.path(), Path::new("/none")).expect("opens"));
+    let address = registry(image("app"), false).await;
+    for host in [&address, "localhost:1", "0x7f.1", "169.254.169.254"] {
+        let error = pull(&images, &format!("{host}/app:1"), None).await.expect_err(host);
+        assert!(error.to_string().contains(&format!("--registry {host}=")), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -204,7 +204,7 @@ async fn nfs_passes_the_contract_and_gives_mount_its_options() {
     assert!(target.ends_with("pods/u/volumes/kubernetes.io~nfs/v"));
     assert_eq!(
         fs::read_to_string(machine.path("arguments")).expect("mount has run"),
-        format!("-t nfs -o vers=4.1,ro [fd00::1]:/export {}\n", target.display())
+        format!("-t nfs -o nosuid,nodev,vers=4.1,ro [fd00::1]:/export {}\n", target.display())
     );
     for server in ["--bind", "/etc", "LABEL=root"] {
         assert!(volumes.publish(&request("v", &spec(server), "tenant")).await.is_err(), "{server}");

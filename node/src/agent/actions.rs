@@ -492,7 +492,8 @@ async fn create_and_start(
         .mounts(&request.pod, container, &env)
         .map_err(|error| RuntimeError::Config(error.to_string()))?;
     let start = StartOptions { counts, env, mounts, defaults: &request.defaults };
-    let spec = runtime_spec::container(&request.pod, container, start);
+    let spec =
+        runtime_spec::container(&request.pod, container, start).map_err(RuntimeError::Config)?;
     let log = log_dir(&interfaces.logs, &request.pod).join(&spec.log_path);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
     // A container that cannot start counts as exited with the reason `StartError`, and its restart

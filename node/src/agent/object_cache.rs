@@ -127,7 +127,7 @@ impl ObjectCache {
                 ObjectKey::from_service_key(&resource, &key)
             }
             _ => {
-                let object: Value = serde_json::from_str(json).map_err(invalid)?;
+                let object = model::json::decode(json).map_err(invalid)?;
                 let metadata = AnyObject::new(&object).metadata();
                 let key = ObjectKey::new(&resource, metadata.namespace(), metadata.name());
                 self.objects.insert(key.clone(), Arc::new(object));
@@ -350,5 +350,14 @@ mod tests {
         assert_eq!(cache.advance(9), old);
         assert_eq!((cache.revision, cache.list("pods").count(), cache.routes().len()), (9, 1, 1));
         assert!(cache.remove(&new) && !cache.remove(&new));
+    }
+
+    #[test]
+    fn the_deepest_object_that_can_be_stored_is_read() {
+        let levels = model::json::depth::LEVELS_MAX;
+        let text = format!("{}1{}", r#"{"a":"#.repeat(levels), "}".repeat(levels));
+        for resource in ["pods", "secrets", Service::RESOURCE] {
+            ObjectCache::default().insert(resource.into(), &text).expect(resource);
+        }
     }
 }

@@ -47,7 +47,7 @@ struct OwnerLabel {
 impl ServiceCache {
     /// Adds or replaces a Service, and returns its key.
     pub(crate) fn insert_service(&mut self, json: &str) -> serde_json::Result<String> {
-        let object: Value = serde_json::from_str(json)?;
+        let object = model::json::decode(json)?;
         let service = Service::new(&object);
         let key = service_key(service.metadata().namespace(), service.metadata().name());
         if self.service(&key).is_some_and(|old| **old == *json) {

@@ -1,5 +1,6 @@
 //! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that
 //! name services. Pure.
+use super::budget::Budget;
 use super::resources::{memory_bytes, millicores, thousandths};
 use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
 use crate::service_objects::{ServiceObjects, decode_text};
@@ -48,7 +49,8 @@ pub struct TokenKey {
 /// The container's variables in order. A later variable replaces an earlier one of the same name.
 ///
 /// # Errors
-/// If a required source is missing. The container then waits with `CreateContainerConfigError`.
+/// If a required source is missing, or the variables are too large. The container then waits
+/// with `CreateContainerConfigError`.
 pub fn resolve(
     pod: &Pod,
     container: &Container,
@@ -60,14 +62,9 @@ pub fn resolve(
     for service in linked.iter().chain(&sources.api_service.service) {
         add_service_variables(Service::new(&decode_text(service)), &mut known);
     }
-    let links = known.clone();
-    let mut variables: Vec<(String, String)> = Vec::new();
-    let mut put = |variables: &mut Vec<(String, String)>, name: String, value: String| {
-        known.insert(name.clone(), value.clone());
-        variables.retain(|(other, _)| *other != name);
-        variables.push((name, value));
-        known.clone()
-    };
+    let mut budget = Budget::of_container("the container's variables", pod);
+    // The names in the order of their definitions.
+    let mut names: Vec<String> = known.keys().cloned().collect();
     for from in &container.env_from {
         let (kind, reference, objects) = match (&from.config_map_ref, &from.secret_ref) {
             (Some(reference), _) => ("configmap", reference, &sources.config_maps),
@@ -81,53 +78,63 @@ pub fn resolve(
             return Err(format!("{kind} \"{}\" not found", reference.name));
         };
         for (key, value) in texts(object) {
-            put(&mut variables, format!("{}{key}", from.prefix), value);
+            let name = format!("{}{key}", from.prefix);
+            budget.charge(size_of::<String>() + name.len() + value.len())?;
+            names.push(name.clone());
+            known.insert(name, value);
         }
     }
-    let mut all = variables.iter().cloned().chain(links.clone()).collect::<BTreeMap<_, _>>();
     for variable in &container.env {
         let value = match &variable.value_from {
-            None => expand(&variable.value, &all),
-            Some(from) => match resolve_value_from(pod, container, from, sources)? {
-                Some(value) => value,
-                None => continue,
-            },
+            None => expand(&variable.value, &known, &mut budget)?,
+            Some(from) => {
+                let Some(value) = resolve_value_from(pod, container, from, sources)? else {
+                    continue;
+                };
+                budget.charge(value.len())?;
+                value
+            }
         };
-        all = put(&mut variables, variable.name.clone(), value);
+        names.push(variable.name.clone());
+        known.insert(variable.name.clone(), value);
     }
-    let named: std::collections::BTreeSet<_> =
-        variables.iter().map(|(name, _)| name.clone()).collect();
-    let mut result: Vec<_> = links.into_iter().filter(|(name, _)| !named.contains(name)).collect();
-    result.extend(variables);
-    Ok(result)
+
+    // A variable has the position of its last definition.
+    let mut variables: Vec<_> =
+        names.iter().rev().filter_map(|name| known.remove_entry(name)).collect();
+    variables.reverse();
+    Ok(variables)
 }
 
 /// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown variables stay unchanged.
-#[must_use]
-pub fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
-    let mut out = String::with_capacity(text.len());
+///
+/// # Errors
+/// If the result exceeds the budget.
+pub fn expand(
+    text: &str,
+    known: &BTreeMap<String, String>,
+    budget: &mut Budget,
+) -> Result<String, String> {
+    // Without this, each `$(` after the last `)` would search the whole rest.
+    let unclosed = text.rfind(')').map_or(text.len(), |last| text.len() - last);
+    let mut out = String::new();
     let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
-        rest = &rest[at..];
-        let name =
-            rest.strip_prefix("$(").and_then(|inner| inner.find(')').map(|end| &inner[..end]));
-        if rest.starts_with("$$") {
-            out.push('$');
-            rest = &rest[2..];
-        } else if let Some(name) = name {
-            match known.get(name) {
-                Some(value) => out.push_str(value),
-                None => out.push_str(&rest[..name.len() + 3]),
+    while !rest.is_empty() {
+        let (length, piece) = match rest.find('$') {
+            Some(0) if rest.starts_with("$$") => (2, "$"),
+            Some(0) if rest.starts_with("$(") && rest.len() > unclosed => {
+                let end = rest.find(')').expect("the last one is still ahead");
+                (end + 1, known.get(&rest[2..end]).map_or(&rest[..=end], String::as_str))
             }
-            rest = &rest[name.len() + 3..];
-        } else {
-            out.push('$');
-            rest = &rest[1..];
-        }
+            Some(0) => (1, "$"),
+            Some(at) => (at, &rest[..at]),
+            None => (rest.len(), rest),
+        };
+        budget.charge(piece.len())?;
+        out.push_str(piece);
+        rest = &rest[length..];
     }
-    out.push_str(rest);
-    out
+    Ok(out)
 }
 
 fn resolve_value_from(
@@ -154,8 +161,8 @@ fn resolve_value_from(
             Err(format!("{kind} \"{}\" not found", reference.name))
         };
     };
-    match texts(object).remove(&reference.key) {
-        Some(value) => Ok(Some(value)),
+    match entry(object, &reference.key) {
+        Some(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         None if reference.optional => Ok(None),
         None => Err(format!(
             "couldn't find key {} in {kind} {}/{}",
@@ -258,12 +265,19 @@ pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
 
 /// The `data` of a ConfigMap or Secret as bytes. Entries with invalid base64 are left out.
 pub(crate) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
-    let is_secret = AnyObject::new(object).kind() == Secret::KIND;
+    let keys = ConfigMap::new(object).data().iter();
+    keys.filter_map(|(key, _)| Some((key.to_owned(), entry(object, key)?)))
+}
+
+/// One entry of `data`.
+pub(crate) fn entry(object: &Value, key: &str) -> Option<Vec<u8>> {
     // Both kinds have the same field.
-    ConfigMap::new(object).data().iter().filter_map(move |(key, text)| {
-        let bytes = if is_secret { STANDARD.decode(text).ok()? } else { text.into() };
-        Some((key.to_owned(), bytes))
-    })
+    let text = ConfigMap::new(object).data().get(key)?;
+    if AnyObject::new(object).kind() == Secret::KIND {
+        STANDARD.decode(text).ok()
+    } else {
+        Some(text.into())
+    }
 }
 
 /// Adds `REDIS_SERVICE_HOST` and the other variables of Docker links for a Service.

@@ -1,8 +1,9 @@
 //! The files of config map, secret, downward API and projected volumes: path to bytes and mode.
 //! Pure.
+use super::budget::Budget;
 use super::env::{self, Sources, TokenKey};
 use super::spec::{Container, FileItem, FileSource, Pod, Projected, TokenSource, Volume};
-use crate::limits::VOLUME_BYTES_MAX;
+use crate::limits::{POD_VOLUMES_BYTES_MAX, VOLUME_BYTES_MAX};
 use api::typed::core_v1::ConfigMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -27,12 +28,18 @@ impl File {
     }
 }
 
+struct Tree {
+    files: Files,
+    budget: Budget,
+}
+
 /// The files of `volume`, or `None` if its type has no generated files.
 ///
 /// # Errors
-/// If a required source is missing, or an item's path leaves the volume.
+/// If a required source is missing, an item's path leaves the volume, or the files are too large.
 pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Files>, String> {
-    let mut files = Files::new();
+    let limit = VOLUME_BYTES_MAX.min(POD_VOLUMES_BYTES_MAX / pod.spec.volumes.len().max(1));
+    let mut files = Tree { files: Files::new(), budget: Budget::new("the volume's files", limit) };
     if let Some(source) = &volume.config_map {
         add_object(
             source,
@@ -59,14 +66,7 @@ pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Fi
     } else {
         return Ok(None);
     }
-    let size: usize = files.values().map(|file| file.bytes.len()).sum();
-    if size > VOLUME_BYTES_MAX {
-        return Err(format!(
-            "volume {} would hold {size} bytes; the limit is {VOLUME_BYTES_MAX}",
-            volume.name
-        ));
-    }
-    Ok(Some(files))
+    Ok(Some(files.files))
 }
 
 fn mode(mode: Option<u32>) -> u32 {
@@ -77,7 +77,7 @@ fn add_projection(
     pod: &Pod,
     projected: &Projected,
     sources: &Sources,
-    files: &mut Files,
+    files: &mut Tree,
 ) -> Result<(), String> {
     let mode = mode(projected.default_mode);
     for projection in &projected.sources {
@@ -145,23 +145,24 @@ fn add_object(
     kind: &str,
     objects: &BTreeMap<String, Arc<Value>>,
     mode: u32,
-    files: &mut Files,
+    files: &mut Tree,
 ) -> Result<(), String> {
     let Some(object) = objects.get(name) else {
         return if source.optional { Ok(()) } else { Err(format!("{kind} \"{name}\" not found")) };
     };
-    let contents = bytes(object);
+    let binary = ConfigMap::new(object).binary_data();
     if source.items.is_empty() {
-        for (key, bytes) in contents {
+        for (key, bytes) in bytes(object) {
             add_file(&key, File::new(bytes, mode), files)?;
         }
         return Ok(());
     }
     for item in &source.items {
-        match contents.get(&item.key) {
+        let decoded = binary.get(&item.key).and_then(|text| STANDARD.decode(text).ok());
+        match decoded.or_else(|| env::entry(object, &item.key)) {
             Some(bytes) => add_file(
                 &item.path,
-                File::new(bytes.clone(), item.mode.map_or(mode, |mode| mode & 0o777)),
+                File::new(bytes, item.mode.map_or(mode, |mode| mode & 0o777)),
                 files,
             )?,
             None if source.optional => {}
@@ -176,7 +177,7 @@ fn add_downward_api(
     source: &FileSource,
     sources: &Sources,
     mode: u32,
-    files: &mut Files,
+    files: &mut Tree,
 ) -> Result<(), String> {
     let none = Container::default();
     for FileItem { path, mode: own, field_ref, resource_field_ref, .. } in &source.items {
@@ -190,14 +191,15 @@ fn add_downward_api(
     Ok(())
 }
 
-fn add_file(path: &str, file: File, files: &mut Files) -> Result<(), String> {
+fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
     let fine = !path.is_empty()
         && !path.starts_with('/')
         && path.split('/').all(|part| !part.is_empty() && part != "." && part != "..");
     if !fine || path.starts_with("..") || path.contains('\0') {
         return Err(format!("{path:?} is not a path inside the volume"));
     }
-    files.insert(path.into(), file);
+    files.budget.charge(size_of::<File>() + path.len() + file.bytes.len())?;
+    files.files.insert(path.into(), file);
     Ok(())
 }
 

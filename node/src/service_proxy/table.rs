@@ -8,7 +8,9 @@ use super::port::{UnservedPort, port_number};
 use super::protected::{ClusterAddresses, Protected};
 use super::slice::{HEADLESS_LABEL, ProxiedSlice};
 use crate::dns::config::{self, is_cluster_dns};
-use crate::limits::{SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE};
+use crate::limits::{
+    SERVICE_AFFINITY_PAIRS, SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE,
+};
 use crate::network::address::Cidr;
 use crate::service_objects::{API_SERVICE, ServiceMap, service_map, split_service_key};
 use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
@@ -192,8 +194,21 @@ impl TableInputs {
                 let wide_count = self.wide_counts.get(split_service_key(&key).0);
                 let share = SERVICE_PAIRS_SHARED / wide_count.copied().unwrap_or(1);
                 let mut builder = PortBuilder::new(service, &slices, host, &protected, share);
-                ports.reserve_exact(service.spec().ports().len());
-                ports.extend(service.spec().ports().iter().filter_map(|port| builder.build(port)));
+                let count = service.spec().ports().len().min(SERVICE_PORTS_COMPLETE + share);
+                if count < service.spec().ports().len() {
+                    builder.problem = Some(format!(
+                        "serves only the first {count} ports; use fewer in this namespace"
+                    ));
+                }
+                ports.reserve_exact(count);
+                ports.extend(
+                    service
+                        .spec()
+                        .ports()
+                        .iter()
+                        .take(count)
+                        .filter_map(|port| builder.build(port)),
+                );
                 let PortBuilder { name, problem, .. } = builder;
                 unserved.extend(problem.map(|message| UnservedPort { service: name, message }));
             }
@@ -314,7 +329,14 @@ impl<'a> PortBuilder<'a> {
         let spec = self.service.spec();
         let protocol = Protocol::parse(spec_port.protocol())?;
         let port = port_number(spec_port.port())?;
-        let limit = self.limit(self.endpoint_count);
+        let mut affinity = affinity(self.service);
+        let share =
+            if affinity.is_some() { self.share / SERVICE_AFFINITY_PAIRS } else { self.share };
+        let limit = self.limit(self.endpoint_count, share);
+        if limit == 0 {
+            // The single endpoint of a Service beyond its limit needs no record of its clients.
+            affinity = None;
+        }
         let endpoints = self.endpoints.of_port(spec_port.name(), protocol, limit.max(1));
         if endpoints.is_partial {
             self.problem.get_or_insert_with(|| too_many_ports(limit.max(1), "endpoints"));
@@ -347,8 +369,7 @@ impl<'a> PortBuilder<'a> {
             balancer_addresses,
             node_port: port_number(spec_port.node_port()).filter(|_| has_node_ports && opens_ports),
             sources: self.sources.clone(),
-            // The single endpoint of a Service beyond its limit needs no record of its clients.
-            affinity: if limit > 0 { affinity(self.service) } else { None },
+            affinity,
             internal_policy: policy(spec.internal_traffic_policy()),
             external_policy: policy(spec.external_traffic_policy()),
             endpoints: endpoints.all,
@@ -360,8 +381,8 @@ impl<'a> PortBuilder<'a> {
     }
 
     /// How many of `count` endpoints or addresses each port may have.
-    fn limit(&self, count: usize) -> usize {
-        (count * SERVICE_PORTS_COMPLETE + self.share) / self.service.spec().ports().len().max(1)
+    fn limit(&self, count: usize, share: usize) -> usize {
+        (count * SERVICE_PORTS_COMPLETE + share) / self.service.spec().ports().len().max(1)
     }
 
     /// The addresses on which the port may be served. Records the first one that is left out.
@@ -372,7 +393,7 @@ impl<'a> PortBuilder<'a> {
         port: u16,
         problem: &mut Option<String>,
     ) -> BTreeSet<Ipv4Addr> {
-        let limit = self.limit(addresses.len()).max(1);
+        let limit = self.limit(addresses.len(), self.share).max(1);
         if addresses.len() > limit {
             problem.get_or_insert_with(|| too_many_ports(limit, "addresses"));
         }

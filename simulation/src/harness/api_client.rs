@@ -49,6 +49,16 @@ pub(crate) struct ApiRequest {
 }
 
 impl ApiRequest {
+    /// A request with JSON, or with a merge patch.
+    pub(crate) fn json(method: &str, path: &str, body: Value) -> Self {
+        let content_type =
+            if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let method = method.into();
+        let path = path.into();
+        let content_type = content_type.into();
+        Self { method, path, content_type, body, ..Self::default() }
+    }
+
     /// Describes the user. Empty for the default user, who has all permissions.
     fn by(&self) -> String {
         match (self.user.as_str(), self.acts_as.as_str()) {
@@ -129,6 +139,7 @@ fn build_request(request: ApiRequest) -> Option<Request> {
     let user = match request.user.as_str() {
         "" if !request.token.is_empty() => None,
         "" => Some(UserInfo::new(DEFAULT_USER, &["system:masters"])),
+        user if user.starts_with("system:node:") => Some(UserInfo::new(user, &["system:nodes"])),
         user => Some(UserInfo::new(user, &[])),
     };
     Some(Request {
@@ -184,12 +195,7 @@ impl ApiClient {
 
     /// Sends a JSON request as the default user, without retries.
     pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> ApiResponse {
-        let content_type =
-            if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
-        let method = method.into();
-        let path = path.into();
-        let content_type = content_type.into();
-        self.send(ApiRequest { method, path, content_type, body, ..ApiRequest::default() }).await
+        self.send(ApiRequest::json(method, path, body)).await
     }
 
     /// Sends a request without retries, and records the call if a response arrives.

@@ -3,7 +3,7 @@ use super::Harness;
 use super::addresses::{CLIENTS, CLUSTER, name};
 use super::api_client::{ApiClient, ApiRequest};
 use super::certificate_files::MachineFiles;
-use crate::faults::{AGENTS, FaultTarget as _, REPLACEMENT_OFFSET};
+use crate::faults::{FaultTarget as _, REPLACEMENT_OFFSET};
 use crate::scenario::SessionKind;
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
@@ -105,6 +105,7 @@ impl Harness {
     /// register again.
     pub(super) fn rejoin_deleted_nodes(&self) {
         let Some(view) = self.view() else { return };
+        self.admit_machines(&view);
         let now = self.world.time();
         for agent in self.hosts.keys().filter(|agent| self.needs_token(**agent, &view)) {
             let mut inner = self.lock();
@@ -120,11 +121,28 @@ impl Harness {
         }
     }
 
+    /// Gives a Node that the autoscaler or a client has created to its machine, as a join does.
+    fn admit_machines(&self, view: &View) {
+        for agent in self.hosts.keys().filter(|agent| self.lock().running.contains_key(agent)) {
+            let name = self.node_name(*agent);
+            let node = view.get("nodes", "", &name);
+            if node.is_none_or(|node| AgentCertificate::for_node(node).join.is_some()) {
+                continue;
+            }
+            let mut members =
+                self.members().into_iter().filter_map(|at| Some((at, self.member(at)?)));
+            if let Some((at, member)) = members.find(|(_, member)| member.leading().is_some()) {
+                self.world.spawn_on(at, "join", async move {
+                    // The next round repeats a failed attempt.
+                    let _ = control::nodes::admit_machine(&member, &name, JOIN).await;
+                });
+            }
+        }
+    }
+
     fn needs_token(&self, agent: Node, view: &View) -> bool {
         let Some(node) = view.get("nodes", "", &self.node_name(agent)) else { return true };
-        let is_added = agent.0 - AGENTS > self.scenario.size.nodes;
-        let is_recovered = self.lock().recovery.begun.is_some();
-        if !is_added && !is_recovered {
+        if self.lock().recovery.begun.is_none() {
             return false;
         }
         let files = self.certificates.lock();
@@ -133,13 +151,8 @@ impl Harness {
         let Some(certificate) = der.and_then(|der| AgentCertificate::read(&der)) else {
             return false;
         };
-        match certificate.uid {
-            // A recovery can bring back an earlier Node of this name.
-            Some(uid) => is_recovered && uid != node.uid.to_string(),
-            // The simulated join does not mark the Node that the autoscaler has created, as the
-            // real one does. So that Node refuses an expired first certificate.
-            None => is_added && certificate.expires <= view.time(),
-        }
+        // A recovery can bring back an earlier Node of this name.
+        certificate.uid.is_some_and(|uid| uid != node.uid.to_string())
     }
 
     /// Whether a rotation has begun, and has not ended on all members.

@@ -6,7 +6,7 @@
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
-use crate::workloads::VERBS_NAMESPACE;
+use crate::workloads::{HOSTILE, VERBS_NAMESPACE};
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +50,7 @@ fn check_call(one: &ApiCall) -> Result<(), String> {
         }
         PathTarget::Other => false,
     };
+    let own = own || one.by.ends_with(HOSTILE) && one.path.contains(HOSTILE);
     // A restricted user may not impersonate, so every such request must fail.
     let may = own && !one.by.contains(" as ");
     if one.by.is_empty() || one.code >= 300 || may {

@@ -27,6 +27,7 @@ file_cases! { two_seeds_pass:
     elections,
     five_members,
     hogs,
+    hostile,
     idle,
     ingress,
     jobs,

@@ -87,8 +87,13 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
-    ("consensus/src/state/sizes/priority.rs", "Event Lease", "ranks the writes of any author when \
-        space is short"),
+    ("consensus/src/state/sizes/priority.rs", "Event Lease Node", "ranks the writes of any author \
+        when space is short"),
+    ("consensus/src/state/sizes.rs", "Node", "forgets the budget of a deleted node"),
+    ("apiserver/src/metrics/page.rs", "MutatingWebhookConfiguration ValidatingWebhookConfiguration",
+        "drops the series of deleted webhooks"),
+    ("control/src/nodes/writes.rs", "Node", "the first write of a Node ends its join token"),
+    ("control/src/recovery/corrections.rs", "Secret ServiceAccount", "these hold credentials"),
     ("cloud/src/observer.rs", "Node Service", "follows the changes of these kinds"),
     ("cloud/src/scaling.rs", "Node Pod", "follows the changes of these kinds"),
     ("control/src/authority/csr_signer.rs",
@@ -288,7 +293,8 @@ fn kinds_by_literal() -> BTreeMap<String, &'static str> {
 
 /// Reads all production code but the simulator and the contracts, which test the cluster.
 fn production_sources() -> Vec<Source> {
-    let is_test = |folder: &str| ["simulation", "tools/contracts"].contains(&folder);
+    let is_test =
+        |folder: &str| ["simulation", "tools/contracts", "tools/inputs"].contains(&folder);
     let folders = crate_folders().into_iter().filter(|folder| !is_test(folder));
     let paths = folders.flat_map(|folder| repository::production_sources(&folder));
     paths.map(|path| Source::parse(&relative(&path), &read(&path))).collect()

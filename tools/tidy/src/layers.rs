@@ -30,7 +30,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("node", "model api rt https grpc link pki messages"),
     ("node/ingress", "model api rt https client"),
     ("node/linux", "model api rt https grpc link pki messages node"),
-    ("apiserver", "model cel api rt https store consensus debugger"),
+    ("apiserver", "model cel api rt messages https store consensus debugger"),
     (
         "control",
         "model api rt https store link consensus apiserver scheduler controllers debugger \
@@ -50,6 +50,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
         "tools/bench",
         "model api rt grpc client store link pki messages debugger control node node-linux cli",
     ),
+    ("tools/inputs", "api"),
     ("tools/contracts", "api rt node node-ingress"),
     ("tools/testing", "rt"),
 ];
@@ -187,7 +188,10 @@ fn every_dependency_has_a_reason_and_is_used() {
     }
     for (name, _) in MAY_IMPORT.iter().copied() {
         let home = root().join(name);
-        let code: String = crate_sources(name).iter().map(|path| read(path)).collect();
+        let mut code: String = crate_sources(name).iter().map(|path| read(path)).collect();
+        if code.contains("tools/fuzz/src/targets/mod.rs") {
+            code.extend(crate_sources("tools/fuzz").iter().map(|path| read(path)));
+        }
         for (dependency, _) in dependency_lines(&home.join("Cargo.toml"), true) {
             unused.remove(&dependency);
             // The code that this macro generates names prost.

@@ -45,8 +45,9 @@ pub fn sources(below: &Path) -> Vec<PathBuf> {
 pub fn crate_folders() -> Vec<String> {
     let manifests = files(&root()).into_iter().map(|path| relative(&path));
     let folders = manifests.filter_map(|path| Some(path.strip_suffix("/Cargo.toml")?.to_owned()));
-    let is_checked_tool =
-        |folder: &str| ["tools/bench", "tools/contracts", "tools/testing"].contains(&folder);
+    let is_checked_tool = |folder: &str| {
+        ["tools/bench", "tools/contracts", "tools/inputs", "tools/testing"].contains(&folder)
+    };
     folders.filter(|folder| !folder.starts_with("tools/") || is_checked_tool(folder)).collect()
 }
 

@@ -23,6 +23,8 @@ pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 
 /// Names the join by which the Node's machine came: `TOKEN-ID@SECONDS`.
 pub const JOIN_ANNOTATION: &str = "rutter.dev/join";
+/// Marks a Node whose agent connects over link, so that its session is its heartbeat.
+pub const LINK_ANNOTATION: &str = "rutter.dev/link";
 
 /// The condition that is true while a node cannot enforce the NetworkPolicies of its pods.
 pub const POLICY_UNAVAILABLE: &str = "NetworkPolicyUnavailable";
@@ -72,6 +74,8 @@ pub fn has_pod_address(node: &Object, address: IpAddr) -> bool {
 pub const STRATEGY: Strategy = Strategy {
     resource: "nodes",
     default: |_, object| default(object),
+    reset_fields: |request, object| keep_join(request.old.unwrap_or(&Value::Null), object),
+    update_unmanaged_fields: keep_join,
     default_status: |_| default_status(),
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
@@ -194,13 +198,24 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
 }
 
+/// Only a join writes this annotation. An earlier value would let an earlier machine return.
+fn keep_join(old: &Value, new: &mut Value) {
+    let annotations = crate::typed::AnyObject::FIELD.metadata().annotations();
+    match annotations.get(old).get(JOIN_ANNOTATION) {
+        Some(join) => annotations.insert(new, JOIN_ANNOTATION, join),
+        None if annotations.get(new).get(JOIN_ANNOTATION).is_some() => {
+            annotations.remove_key(new, JOIN_ANNOTATION)
+        }
+        None => {}
+    }
+}
+
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
-    let mut seen: Vec<&Value> = Vec::new();
+    let mut seen = std::collections::BTreeSet::new();
     for (index, address) in items(status, "addresses").iter().enumerate() {
-        if seen.contains(&address) {
+        if !seen.insert(address.to_string()) {
             errors.duplicate(format!("status.addresses[{index}]"), address);
         }
-        seen.push(address);
     }
     for list in ["capacity", "allocatable"] {
         for (address, amount) in status[list].as_object().into_iter().flatten() {

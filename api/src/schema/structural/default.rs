@@ -3,10 +3,26 @@ use super::node::{AdditionalProperties, SchemaNode};
 use serde_json::Value;
 
 pub(super) fn root(node: &SchemaNode, value: &mut Value) {
-    apply_defaults(node, value);
+    apply_defaults(node, value, &mut 0);
 }
 
-fn apply_defaults(node: &SchemaNode, value: &mut Value) {
+/// A lower bound of the size of the value's JSON.
+fn size(value: &Value) -> usize {
+    match value {
+        Value::Object(fields) => {
+            1 + fields.iter().map(|(name, value)| name.len() + 4 + size(value)).sum::<usize>()
+        }
+        Value::Array(items) => 1 + items.iter().map(|item| 1 + size(item)).sum::<usize>(),
+        Value::String(text) => text.len() + 2,
+        _ => 1,
+    }
+}
+
+/// Stops when the `added` bytes alone are more than can be stored.
+fn apply_defaults(node: &SchemaNode, value: &mut Value, added: &mut usize) {
+    if *added > model::limits::STORED_OBJECT_BYTES_MAX {
+        return;
+    }
     match value {
         Value::Object(fields) => {
             for (name, inner) in &node.properties {
@@ -17,22 +33,23 @@ fn apply_defaults(node: &SchemaNode, value: &mut Value) {
                     Some(_) => false,
                 };
                 if let (true, Some(default)) = (missing, &inner.default) {
-                    fields.insert(name.to_string(), default.clone());
+                    let replaced = fields.insert(name.to_string(), default.clone());
+                    *added += size(default) + if replaced.is_some() { 0 } else { name.len() + 3 };
                 }
                 if let Some(field) = fields.get_mut(&**name) {
-                    apply_defaults(inner, field);
+                    apply_defaults(inner, field, added);
                 }
             }
             if let AdditionalProperties::Of(inner) = &node.additional {
                 let others = fields
                     .iter_mut()
                     .filter(|(name, _)| !node.properties.contains_key(name.as_str()));
-                others.for_each(|(_, field)| apply_defaults(inner, field));
+                others.for_each(|(_, field)| apply_defaults(inner, field, added));
             }
         }
         Value::Array(items) => {
             if let Some(inner) = &node.items {
-                items.iter_mut().for_each(|item| apply_defaults(inner, item));
+                items.iter_mut().for_each(|item| apply_defaults(inner, item, added));
             }
         }
         _ => {}

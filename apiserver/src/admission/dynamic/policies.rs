@@ -147,7 +147,7 @@ impl DynamicAdmission<'_> {
 
         let view = self.view.clone();
         let attributes = attributes.clone();
-        let threads = &self.request.state.expressions;
+        let threads = &self.request.state.workers;
         threads
             .run(&self.request.holder, inline, move |effort| run(&view, &attributes, effort))
             .await?

@@ -35,6 +35,7 @@ pub(super) fn check_create(
         ("configmaps", references::config_maps(pod).next().is_some()),
         ("clustertrustbundles", references::uses_cluster_trust_bundles(pod)),
         ("persistentvolumeclaims", references::volume_claims(pod).next().is_some()),
+        ("resourceclaims", !api::unstructured::items(pod, "/spec/resourceClaims").is_empty()),
     ];
     let what = refers.into_iter().find(|(_, refers)| *refers);
     Ok(what.map(|(what, _)| format!("node {node:?} can not create pods that reference {what}")))

@@ -8,6 +8,7 @@ use api::rbac::rule::{Rule, compact, missing};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
 use api::status::Status;
 use api::user::MASTERS;
+use model::limits::RULE_COMPARISONS_MAX;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;
@@ -146,7 +147,13 @@ fn check_rules_held(
     let view = request.view_of_rights(view);
     let granted =
         request.state.rbac.effective_rules(&view, &request.user, &request.target.namespace);
-    let missing = missing(&granted.rules, rules);
+    let Some(missing) = missing(&granted.rules, rules) else {
+        let reason = format!(
+            "checking these permissions needs more than {RULE_COMPARISONS_MAX} comparisons; split \
+             the role, or ask a user with the verb escalate or bind"
+        );
+        return Err(forbidden(request, new, &reason));
+    };
     if missing.is_empty() {
         return Ok(());
     }

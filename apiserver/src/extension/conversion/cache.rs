@@ -1,5 +1,6 @@
 //! Keeps converted objects, so that lists and watchers do not ask a webhook about the same revision
 //! again, and limits the calls to each webhook.
+use crate::filters::holder::Holder;
 use crate::limits::{CONVERTED_BYTES_MAX, WEBHOOK_CALLS_MAX};
 use api::status::Status;
 use futures::future::{BoxFuture, Shared};
@@ -34,8 +35,8 @@ pub struct Entries {
     /// The keys of `objects`, oldest first.
     order: VecDeque<Key>,
     bytes: usize,
-    /// By resource, and then by the objects of the call.
-    pub open_calls: BTreeMap<Box<str>, BTreeMap<Vec<Key>, Call>>,
+    /// By resource, and then by the objects of the call, with the client that has started it.
+    pub open_calls: BTreeMap<Box<str>, BTreeMap<Vec<Key>, (Call, Holder)>>,
     /// By resource, while a call is open or waits.
     call_limits: BTreeMap<Box<str>, Weak<Semaphore>>,
 }

@@ -27,7 +27,10 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     };
 
     let namespace = request.target.namespace.clone();
+    // The member has two threads for the past, and forecasts must leave one to the other readers.
+    let turn = request.seat.wait_for(request.state.forecasts.acquire(&request.holder, 1)).await?;
     let answered = with_past(request, move |past| {
+        let _turn = turn;
         let began = rt::now();
         let is_late = &|| rt::now().since(began) > FORECAST_TIME_MAX;
         let present = draft.as_ref().map_or(past.present, |draft| &*draft.base);

@@ -66,6 +66,15 @@ pub(super) fn check_api_request(path: &str, headers: &HeaderMap) -> Result<(), S
     if segments.iter().any(|segment| matches!(*segment, "" | "." | "..") || segment.contains('/')) {
         return Err(Status::new(403, "Forbidden", "a segment of the path is not valid"));
     }
+    if matches!(segments[..], ["rutter", ..] | ["asof", _, "rutter", ..])
+        && segments != ["rutter", "v1", "status"]
+    {
+        return Err(Status::new(
+            403,
+            "Forbidden",
+            "the console has no such operation; use `rutter`",
+        ));
+    }
     if is_proxy(&segments) {
         let message = "the console shows no pages of pods, Services or nodes; use `kubectl \
                        port-forward`";

@@ -121,7 +121,7 @@ async fn fetch_page(
         return Err(Failure::new(field(&response, "message"), "give a newer revision with --from"));
     }
     let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).collect())
+    Ok(lines.filter_map(model::json::value).collect())
 }
 
 /// Prints a hint if the output does not start at the first revision.

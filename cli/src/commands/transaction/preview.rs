@@ -34,6 +34,7 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
     for remark in &status.remarks {
         let label = match remark.topic {
             Topic::MadeAnew => "made anew",
+            Topic::Access => "access",
             Topic::Lost => "lost",
             Topic::Different | Topic::Incomplete => "different",
             Topic::Overwritten => "overwrite",

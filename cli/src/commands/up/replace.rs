@@ -36,7 +36,7 @@ pub(crate) async fn token(layout: &Layout, number: u16) -> Result<String, Failur
                 .await?;
                 Ok(response["token"].as_str().unwrap_or_default().to_owned())
             } else {
-                operator::token(&target, pki::token::Role::Member).await
+                operator::token(&target, pki::token::Role::Member, None).await
             }
         };
         match rt::timeout(TOKEN_WAIT, requesting).await {

@@ -1,5 +1,5 @@
 //! Ranks a command by how much the cluster needs it when space is short.
-use crate::limits::{DELETION_GROWTH_BYTES_MAX, LEASE_BYTES_MAX};
+use crate::limits::{DELETION_GROWTH_BYTES_MAX, LEASE_BYTES_MAX, NODE_REPORT_BYTES_MAX};
 use model::command::{Change, Command, Write};
 use model::note::Note;
 use model::object::{Body, Object, raw};
@@ -16,13 +16,17 @@ pub(super) enum Priority {
     /// Keeps running what exists: updates by controllers, leader elections, and `kube-system`. It
     /// may exceed a limit by a part of it, and use half of the reserve.
     Upkeep,
-    /// Never refused: the steps of a deletion, and the reports of nodes and members.
+    /// Never refused: the steps of a removal, and the usual reports of nodes and members.
     Essential,
 }
 
 /// The actor of the Events that say that a limit has refused a controller's write.
 pub const NOTICE_ACTOR: &str = "system:rutter:limits";
 
+/// The actor of a node's commands, without its name.
+pub(super) const NODE_ACTOR: &str = "system:node:";
+
+pub(super) const NODES: &str = "nodes";
 const EVENTS: &str = "events";
 const LEASES: &str = "leases.coordination.k8s.io";
 
@@ -60,7 +64,9 @@ impl Priority {
             all(&|write, before| before.is_some() || !matches!(write.change, Change::Put(_)));
         let deletes = writes.iter().any(|(write, before)| is_deletion_step(write, *before));
 
-        if creates_nothing && (deletes || is_by("system:node:")) {
+        if is_by(NODE_ACTOR) {
+            if all(&is_small_report) { Self::Essential } else { Self::Ordinary }
+        } else if creates_nothing && deletes || all(&is_cordon) {
             Self::Essential
         } else if creates_nothing && (is_by("system:controller:") || is_by("system:kube-scheduler"))
             || all(&is_upkeep)
@@ -72,14 +78,36 @@ impl Priority {
     }
 }
 
-/// Whether the write deletes its object, begins that, or removes a finalizer afterwards. Each
+/// Whether the write deletes its object, begins that, or removes a finalizer. Each
 /// object has only a few such steps.
 fn is_deletion_step(write: &Write, before: Option<&Object>) -> bool {
     let Some(before) = before else { return false };
     let Change::Put(body) = &write.change else { return write.change == Change::Delete };
     let is_small = body.text.len() <= before.bytes.len() + DELETION_GROWTH_BYTES_MAX;
-    let is_step = before.facet.deleting.is_none() || removes_finalizer(before, body);
-    body.facet.deleting.is_some() && is_small && is_step
+    let begins = before.facet.deleting.is_none() && body.facet.deleting.is_some();
+    is_small && (begins || removes_finalizer(before, body))
+}
+
+/// Whether the write is a small change of a Node's spec, such as a cordon or a taint.
+fn is_cordon(write: &Write, before: Option<&Object>) -> bool {
+    let (Some(body), Some(before)) = (write.change.body(), before) else { return false };
+    &*write.key.resource == NODES
+        && body.text.len() <= before.bytes.len() + DELETION_GROWTH_BYTES_MAX
+        && raw::get(&body.text, &["spec"]) != raw::get(&before.bytes, &["spec"])
+}
+
+/// Whether each part of the object that a node's write grows stays small. A limit on the growth
+/// would admit any number of small steps.
+fn is_small_report(write: &Write, before: Option<&Object>) -> bool {
+    let Some(before) = before else { return false };
+    let Some(body) = write.change.body() else { return true };
+    let parts = |json: &[u8]| {
+        let status = raw::get(json, &["status"]).map_or(0, <[u8]>::len);
+        [status, json.len() - status]
+    };
+    let mut sizes = parts(&before.body().text).into_iter().zip(parts(&body.text));
+    sizes.all(|(old, new)| new <= old.max(NODE_REPORT_BYTES_MAX))
+        || is_deletion_step(write, Some(before))
 }
 
 fn removes_finalizer(before: &Object, after: &Body) -> bool {

@@ -184,7 +184,10 @@ fn a_namespace_that_floods_the_log_is_refused_until_time_has_passed() {
 
     let usage = cluster.sizes.lock().namespaces["a"];
     let half_a_day_later = Millis(usage.written_at.0 + 12 * 3_600 * 1_000);
-    assert_eq!(usage.written_lately(half_a_day_later, &limits), usage.written - 50_000);
+    assert_eq!(
+        usage.written_lately(half_a_day_later, limits.namespace_daily_bytes),
+        usage.written - 50_000
+    );
 }
 
 #[test]

@@ -42,7 +42,7 @@ mod tests {
     fn readable_agrees_with_the_parsers_depth_limit() {
         for levels in [0, 1, LEVELS_MAX, LEVELS_MAX + 1, 600] {
             let value = (0..levels).fold(Value::Null, |value, _| Value::Array(vec![value]));
-            let reads = crate::json::value(value.to_string().as_bytes()).is_some();
+            let reads = crate::json::parse_nested(value.to_string().as_bytes()).is_ok();
             assert_eq!(
                 (readable(&value), measure(&value)),
                 (reads, (levels, levels + 1)),

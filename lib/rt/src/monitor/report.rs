@@ -141,6 +141,13 @@ impl Report {
 }
 
 impl Labels {
+    /// The value of a label that has no comma and needs no escape. Empty if it is missing.
+    #[must_use]
+    pub fn get(&self, name: &str) -> &str {
+        let mut labels = self.0.split(',').filter_map(|label| label.split_once('='));
+        labels.find(|(own, _)| *own == name).map_or("", |(_, value)| value.trim_matches('"'))
+    }
+
     /// Formats pairs of name and value, in their order.
     #[must_use]
     pub fn new(pairs: &[(&str, &str)]) -> Self {

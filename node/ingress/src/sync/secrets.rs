@@ -111,7 +111,7 @@ impl CertificateCache {
         json: &[u8],
         proxy: &dyn IngressProxy,
     ) -> Result<Option<String>, SyncError> {
-        let value = serde_json::from_slice(json)
+        let value = model::json::decode(&String::from_utf8_lossy(json))
             .map_err(|source| SyncError::SecretMalformed { secret: secret.to_owned(), source })?;
         let certificate = match TlsCertificate::from_secret(Secret::new(&value), rt::wall()) {
             Ok(certificate) if self.valid.get(secret) == Some(&certificate) => return Ok(None),

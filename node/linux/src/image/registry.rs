@@ -92,6 +92,20 @@ async fn fetch(
     let mut failures = Vec::new();
     for endpoint in RegistryEndpoint::of(&reference.registry, &images.endpoints) {
         let origin = endpoint.origin.clone();
+        // A tenant must not make the node send requests to its own services.
+        if !endpoint.is_configured
+            && !images.allows_local_registries
+            && let Ok(uri) = origin.parse()
+            && has_local_address(&uri).await
+        {
+            let refusal = format!(
+                "failed to pull {reference}: the registry has a loopback or link-local address; \
+                 to trust it, start the node with --registry {}={origin}",
+                reference.registry
+            );
+            failures.push((origin, RuntimeError::Pull(refusal)));
+            continue;
+        }
         let credentials = credentials.clone();
         let mut registry =
             Registry { http: &http, endpoint, reference, credentials, authorization: None };
@@ -320,11 +334,7 @@ impl Registry<'_> {
         }
 
         let problem = if uri.scheme_str() == Some("https") {
-            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            // Behind a proxy, the node may be unable to resolve the name.
-            let found = rt::timeout(REGISTRY_WAIT, tokio::net::lookup_host((host, 443))).await;
-            let mut found = found.and_then(Result::ok).into_iter().flatten();
-            if !found.any(|found| is_local(found.ip())) {
+            if !has_local_address(uri).await {
                 return Ok(());
             }
             "is a loopback or link-local address"
@@ -392,6 +402,14 @@ impl Registry<'_> {
 struct TokenResponse {
     token: Option<String>,
     access_token: Option<String>,
+}
+
+async fn has_local_address(uri: &Uri) -> bool {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    // Behind a proxy, the node may be unable to resolve the name.
+    let found = rt::timeout(REGISTRY_WAIT, tokio::net::lookup_host((host, 443))).await;
+    let mut found = found.and_then(Result::ok).into_iter().flatten();
+    found.any(|found| is_local(found.ip()))
 }
 
 /// Whether only the node or its link reaches the address, such as a cloud's metadata service.

@@ -35,6 +35,7 @@ pub struct ImageStore {
     binary: PathBuf,
     /// Configured registry endpoints, such as mirrors.
     pub(super) endpoints: Vec<RegistryEndpoint>,
+    pub(super) allows_local_registries: bool,
     /// The size limit of one image, if there is one.
     pub(super) gibibytes_max: Option<u32>,
     /// Held while a file of `names` is replaced.
@@ -87,6 +88,7 @@ impl ImageStore {
             dir,
             binary: binary.to_owned(),
             endpoints: Vec::new(),
+            allows_local_registries: false,
             gibibytes_max: None,
             naming: Mutex::default(),
             upgrading: Mutex::default(),
@@ -102,6 +104,13 @@ impl ImageStore {
     #[must_use]
     pub fn with_endpoints(self, endpoints: Vec<RegistryEndpoint>) -> Self {
         Self { endpoints, ..self }
+    }
+
+    /// Also pulls from registries on this machine that are not configured, such as those of tests.
+    #[must_use]
+    pub fn with_local_registries(mut self) -> Self {
+        self.allows_local_registries = true;
+        self
     }
 
     /// Limits the size of each image that is downloaded or unpacked.

@@ -168,7 +168,8 @@ impl Cri {
         }
     }
 
-    async fn run_pod_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
+    async fn run_pod_sandbox(&self, mut spec: SandboxSpec) -> Result<String, RuntimeError> {
+        spec::limit_size(&mut spec)?;
         if !spec.host_network {
             self.wait_for_network().await?;
         }
@@ -249,6 +250,7 @@ impl Cri {
         let ips = spec::sandbox_view(status, Vec::new()).ips;
         let files = write_files(&pod, &spec, &ips).cannot("create the container's files")?;
         let mut config = spec::container(&pod, &spec, &files);
+        spec::use_image(&mut config, image);
         if !spec.target.is_empty()
             && let Some(target) = spec.target_in(&self.view(sandbox).await?)?
         {

@@ -616,10 +616,13 @@ impl Runtime for Embedded {
             Engine::Oci => "oci",
             Engine::Process => "process",
         };
+        let runc = self.handlers.values().filter_map(|handler| handler.runc_version.as_ref());
+        let runc: std::collections::BTreeSet<_> =
+            runc.map(|version| format!("+runc-{version}")).collect();
         RuntimeInfo {
             hollow: false,
             name: name.into(),
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: format!("{}{}", env!("CARGO_PKG_VERSION"), String::from_iter(runc)),
             scheme: "rutter".into(),
             pod_network: self.engine == Engine::Oci,
             events: true,

@@ -27,6 +27,9 @@ pub struct Handler {
     pub flags: Vec<String>,
     /// The program is gVisor's `runsc`, which runs a pod's containers on one kernel of its own.
     pub gvisor: bool,
+    /// The version, if the program is runc.
+    #[serde(skip)]
+    pub runc_version: Option<String>,
 }
 
 /// Why a handler cannot be used. Each text tells the operator what to fix.
@@ -100,7 +103,15 @@ async fn find(flag: &HandlerFlag) -> Result<Handler, HandlerError> {
     let cause = match rt::timeout(RUNTIME_CALL_WAIT, command.output()).await {
         Some(Ok(output)) if output.status.success() => {
             let gvisor = output.stdout.starts_with(b"runsc version");
-            return Ok(Handler { name, program, flags, gvisor });
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let version = printed.lines().find_map(|line| line.strip_prefix("runc version "));
+            return Ok(Handler {
+                name,
+                program,
+                flags,
+                gvisor,
+                runc_version: version.map(str::to_owned),
+            });
         }
         Some(Ok(output)) => {
             let printed = String::from_utf8_lossy(&output.stderr);

@@ -77,12 +77,11 @@ impl VolumePlugin for NfsPlugin {
             layout::create(&at.target)?;
 
             let options = request.spec().mount_options().iter();
-            let options: Vec<&str> = options.chain(request.read_only.then_some("ro")).collect();
+            let mut options: Vec<&str> = options.chain(request.read_only.then_some("ro")).collect();
+            // A tenant may run the server. The options of a PersistentVolume can override these.
+            options.splice(..0, ["nosuid", "nodev"]);
             let mut command = tokio::process::Command::new(&self.program);
-            command.args(["-t", NAME]);
-            if !options.is_empty() {
-                command.arg("-o").arg(options.join(","));
-            }
+            command.args(["-t", NAME, "-o", &options.join(",")]);
             command.arg(export(request)).arg(&at.target);
             let message = match program::run(command, VOLUME_PLUGIN_WAIT).await {
                 Ok(output) if output.status.success() => return Ok(()),

@@ -116,7 +116,8 @@ impl RuntimeFixture {
         };
         let images = Arc::new(
             ImageStore::open(&self.dir.path().join("images"), &shim())
-                .map_err(|error| error.to_string())?,
+                .map_err(|error| error.to_string())?
+                .with_local_registries(),
         );
         let made = Embedded::open(self.dir.path(), &shim(), engine, images, network, vec![]).await;
         let made = made.map_err(|error| error.to_string())?;

@@ -3,6 +3,7 @@
 mod grpc;
 mod http;
 
+use crate::pod::budget::Budget;
 use crate::pod::env;
 use crate::pod::spec::{Container, Handler, HttpGet, PortName, Probe};
 use crate::runtime::{Runtime, RuntimeError};
@@ -25,6 +26,8 @@ pub(crate) enum ProbeError {
     Timeout(Duration),
     #[error("the probe's port is not one of the container's")]
     UnknownPort,
+    #[error("{0}")]
+    TooLarge(String),
     #[error("command exited with {code}: {output}")]
     Exit { code: i32, output: String },
     #[error("dial tcp {host}:{port}: {source}")]
@@ -64,7 +67,7 @@ pub(crate) async fn run_probe(
             let health = grpc::check_health(target.ip, action.port, &action.service).await;
             health.map_err(ProbeError::Grpc)?;
         } else if let Some(exec) = &probe.handler.exec {
-            target.exec(expand_literal_variables(&exec.command, target.container)).await?;
+            target.exec(expand_literal_variables(&exec.command, target.container)?).await?;
         } else if let Some(socket) = &probe.handler.tcp_socket {
             target.connect(&socket.host, &socket.port).await?;
         }
@@ -119,8 +122,15 @@ impl ProbeTarget<'_> {
 
 /// Replaces `$(NAME)` by the `value` in the container's `env` (kubelet:
 /// `ExpandContainerCommandOnlyStatic`).
-fn expand_literal_variables(command: &[String], container: &Container) -> Vec<String> {
+fn expand_literal_variables(
+    command: &[String],
+    container: &Container,
+) -> Result<Vec<String>, ProbeError> {
     let known: BTreeMap<_, _> =
         container.env.iter().map(|one| (one.name.clone(), one.value.clone())).collect();
-    command.iter().map(|word| env::expand(word, &known)).collect()
+    let mut budget = Budget::new("the probe's command", crate::limits::PROBE_COMMAND_BYTES_MAX);
+    command
+        .iter()
+        .map(|word| env::expand(word, &known, &mut budget).map_err(ProbeError::TooLarge))
+        .collect()
 }

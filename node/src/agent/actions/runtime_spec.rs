@@ -124,29 +124,31 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) defaults: &'a PodDefaults,
 }
 
-#[must_use]
+/// Fails if the expanded command is too large.
 pub(crate) fn container(
     pod: &Pod,
     container: &Container,
     start: StartOptions<'_>,
-) -> ContainerSpec {
+) -> Result<ContainerSpec, String> {
     let own = &container.security_context;
     let all = &pod.spec.security_context;
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
-    let expanded =
-        |args: &[String]| args.iter().map(|arg| crate::pod::env::expand(arg, &known)).collect();
+    let mut budget = crate::pod::budget::Budget::of_container("the container's command", pod);
+    let mut expanded = |args: &[String]| -> Result<Vec<String>, String> {
+        args.iter().map(|arg| crate::pod::env::expand(arg, &known, &mut budget)).collect()
+    };
     let mut groups = all.supplemental_groups.clone();
     groups.extend(all.fs_group);
     let limits = container_limits(pod, container);
-    ContainerSpec {
+    Ok(ContainerSpec {
         name: container.name.clone(),
         attempt: start.counts.attempt,
         level: start.counts.level,
         round: start.counts.round,
         image: container.image.clone(),
         resources: serde_json::to_value(&container.resources).unwrap_or_default(),
-        command: expanded(&container.command),
-        args: expanded(&container.args),
+        command: expanded(&container.command)?,
+        args: expanded(&container.args)?,
         working_dir: container.working_dir.clone(),
         mounts: start.mounts,
         user: own.run_as_user.or(all.run_as_user),
@@ -177,7 +179,7 @@ pub(crate) fn container(
         termination_log: container.termination_message_policy == "FallbackToLogsOnError",
         log_path: PathBuf::from(&container.name).join(format!("{}.log", start.counts.attempt)),
         env: start.env,
-    }
+    })
 }
 
 fn profile(requested: &SecurityProfile) -> SeccompProfile {
@@ -308,7 +310,7 @@ mod tests {
             mounts: vec![],
             defaults: &defaults,
         };
-        let made = container(&pod, &pod.spec.containers[0], start);
+        let made = container(&pod, &pod.spec.containers[0], start).expect("it is small");
         assert_eq!(
             (made.args[0].as_str(), made.oom_score, made.log_path.to_str()),
             ("1-$(B)", 750, Some("c/3.log"))

@@ -140,6 +140,9 @@ fn expansion_accepts_any_use_of_dollar_signs() {
         ("$$$(A)", "$ä"),
         ("ü$ü", "ü$ü"),
     ] {
-        assert_eq!(expand(text, &known), expected);
+        assert_eq!(
+            expand(text, &known, &mut Budget::new("it", 99)).expect("it is short"),
+            expected
+        );
     }
 }

@@ -359,3 +359,14 @@ fn the_table_grows_with_the_sum_of_ports_endpoints_and_addresses() {
         assert_eq!(table(1, ports, count, "n1").unserved, []);
     }
 }
+
+#[test]
+fn a_namespace_has_a_limited_number_of_ports_and_affinity_sets() {
+    for (count, served, with_affinity) in [(100, 100, 100), (5_000, 5_000, 0), (20_000, 8_200, 0)] {
+        let ports: Vec<_> = (1..=count).map(|port| json!({"port": port})).collect();
+        let spec = json!({"clusterIP": "10.96.0.1", "ports": ports, "sessionAffinity": "ClientIP"});
+        let ports = service_ports(&[service(spec)], &[], "here");
+        assert_eq!(ports.len(), served);
+        assert_eq!(ports.iter().filter(|port| port.affinity.is_some()).count(), with_affinity);
+    }
+}

@@ -67,7 +67,7 @@ pub(super) struct RealNode {
 impl RealNode {
     pub(super) async fn start(cluster: &Cluster) -> Result<Self, Failure> {
         let layout = &cluster.layout;
-        let token = operator::token(&cluster.target, pki::token::Role::Node).await?;
+        let token = operator::token(&cluster.target, pki::token::Role::Node, None).await?;
         let members: Vec<String> = (1..=layout.members).map(|number| layout.link(number)).collect();
         let flags = ["--register-with-taints=bench=real:NoSchedule", "--kubelet-port=0"];
         let flags = flags.map(str::to_owned);

@@ -84,6 +84,7 @@ grpc::protobuf_messages! {
     struct SandboxSecurity {
         #[1, message, optional] namespace_options: Option<NamespaceOption>,
         #[6, bool] privileged: bool,
+        #[9, message, optional] seccomp: Option<CriSecurityProfile>,
     }
 
     struct LinuxSandboxConfig {
@@ -189,6 +190,7 @@ grpc::protobuf_messages! {
         #[2, bool] privileged: bool,
         #[3, message, optional] namespace_options: Option<NamespaceOption>,
         #[5, message, optional] run_as_user: Option<Int64Value>,
+        #[6, string] run_as_username: String,
         #[7, bool] readonly_rootfs: bool,
         #[8, int64, repeated] supplemental_groups: Vec<i64>,
         #[11, bool] no_new_privs: bool,

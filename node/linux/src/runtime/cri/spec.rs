@@ -2,6 +2,7 @@
 use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{cgroup, oci, termination};
 use super::messages as cri;
+use crate::limits::{CRI_ANNOTATION_BYTES_MAX, CRI_SANDBOX_BYTES_MAX};
 use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -37,6 +38,18 @@ pub(super) fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
     labels
 }
 
+/// Leaves out large annotations, because the list of all sandboxes must fit into one message.
+pub(super) fn limit_size(spec: &mut SandboxSpec) -> Result<(), RuntimeError> {
+    spec.annotations.retain(|_, value| value.len() <= CRI_ANNOTATION_BYTES_MAX);
+    if prost::Message::encoded_len(&sandbox(spec)) <= CRI_SANDBOX_BYTES_MAX {
+        return Ok(());
+    }
+    Err(RuntimeError::Config(format!(
+        "the pod's labels, annotations, ports and host aliases exceed the limit of \
+         {CRI_SANDBOX_BYTES_MAX} bytes for a CRI runtime"
+    )))
+}
+
 pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
     let mut labels = spec.labels.clone();
     labels.extend(selector(Some(&spec.uid)));
@@ -63,6 +76,11 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
     let security = cri::SandboxSecurity {
         namespace_options: Some(namespaces(spec)),
         privileged: spec.privileged,
+        // A container that shares its processes could otherwise leave its own filter through them.
+        seccomp: Some(cri::CriSecurityProfile {
+            profile_type: cri::PROFILE_RUNTIME_DEFAULT,
+            localhost_ref: String::new(),
+        }),
     };
     cri::SandboxConfig {
         metadata: Some(cri::SandboxMetadata {
@@ -184,6 +202,20 @@ pub(super) fn container(
     }
 }
 
+/// Names the image that was checked, because a pull can move its tag. A runtime takes a group only
+/// with a user, so that of the image is named too.
+pub(super) fn use_image(config: &mut cri::ContainerConfig, image: cri::CriImage) {
+    config.image = Some(cri::ImageSpec { image: image.id });
+    let security = config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
+    if let Some(security) = security
+        && security.run_as_group.is_some()
+        && security.run_as_user.is_none()
+    {
+        security.run_as_user = image.uid.or(image.username.is_empty().then(Default::default));
+        security.run_as_username = image.username;
+    }
+}
+
 /// Makes the container join the PID namespace of the container `target`.
 pub(super) fn join_pid_namespace(config: &mut cri::ContainerConfig, target: &str) {
     let security = config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
@@ -222,7 +254,8 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
             privileged: spec.privileged,
             namespace_options: Some(namespaces(pod)),
             run_as_user: spec.user.map(number),
-            run_as_group: spec.group.filter(|_| spec.user.is_some()).map(number),
+            run_as_group: spec.group.map(number),
+            run_as_username: String::new(),
             readonly_rootfs: spec.read_only_root,
             supplemental_groups: spec.groups.iter().map(|&group| group.into()).collect(),
             no_new_privs: spec.no_new_privileges,
@@ -264,7 +297,7 @@ pub(super) fn check_non_root(
             Err(RuntimeError::Config("container's runAsUser breaks non-root policy".into()))
         }
         (Some(_), _) => Ok(()),
-        (None, Some(uid)) if uid.value != 0 => Ok(()),
+        (None, Some(uid)) if (1..=i64::from(i32::MAX)).contains(&uid.value) => Ok(()),
         (None, None) if !image.username.is_empty() => Err(RuntimeError::Config(format!(
             "container has runAsNonRoot and image has non-numeric user ({}), cannot verify user is \
              non-root",
@@ -396,6 +429,7 @@ mod tests {
         let spec =
             |user| ContainerSpec { user, must_not_be_root: true, ..ContainerSpec::default() };
         for (user, image, fine) in [
+            (None, image(Some(1 << 32), ""), false),
             (None, image(None, ""), false),
             (None, image(Some(0), ""), false),
             (None, image(Some(7), ""), true),
@@ -406,5 +440,31 @@ mod tests {
             assert_eq!(check_non_root(&spec(user), &image).is_ok(), fine, "{user:?} {image:?}");
         }
         assert!(check_non_root(&ContainerSpec::default(), &image(None, "")).is_ok());
+    }
+
+    #[test]
+    fn a_sandbox_has_a_limited_size_and_a_seccomp_profile() {
+        let large = BTreeMap::from([("a".to_owned(), "\u{1}".repeat(240_000))]);
+        let mut spec = SandboxSpec { annotations: large.clone(), ..SandboxSpec::default() };
+        limit_size(&mut spec).expect("the annotation is left out");
+        assert!(sandbox(&spec).linux.and_then(|linux| linux.security_context?.seccomp).is_some());
+        spec.labels = large;
+        assert!(limit_size(&mut spec).is_err());
+    }
+
+    #[test]
+    fn a_container_gets_the_checked_image_and_its_group() {
+        let spec =
+            ContainerSpec { group: Some(3), image: "tag".into(), ..ContainerSpec::default() };
+        let files = ContainerFiles { etc: PathBuf::new(), termination_file: None };
+        let mut config = container(&SandboxSpec::default(), &spec, &files);
+        let uid = Some(cri::Int64Value { value: 7 });
+        use_image(&mut config, cri::CriImage { id: "id".into(), uid, ..cri::CriImage::default() });
+        assert_eq!(config.image.expect("an image").image, "id");
+        let security = config.linux.and_then(|linux| linux.security_context).expect("a context");
+        assert_eq!(
+            [security.run_as_user, security.run_as_group].map(|id| Some(id?.value)),
+            [Some(7), Some(3)]
+        );
     }
 }

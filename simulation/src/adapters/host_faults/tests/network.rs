@@ -95,6 +95,7 @@ fn pods_get_addresses_from_the_new_pod_cidr_of_a_node_that_registers_again() {
         node["spec"] = json!({"podCIDR": "172.30.0.0/24"});
         cluster.client.ask("DELETE", "/api/v1/nodes/n1", json!({})).await;
         cluster.client.ask("POST", "/api/v1/nodes", node).await;
+        cluster.harness.restart_failed();
         cluster.create_pod("new").await;
         sleep(90).await;
 

@@ -1,0 +1,47 @@
+//! The size to which a client may grow an object. See `OBJECT_RESERVE_BYTES`.
+use crate::admission::node_restriction::restricted_node;
+use crate::authorization::authorize_at;
+use crate::request::resource::ResourceRequest;
+use api::authorization::AuthorizationAttributes;
+use api::status::Status;
+use model::command::Write;
+use model::limits::{OBJECT_BYTES_MAX, OBJECT_RESERVE_BYTES, OWN_NODE_BYTES_MAX};
+use model::object::key::Key;
+use store::view::View;
+
+/// Checks the objects as they will be stored. A write that does not grow its object always passes.
+///
+/// # Errors
+/// 413 with the limit.
+pub(super) fn check(request: &ResourceRequest, writes: &[Write]) -> Result<(), Status> {
+    for Write { key, change, .. } in writes {
+        let Some(body) = change.body().filter(|body| body.text.len() > OWN_NODE_BYTES_MAX) else {
+            continue;
+        };
+        let view = request.state.member().view();
+        let bytes = body.text.len();
+        let growth = bytes.saturating_sub(view.get_key(key).map_or(0, |old| old.body().text.len()));
+        let is_node = restricted_node(&request.user).is_some();
+        let is_privileged =
+            growth <= OBJECT_RESERVE_BYTES / 4 && !is_node && is_administrator(request, &view, key);
+        let limit = match (body.facet.deleting.is_some(), is_privileged) {
+            _ if is_node && key.namespace.is_empty() => OWN_NODE_BYTES_MAX,
+            (false, false) => OBJECT_BYTES_MAX,
+            (false, true) => OBJECT_BYTES_MAX + OBJECT_RESERVE_BYTES,
+            (true, false) => OBJECT_BYTES_MAX + 2 * OBJECT_RESERVE_BYTES,
+            (true, true) => OBJECT_BYTES_MAX + 4 * OBJECT_RESERVE_BYTES,
+        };
+        if growth > 0 && bytes > limit {
+            let message = format!("an object may have at most {limit} bytes, but has {bytes}");
+            return Err(Status::new(413, "RequestEntityTooLarge", message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the user may delete all objects of this resource.
+fn is_administrator(request: &ResourceRequest, view: &View, key: &Key) -> bool {
+    let (resource, group) = key.resource.split_once('.').unwrap_or((&key.resource, ""));
+    let all = AuthorizationAttributes { verb: "delete", group, resource, ..Default::default() };
+    authorize_at(&request.state, view, &request.user, &all).is_ok()
+}
