@@ -87,7 +87,8 @@ fn new_causes(validate: Validate, kind: &Kind, old: &Value, new: &Value) -> Vec<
         errors.causes
     };
     let mut found = causes(new);
-    if !found.is_empty() && !kind.custom() {
+    // A full list may lack a new error.
+    if (1..model::limits::FIELD_ERRORS_MAX).contains(&found.len()) && !kind.custom() {
         let before = causes(old);
         let known: BTreeSet<_> =
             before.iter().map(|cause| (&cause.field, &cause.message)).collect();

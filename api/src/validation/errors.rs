@@ -104,6 +104,9 @@ impl FieldErrors {
         field: impl Into<String>,
         detail: &str,
     ) {
+        if self.causes.len() >= model::limits::FIELD_ERRORS_MAX {
+            return;
+        }
         let message = if detail.is_empty() { what.to_owned() } else { format!("{what}: {detail}") };
         self.causes.push(Cause { reason, message, field: field.into() });
     }
@@ -111,7 +114,11 @@ impl FieldErrors {
 
 fn format_value(value: &Value) -> String {
     const SHOWN_MAX: usize = 1_000;
-    let mut text = value.to_string();
+    let mut buffer = std::io::Cursor::new([0; SHOWN_MAX + 4]);
+    // Writing fails at the end of the buffer, so a large value costs no more than a small one.
+    let _ = serde_json::to_writer(&mut buffer, value);
+    let mut text =
+        String::from_utf8_lossy(&buffer.get_ref()[..buffer.position() as usize]).into_owned();
     if text.len() > SHOWN_MAX {
         let mut end = SHOWN_MAX;
         while !text.is_char_boundary(end) {

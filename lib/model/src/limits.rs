@@ -42,6 +42,8 @@ pub const PATCH_OPERATIONS_MAX: usize = 10_000;
 pub const PATCH_VALUES_MAX: usize = 10_000_000;
 /// Unknown and duplicate fields reported for one body, as in Kubernetes' strict decoder.
 pub const STRICT_ERRORS_MAX: usize = 100;
+/// Validation errors reported for one object.
+pub const FIELD_ERRORS_MAX: usize = 1_000;
 /// Bytes of the field path in an error.
 pub const FIELD_PATH_BYTES_MAX: usize = 4_096;
 /// Bytes of a name (RFC 1123 subdomain).

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MASTERS: &str = "a member of system:masters";
-const NODE: &str = "a node and what its pods need";
+const NODE: &str = "allowed by the Node authorizer";
 const MAPS: &str = "configmaps";
 
 /// The union of all versions of Roles and RoleBindings, because a member may authorize on a stale

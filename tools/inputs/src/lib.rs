@@ -155,6 +155,13 @@ impl Field {
         }
     }
 
+    /// Makes a list of `items` equal items, which many lists do not allow.
+    pub fn repeat(&self, object: &mut Value, items: usize) {
+        if let Value::Array(list) = self.get_or_insert(object) {
+            list.resize(items, list[0].clone());
+        }
+    }
+
     /// Sets the field to an object with this many levels.
     pub fn nest(&self, object: &mut Value, levels: usize) {
         let mut value = self.get_or_insert(object);

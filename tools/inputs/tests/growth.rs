@@ -167,6 +167,23 @@ async fn each_list_and_map_costs_linear_work() {
 }
 
 #[tokio::test]
+async fn equal_items_cost_linear_work() {
+    let mut failures = Vec::new();
+    for sample in samples() {
+        let server = Server::new().await;
+        for field in sample.fields.iter().filter(|field| field.is_collection()) {
+            let run = async |items| {
+                let mut object = sample.object.clone();
+                field.repeat(&mut object, items);
+                costs(&server, sample.kind, &object).await
+            };
+            compare(&format!("{} {}", sample.kind.kind, field.name()), &mut failures, run).await;
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[tokio::test]
 async fn each_string_costs_linear_work() {
     check_each(|field| field.can_grow() && !field.is_collection(), 150).await;
 }

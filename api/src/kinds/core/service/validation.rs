@@ -66,7 +66,7 @@ fn validate_ip_families(spec: &Value, errors: &mut FieldErrors) {
         if !matches!(*family, "IPv4" | "IPv6") {
             errors.unsupported(field.as_str(), &(*family).into(), &["IPv4", "IPv6"]);
         }
-        if families[..index].contains(family) {
+        if families[..index.min(2)].contains(family) {
             errors.duplicate(field, &(*family).into());
         }
     }
