@@ -174,6 +174,7 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
          What the cluster wrote after the end of the backup is lost.\n\
          If that includes a rotation of the authority, run `rutter authority rotate` again, and \
          only then give the nodes new tokens.\n\
+         Repeat each lost revocation: tokens and bindings that return are valid.\n\
          m1, m2 and m3 can never come back: if they run again, they are stopped.\n\
          Start m4 with --dir m4, then add members with `rutter member add`.\n\
          Nodes, pods and tokens stay valid. Clients will list anew.\n"
@@ -355,6 +356,7 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
         general(&run(dir, "recover --dir home", "y\n").expect("recovers")),
         "Cluster _ continues with m2 alone, at revision _ of _, with _ objects.\n\
          What m1 and m3 wrote without m2 is lost.\n\
+         Repeat each lost revocation: tokens and bindings that return are valid.\n\
          m1 and m3 can never come back: if they run again, they are stopped.\n\
          Go on? [y/N] Run `rutter up --dir home` as before.\n\
          Nodes, pods and tokens stay valid. Clients will list anew.\n"
