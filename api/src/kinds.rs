@@ -313,6 +313,22 @@ pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
     check_size(Body::new(object, facet(resource, object))?)
 }
 
+/// As `body`, for a new version of `old`. If an administrator's change has taken `old` beyond the
+/// limit, it may still change, and grow into the first half of that reserve.
+///
+/// # Errors
+/// As `body`.
+pub fn replacement(old: &model::object::Object, object: &Value) -> Result<Body, BodyError> {
+    let body = Body::new(object, facet(&old.key.resource, object))?;
+    let before = old.bytes.len() - (old.hole.1 - old.hole.0) as usize;
+    let allowed = before.max(OBJECT_BYTES_MAX + OBJECT_RESERVE_BYTES / 2);
+    if before > OBJECT_BYTES_MAX && body.text.len() <= allowed {
+        Ok(body)
+    } else {
+        check_size(body)
+    }
+}
+
 /// Applies the limit of controllers and nodes.
 pub(crate) fn check_size(body: Body) -> Result<Body, BodyError> {
     let reserve = if body.facet.deleting.is_some() { 3 * OBJECT_RESERVE_BYTES } else { 0 };

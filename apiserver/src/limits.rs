@@ -200,7 +200,7 @@ pub const STREAMS_LINGER: Duration = Duration::from_secs(5);
 /// Buffer size for an incomplete terminal resize message.
 pub const RESIZE_BYTES_MAX: usize = 4 * 1024;
 
-/// The costly expressions and large requests that run at once, each on a blocking thread.
+/// The costly expressions that run at once, each on a blocking thread; also the large requests.
 pub const WORKER_THREADS_MAX: usize = 8;
 /// The queues over which the clients that wait for such a thread are spread.
 pub const WORKER_QUEUES: usize = 61;

@@ -57,6 +57,7 @@ fn a_rotation_keeps_clients_working_and_its_end_shuts_out_the_old_authority() {
 
     let begun = cluster.rutter(&["authority", "rotate", "--wait-seconds", "0"]);
     assert!(refusal(&cluster, &["token", "--role", "member"]).contains("is being rotated"));
+    assert!(refusal(&cluster, &["authority", "finish", "--expect=other"]).contains("not other"));
     let spread = cluster.rutter(&["authority", "rotate", "--wait-seconds", "120"]);
     assert_eq!(spread["authority"], begun["authority"], "the command can be repeated");
     assert_eq!(spread["lackingNodes"], serde_json::json!([]));

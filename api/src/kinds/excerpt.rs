@@ -43,6 +43,10 @@ const SPEC_FIELDS: [&str; 2] = ["fieldsV1", "f:spec"];
 /// whole object: it is no pod or has an unusual form, or the write may merge managers.
 #[must_use]
 pub fn read(pod: &Object, ownership: Ownership) -> Option<(Value, PodRemainder<'_>)> {
+    // The limit of such an object depends on its writer.
+    if pod.bytes.len() > model::limits::OBJECT_BYTES_MAX {
+        return None;
+    }
     if &*pod.key.resource != Pod::RESOURCE {
         return None;
     }

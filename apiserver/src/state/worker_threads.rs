@@ -14,14 +14,17 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Limits the costly work that runs at once, and its memory.
 pub(crate) struct WorkerThreads {
-    threads: SharedLimit,
+    expressions: SharedLimit,
+    /// A large request may wait for a thread of `expressions`, so one limit could deadlock.
+    requests: SharedLimit,
     pub(crate) decoded_bytes: SharedLimit,
 }
 
 impl Default for WorkerThreads {
     fn default() -> Self {
         Self {
-            threads: SharedLimit::new(WORKER_THREADS_MAX, WORKER_THREADS_PER_QUEUE),
+            expressions: SharedLimit::new(WORKER_THREADS_MAX, WORKER_THREADS_PER_QUEUE),
+            requests: SharedLimit::new(WORKER_THREADS_MAX, WORKER_THREADS_PER_QUEUE),
             decoded_bytes: SharedLimit::new(DECODED_BYTES_MAX, DECODED_BYTES_PER_QUEUE),
         }
     }
@@ -46,7 +49,7 @@ impl WorkerThreads {
             }
         }
 
-        self.on_thread(holder, move || work(&Effort::unlimited())).await
+        self.expressions.on_thread(holder, move || work(&Effort::unlimited())).await
     }
 
     /// Polls `future` on a blocking thread. It holds no thread while it waits.
@@ -62,26 +65,12 @@ impl WorkerThreads {
         loop {
             let waker = Waker::from(wakeup.clone());
             let poll = move || (future.as_mut().poll(&mut Context::from_waker(&waker)), future);
-            future = match self.on_thread(holder, poll).await? {
+            future = match self.requests.on_thread(holder, poll).await? {
                 (Poll::Ready(result), _) => return Ok(result),
                 (Poll::Pending, future) => future,
             };
             wakeup.0.notified().await;
         }
-    }
-
-    async fn on_thread<T: Send + 'static>(
-        &self,
-        holder: &Holder,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Status> {
-        let permits = self.threads.acquire(holder, 1).await;
-        // The work keeps the permits, because it goes on if the request is cancelled.
-        let done = rt::blocking("request worker", move || {
-            let _permits = permits;
-            work()
-        });
-        done.await.map_err(|_| Status::internal("the work on this request was interrupted; retry"))
     }
 }
 
@@ -104,6 +93,20 @@ impl SharedLimit {
     pub(crate) fn new(all: usize, per_queue: usize) -> Self {
         let queues = std::array::from_fn(|_| Arc::new(Semaphore::new(per_queue)));
         Self { all: Arc::new(Semaphore::new(all)), queues, per_queue }
+    }
+
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        holder: &Holder,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let permits = self.acquire(holder, 1).await;
+        // The work keeps the permits, because it goes on if the request is cancelled.
+        let done = rt::blocking("request worker", move || {
+            let _permits = permits;
+            work()
+        });
+        done.await.map_err(|_| Status::internal("the work on this request was interrupted; retry"))
     }
 
     /// Waits for `amount`, or for all that a queue may have if that is less.
@@ -144,5 +147,19 @@ mod tests {
 
         let work = Box::pin(rt::sleep(std::time::Duration::from_millis(1)));
         workers.drive(&Holder::User("b".into()), work).await.expect("it runs");
+    }
+
+    #[tokio::test]
+    async fn large_requests_with_costly_expressions_do_not_wait_for_each_other_for_ever() {
+        let workers = Arc::new(WorkerThreads::default());
+        let holder = Holder::Address(None);
+        let requests = (0..4 * WORKER_THREADS_MAX).map(|_| {
+            let inner = workers.clone();
+            let work =
+                async move { inner.expressions.on_thread(&Holder::Address(None), || ()).await };
+            workers.drive(&holder, Box::pin(work))
+        });
+        let all = futures::future::try_join_all(requests);
+        assert!(matches!(rt::timeout(testing::TIMEOUT, all).await, Some(Ok(_))));
     }
 }

@@ -29,6 +29,10 @@ pub(crate) enum AuthorityCommand {
         /// Shut out the members and nodes that lack the new authority.
         #[arg(long)]
         force: bool,
+        /// The new authority, as `rotate` has printed it. Refuse to finish with another one, which
+        /// a holder of the old key could have installed.
+        #[arg(long, value_name = "FINGERPRINT")]
+        expect: Option<String>,
     },
 }
 
@@ -43,14 +47,32 @@ pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<()
             let status = rotate(cluster, Duration::from_secs(*wait_seconds), output).await?;
             output::print(output, &status, status_text);
         }
-        AuthorityCommand::Finish { cluster, force } => {
+        AuthorityCommand::Finish { cluster, force, expect } => {
             let target = cluster.target()?;
+            if expect.is_some() {
+                check_authority(
+                    &operator::call(&target, &OperatorRequest::AuthorityStatus).await?,
+                    expect.as_deref(),
+                )?;
+            }
             let done =
                 operator::call(&target, &OperatorRequest::FinishRotation { force: *force }).await?;
+            check_authority(&done, expect.as_deref())?;
             output::print(output, &done, finished_text);
         }
     }
     Ok(())
+}
+
+fn check_authority(status: &Value, expected: Option<&str>) -> Result<(), Failure> {
+    let found = field(status, "authority");
+    match expected {
+        Some(expected) if found != expected => Err(Failure::new(
+            format!("the new authority is {found}, not {expected}"),
+            "if nobody has rotated again, close the link port and recover from an earlier backup",
+        )),
+        _ => Ok(()),
+    }
 }
 
 async fn rotate(cluster: &ClusterFlags, wait: Duration, output: Output) -> Result<Value, Failure> {

@@ -22,6 +22,7 @@ pub enum OperatorRequest {
         #[serde(default, deserialize_with = "number")]
         valid_seconds: Option<u64>,
         /// The only name under which the token admits a node. That Node may exist.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<String>,
     },
     #[serde(rename = "GET member")]

@@ -35,7 +35,7 @@ pub fn create(resource: &str, value: &Value) -> Result<Write, EncodeError> {
 /// # Errors
 /// If the object is too large.
 pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeError> {
-    let body = api::kinds::body(&object.key.resource, value)
+    let body = api::kinds::replacement(object, value)
         .map_err(|error| EncodeError::of_update(object, AnyObject::new(value), error))?;
     if object.has_text(&body.text) {
         return Ok(None);

@@ -45,6 +45,7 @@ pub struct RestoreSpec {
     /// Bring back only missing objects, and only as many as one command holds.
     pub in_parts: bool,
     /// Allow objects of an earlier namespace of the same name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub into_new_namespace: bool,
     /// As in `TransactionSpec`.
     pub expect: Option<String>,

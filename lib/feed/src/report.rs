@@ -357,7 +357,7 @@ pub fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Rejec
 }
 
 pub fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
-    let body = api::kinds::body(&old.key.resource, new);
+    let body = api::kinds::replacement(old, new);
     Ok(replace(old, body.map_err(|error| format!("{}: {error}", old.key))?))
 }
 

@@ -19,7 +19,9 @@ impl Budget {
     /// The share of one of the pod's containers.
     #[must_use]
     pub fn of_container(subject: &'static str, pod: &Pod) -> Self {
-        let containers = pod.spec.containers.len() + pod.spec.init_containers.len();
+        let containers = pod.spec.containers.len()
+            + pod.spec.init_containers.len()
+            + pod.spec.ephemeral_containers.len();
         Self::new(subject, EXPANDED_BYTES_MAX.min(POD_EXPANDED_BYTES_MAX / containers.max(1)))
     }
 

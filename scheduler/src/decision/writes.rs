@@ -177,7 +177,7 @@ pub(super) fn configuration_warning(
 }
 
 fn replace(old: &Object, value: &Value) -> Option<Write> {
-    let change = Change::Put(api::kinds::body(&old.key.resource, value).ok()?);
+    let change = Change::Put(api::kinds::replacement(old, value).ok()?);
     Some(Write { key: old.key.clone(), condition: Condition::Revision(old.revision), change })
 }
 

@@ -69,6 +69,22 @@ async fn the_largest_object_of_each_kind_can_be_removed() {
 }
 
 #[tokio::test]
+async fn controllers_can_still_write_the_largest_object_after_an_administrator() {
+    let server = Server::new().await;
+    let path = format!("{PODS}/a");
+    pad(&server, TENANT, &path).await;
+    let label = json!({"metadata": {"labels": {"quarantine": "true"}}});
+    assert!(server.send(ADMIN, "PATCH", &path, &label).await.is_ok());
+
+    let pod = server.member.view().get("pods", "default", "a").cloned().expect("the pod");
+    let mut value = pod.value();
+    for (bytes, fits) in [(1_000, true), (10_000, false)] {
+        value["status"]["message"] = "a".repeat(bytes).into();
+        assert_eq!(api::kinds::replacement(&pod, &value).is_ok(), fits);
+    }
+}
+
+#[tokio::test]
 async fn a_node_cannot_keep_itself_or_its_pods_from_being_removed() {
     let server = Server::new().await;
     let user = "system:node:a";

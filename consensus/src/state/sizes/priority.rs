@@ -83,7 +83,8 @@ impl Priority {
 fn is_deletion_step(write: &Write, before: Option<&Object>) -> bool {
     let Some(before) = before else { return false };
     let Change::Put(body) = &write.change else { return write.change == Change::Delete };
-    let is_small = body.text.len() <= before.bytes.len() + DELETION_GROWTH_BYTES_MAX;
+    let growth_max = if body.facet.deleting.is_some() { DELETION_GROWTH_BYTES_MAX } else { 0 };
+    let is_small = body.text.len() <= before.body().text.len() + growth_max;
     let begins = before.facet.deleting.is_none() && body.facet.deleting.is_some();
     is_small && (begins || removes_finalizer(before, body))
 }

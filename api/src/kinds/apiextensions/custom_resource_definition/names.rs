@@ -138,7 +138,7 @@ fn accept_names(
     let old = list(&had["shortNames"]);
     let used: Vec<String> = list(short)
         .into_iter()
-        .filter(|name| !old.contains(name) && taken.resources.contains(name))
+        .filter(|name| taken.resources.contains(name) && !old.contains(name))
         .map(|name| format!("{name:?} is already in use"))
         .collect();
     let of_short = match &used[..] {
