@@ -53,7 +53,9 @@ async fn connect_pair(
 fn echo(session: Session, name: &'static str) {
     rt::spawn("echo", async move {
         while let Ok((mut sender, mut receiver)) = session.accept().await {
-            receiver.allow_large_frames();
+            if *session.peer() != Peer::Anonymous {
+                receiver.allow_large_frames();
+            }
             if let Ok(Some(body)) = receiver.frame().await {
                 let _ = sender.frame(&[name.as_bytes(), b": ", &body].concat()).await;
             }
