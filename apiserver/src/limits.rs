@@ -254,3 +254,7 @@ pub const DECODED_BYTES_MAX: usize = 512 << 20;
 pub const DECODED_BYTES_PER_QUEUE: usize = 128 << 20;
 /// The metrics of deleted kinds are dropped at each scrape, and after this many new series.
 pub const NEW_SERIES_MAX: u64 = 256;
+
+/// The pause before the first message of an exec or attach with WebSocket protocol 5. Older
+/// versions of client-go read before they have created their streams, and discard what comes early.
+pub(crate) const CLIENT_GO_STREAMS_DELAY: Duration = Duration::from_millis(50);

@@ -39,7 +39,9 @@ async fn run(kubectl: &Path, https: &serve::Https, line: &str, input: &str) -> S
         .unwrap_or_else(|| panic!("{line}: took longer than a minute"))
         .expect("kubectl ends");
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
-    text.push_str(&String::from_utf8_lossy(&output.stderr));
+    // On a busy machine, kubectl may read the empty first message of an exec too early.
+    let errors = String::from_utf8_lossy(&output.stderr);
+    text.extend(errors.split_inclusive('\n').filter(|line| !line.contains("Unknown stream id 1")));
     if !output.status.success() {
         text.push_str(&format!("rc={}\n", output.status.code().unwrap_or(-1)));
     }

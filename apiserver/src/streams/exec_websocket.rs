@@ -9,6 +9,7 @@ use super::pod_target::open;
 use super::websocket_message::ChannelEncoding;
 use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
+use crate::limits::CLIENT_GO_STREAMS_DELAY;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use futures::future::{BoxFuture, Either, select};
@@ -118,6 +119,9 @@ async fn serve(
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
+    if options.can_close_stdin {
+        rt::sleep(CLIENT_GO_STREAMS_DELAY).await;
+    }
     match node {
         Ok(node) => relay(socket, node, options).await,
         Err(status) => close_with_status(&mut socket.split().0, options, &status.to_value()).await,
