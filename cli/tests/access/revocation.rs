@@ -236,6 +236,28 @@ fn a_restore_gives_a_namespace_nothing_of_an_earlier_one_of_its_name() {
     assert_eq!(member.kubectl("get secrets -n shop -o name"), "secret/earlier");
 }
 
+#[test]
+fn a_restored_namespace_gets_only_the_objects_of_its_own_tenant() {
+    let member = Member::found(&[]);
+    let moments = ["first", "second"].map(|tenant| {
+        member.kubectl("create namespace shop");
+        member.kubectl(&format!("create secret generic {tenant} -n shop"));
+        let moment = member.revision();
+        member.kubectl("delete namespace shop");
+        moment
+    });
+    let restore = |object: &str, moment: usize| {
+        member.rutter(&format!("restore {object} --at {} -n shop --yes --dir m1", moments[moment]))
+    };
+
+    restore("namespace/shop", 0);
+    let printed = restore("secret/second", 1);
+    assert!(printed.contains("an earlier namespace"), "{printed}");
+    member.kubectl("delete secret first -n shop");
+    restore("secret/first", 0);
+    assert_eq!(member.kubectl("get secrets -n shop -o name"), "secret/first");
+}
+
 #[tokio::test]
 async fn the_certificate_of_a_member_that_never_joined_ends_with_its_token() {
     let member = Member::found(&[]);

@@ -6,8 +6,10 @@ use crate::describe::short_name;
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
 use api::status::Status;
+use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use store::history::query::{ChangeQuery, Scope};
 
@@ -27,8 +29,8 @@ pub(super) fn remark(past: Past<'_>, plan: &mut Plan) {
     }
 }
 
-/// Checks that each object goes into the namespace in which it was at `moment`, or into one that
-/// was restored since. Another namespace of that name may have another tenant.
+/// Checks that each object goes into the namespace in which it was at `moment`, or into a restored
+/// copy of it. Another namespace of that name may have another tenant.
 ///
 /// # Errors
 /// 409 if it does not.
@@ -44,17 +46,11 @@ pub(super) fn check_namespaces(
     for name in namespaces.collect::<BTreeSet<_>>() {
         let key = Key::new(kinds::NAMESPACES, "", name);
         let Some(present) = past.present.get_key(&key) else { continue };
-        if present.revision <= moment
-            || past.object_at(&key, moment)?.is_none_or(|then| then.uid == present.uid)
-        {
+        if present.revision <= moment {
             continue;
         }
-        let query = ChangeQuery::newest(Scope::object(&key), LATER_CHANGES_MAX);
-        let creations = collect(past, query, |change| {
-            change.event.before.is_none() && change.event.revision > moment
-        })?;
-        let mut notes = creations.iter().map(|change| transaction_of(&change.command));
-        if creations.is_empty() || notes.any(|note| note.is_none_or(|note| note == "apply")) {
+        let Some(then) = past.object_at(&key, moment)? else { continue };
+        if then.uid != present.uid && !have_one_origin(past, &key, [then.uid, present.uid])? {
             let message = format!(
                 "the objects belong to an earlier namespace {name}, which may have had other \
                  users; to give them to today's, use `rutter restore --into-new-namespace`"
@@ -63,4 +59,22 @@ pub(super) fn check_namespaces(
         }
     }
     Ok(())
+}
+
+/// Whether two namespaces of one name go back to the same one, through restores. The annotation
+/// counts only as a restore wrote it, because clients can change it.
+fn have_one_origin(past: Past<'_>, key: &Key, mut uids: [Uid; 2]) -> Result<bool, Status> {
+    let query = ChangeQuery::newest(Scope::object(key), LATER_CHANGES_MAX);
+    let mut restores = collect(past, query, |change| {
+        change.event.before.is_none()
+            && transaction_of(&change.command).is_some_and(|note| note != "apply")
+    })?;
+    restores.sort_by_key(|change| Reverse(change.event.revision));
+
+    for created in restores.iter().map(|change| &change.event.object) {
+        let source = created.value_at(kinds::RESTORED_FROM);
+        let Some(source) = source.as_str().and_then(Uid::parse) else { continue };
+        uids = uids.map(|uid| if uid == created.uid { source } else { uid });
+    }
+    Ok(uids[0] == uids[1])
 }

@@ -14,6 +14,8 @@ use store::history::query::Scope;
 use store::view::View;
 
 pub(super) const NAMESPACES: &str = "namespaces";
+/// The uid of the deleted namespace from which this one was restored.
+pub(super) const RESTORED_FROM: &[&str] = &["metadata", "annotations", "rutter.dev/restored-from"];
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 const JOBS: &str = "jobs.batch";
 const NODES: &str = "nodes";
@@ -159,6 +161,7 @@ pub(super) fn content(key: &Key) -> Option<Scope> {
 /// The fields that the cluster sets for one object, so that an earlier object's values do not fit.
 pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
     match &*key.resource {
+        NAMESPACES => &[RESTORED_FROM],
         SERVICES => &[&["spec", "clusterIP"], &["spec", "clusterIPs"]],
         PODS => &[&["spec", "nodeName"]],
         NODES => &[
@@ -200,6 +203,7 @@ pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Valu
             let taken = allocation::remove_taken(present, value).into_iter();
             differences.extend(taken.map(|what| format!("another service has its {what}")));
         }
+        NAMESPACES => set(value, RESTORED_FROM, source.uid.to_string()),
         PODS => {
             unset(value, &["spec", "nodeName"]);
             unset(value, &["spec", "ephemeralContainers"]);
