@@ -3,6 +3,7 @@
 mod address_validation;
 pub mod datagrams;
 pub mod error;
+mod handshake_rate;
 pub mod join;
 pub mod limits;
 pub mod memory;

@@ -23,6 +23,9 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(5);
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// Above this number of handshakes, new peers must pass address validation first.
 pub const UNVALIDATED_HANDSHAKES_MAX: usize = 64;
+/// Handshakes on the members' socket: first for anyone, and then for each validated address.
+pub(crate) const UNCOUNTED_HANDSHAKES_A_SECOND: usize = 32;
+pub(crate) const ADDRESS_HANDSHAKES_A_SECOND: usize = 16;
 /// The upper bound for MTU discovery: an Ethernet jumbo frame minus the IP and UDP headers.
 pub(crate) const DATAGRAM_BYTES_MAX: u16 = 9_000 - 28;
 /// The largest datagram that a node accepts. quinn's send buffer for a session has 13,200 bytes

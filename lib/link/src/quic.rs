@@ -3,6 +3,7 @@
 use crate::address_validation;
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
+use crate::handshake_rate::{HandshakeRate, Verdict};
 use crate::limits::{
     CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX,
     NODE_DATAGRAM_BYTES_MAX, NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
@@ -42,6 +43,8 @@ pub struct Endpoint {
     quinn: quinn::Endpoint,
     trust: Arc<Mutex<Trust>>,
     handshakes: Slots,
+    /// Only the members' socket has one. Thousands of nodes may share an address.
+    rate: Option<Arc<Mutex<HandshakeRate>>>,
     /// The endpoint of the other socket on this port.
     sibling: Option<quinn::Endpoint>,
 }
@@ -112,6 +115,7 @@ impl Endpoint {
             quinn: quinn_endpoint(socket, serving, SocketRole::Members, runtime)?,
             trust: general.trust.clone(),
             handshakes: Slots::new(HANDSHAKES_MAX),
+            rate: Some(Arc::default()),
             sibling: Some(general.quinn.clone()),
         };
         general.sibling = Some(members.quinn.clone());
@@ -212,7 +216,13 @@ impl Endpoint {
             sessions: Vec::new(),
         };
         let handshakes = Slots::new(HANDSHAKES_MAX);
-        Ok(Self { quinn, trust: Arc::new(Mutex::new(trust)), handshakes, sibling: None })
+        Ok(Self {
+            quinn,
+            trust: Arc::new(Mutex::new(trust)),
+            handshakes,
+            rate: None,
+            sibling: None,
+        })
     }
 
     fn with_sibling(&self) -> impl Iterator<Item = &quinn::Endpoint> {
@@ -274,14 +284,20 @@ impl Endpoint {
     pub async fn accept(&self) -> Option<IncomingConnection> {
         loop {
             let incoming = self.quinn.accept().await?;
-            if self.handshakes.taken() >= UNVALIDATED_HANDSHAKES_MAX
-                && !incoming.remote_address_validated()
-            {
+            let address = incoming.remote_address().ip();
+            let validated = incoming.remote_address_validated().then_some(address);
+            let verdict = self.rate.as_ref().map(|rate| rate.lock().judge(rt::now(), validated));
+            if verdict == Some(Verdict::Refuse) {
+                incoming.refuse();
+                continue;
+            }
+            let is_busy = self.handshakes.taken() >= UNVALIDATED_HANDSHAKES_MAX;
+            if verdict == Some(Verdict::Retry) || is_busy && validated.is_none() {
                 // The peer reconnects with the Retry token. If no Retry can be sent, it is refused.
                 let _ = incoming.retry();
                 continue;
             }
-            match self.handshakes.acquire_busy(address_holder(incoming.remote_address().ip())) {
+            match self.handshakes.acquire_busy(address_holder(address)) {
                 Some(handshake) => {
                     let attempt = self.attempt();
                     return Some(IncomingConnection { incoming, handshake, attempt });
