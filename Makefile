@@ -82,7 +82,7 @@ scheduler-equality: ## compare the fast scheduler with the plain one on CASES=10
 	@PROPTEST_CASES=$(CASES) cargo test --locked --release -p rutter-scheduler \
 	  --test decisions fast_equals_plain
 
-fuzz:          ## fuzz each of the ten targets for FUZZ=60 seconds, two at a time
+fuzz:          ## fuzz each of the twelve targets for FUZZ=60 seconds, two at a time
 	@tools/scripts/install build
 	@tools/scripts/fuzz $(FUZZ)
 

@@ -29,7 +29,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
         |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
     let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
     // A file may be larger than a request.
-    let expanded_max = REQUEST_BYTES_MAX.max(bytes.len());
+    let expanded_max = REQUEST_BYTES_MAX.clamp(bytes.len(), bytes.len() * YAML_EXPANSION_MAX);
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
         with_snippet: false,
@@ -37,15 +37,32 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
             max_nodes: YAML_NODES_MAX,
             max_depth: YAML_DEPTH_MAX,
             max_documents: 1,
-            max_total_scalar_bytes: (bytes.len() * YAML_EXPANSION_MAX).min(expanded_max),
+            max_total_scalar_bytes: expanded_max,
         },
         alias_limits: serde_saphyr::alias_limits! {
             max_total_replayed_events: YAML_ALIAS_EVENTS_MAX,
         },
     };
     let parsed: Parsed = serde_saphyr::from_str_with_options(first_document(text), options)
-        .map_err(|error| bad(error.to_string()))?;
+        .map_err(|error| {
+            if !exceeds_limit(&error) {
+                return bad(error.to_string());
+            }
+            bad(format!(
+                "with its aliases expanded, this document may have {expanded_max} bytes of text, \
+                 {YAML_NODES_MAX} nodes, {YAML_ALIAS_EVENTS_MAX} of them from aliases, and \
+                 {YAML_DEPTH_MAX} levels: {error}"
+            ))
+        })?;
     if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
+}
+
+fn exceeds_limit(error: &serde_saphyr::Error) -> bool {
+    use serde_saphyr::Error;
+    match error {
+        Error::AliasError { error, .. } => exceeds_limit(error),
+        error => matches!(error, Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. }),
+    }
 }
 
 /// Splits a stream into its documents, which may be empty.
@@ -166,5 +183,12 @@ mod tests {
         fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = parse(&bytes);
         }
+    }
+
+    #[test]
+    fn the_refusal_of_an_expansion_names_the_limit() {
+        let text = format!("[&a {}{}]", "a".repeat(500_000), ", *a".repeat(8));
+        let message = parse(text.as_bytes()).map(drop).expect_err("too large").message.clone();
+        assert!(message.contains("may have 3145728 bytes"), "{message}");
     }
 }

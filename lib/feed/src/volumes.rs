@@ -207,4 +207,15 @@ mod tests {
         assert_eq!(expanded(&view, "n1", &key, &uid, "3Gi"), Ok(None));
         assert!(expanded(&view, "n1", &key, &uid, "2Gi").is_ok_and(|write| write.is_some()));
     }
+
+    #[test]
+    fn a_node_reports_few_drivers_with_few_topology_keys() {
+        let mut driver = CsiNodeDriver::default();
+        check_size(&vec![driver.clone(); CSI_DRIVERS_MAX]).expect("at the limit");
+        check_size(&vec![driver.clone(); CSI_DRIVERS_MAX + 1]).expect_err("too many drivers");
+        driver
+            .topology
+            .extend((0..=CSI_TOPOLOGY_KEYS_MAX).map(|key| (key.to_string(), "a".into())));
+        check_size(&[driver]).expect_err("too many keys");
+    }
 }

@@ -51,8 +51,10 @@ async fn costs(server: &Server, kind: &Kind, object: &Value) -> Costs {
     let path = format!("{}/{}{status}?fieldManager=b", collection(kind), key.name);
     let why = "/apis/history.rutter.dev/v1/namespaces/default/explanations";
     let question = json!({"spec": {"object": format!("{}/{}", kind.resource, key.name)}});
+    let patch =
+        if kind.message().is_some() { "strategic-merge-patch+json" } else { "merge-patch+json" };
     for (step, request, media, body) in [
-        ("patch", ("PATCH", &*path), "strategic-merge-patch+json", object),
+        ("patch", ("PATCH", &*path), patch, object),
         ("apply", ("PATCH", &*path), "apply-patch+yaml", object),
         ("table", ("GET", &*path), "json;as=Table;v=v1;g=meta.k8s.io", &Value::Null),
         ("debugger", ("POST", why), "json", &question),
@@ -272,4 +274,44 @@ async fn metrics_keep_no_names_that_are_gone_or_never_existed() {
     server.remove(key(definition.kind, &definition.object)).await;
     let text = metrics().await;
     assert_eq!([text.contains("things"), text.contains("invented")], [false; 2]);
+}
+
+#[tokio::test]
+async fn each_shape_of_a_custom_object_costs_linear_work() {
+    let text = json!({"type": "string", "pattern": "^a"});
+    let named = json!({"type": "object", "required": ["name"],
+        "properties": {"name": text, "size": {"type": "integer", "default": 1}}});
+    let fields = json!({
+        "atomic": {"type": "array", "items": text},
+        "set": {"type": "array", "items": text, "x-kubernetes-list-type": "set"},
+        "keyed": {"type": "array", "items": named, "x-kubernetes-list-type": "map",
+            "x-kubernetes-list-map-keys": ["name"]},
+        "map": {"type": "object", "additionalProperties": named},
+        "free": {"x-kubernetes-preserve-unknown-fields": true},
+    });
+    let server = Server::new().await;
+    let Sample { kind, mut object, .. } = samples().pop().expect("the last is a definition");
+    object["spec"]["versions"][0]["schema"]["openAPIV3Schema"] =
+        json!({"type": "object", "properties": fields});
+    assert!(server.send(TENANT, "POST", &collection(kind), &object).await.is_ok());
+    let definition = server.member.view().get_key(&key(kind, &object)).cloned().expect("stored");
+    let kind = &api::kinds::custom::from_object(&definition)[0];
+
+    let mut failures = Vec::new();
+    for field in ["atomic", "set", "keyed", "map", "free", "pruned"] {
+        let run = async |items: usize| {
+            let names = (0..16 * items).map(|number| format!("a{number}"));
+            let value: Value = match field {
+                "atomic" | "set" => names.collect(),
+                "keyed" => names.map(|name| json!({"name": name})).collect(),
+                _ => names.map(|name| (name, json!({"name": "a"}))).collect(),
+            };
+            let object = json!({"apiVersion": kind.api_version(), "kind": &*kind.kind,
+                "metadata": {"name": "x"}, field: value});
+            costs(&server, kind, &object).await
+        };
+        let is_stored = compare(&format!("custom {field}"), &mut failures, run).await;
+        assert!(is_stored || chosen_items().is_some(), "{field}");
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
