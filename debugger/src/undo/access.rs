@@ -9,9 +9,8 @@ use api::status::Status;
 use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-use store::history::query::{ChangeQuery, Scope};
+use std::collections::{BTreeMap, BTreeSet};
+use store::history::query::{ChangeQuery, RecordedChange, Scope};
 
 /// Names the roles, bindings and tokens that the plan writes. No limit drops this remark.
 pub(super) fn remark(past: Past<'_>, plan: &mut Plan) {
@@ -29,28 +28,42 @@ pub(super) fn remark(past: Past<'_>, plan: &mut Plan) {
     }
 }
 
-/// Checks that each object goes into the namespace in which it was at `moment`, or into a restored
-/// copy of it. Another namespace of that name may have another tenant.
+/// Checks that each object goes into the namespace in which it was, or into a restored copy of it.
+/// Another namespace of that name may have another tenant. The plan takes its objects from `moment`
+/// and from before each change of `undone`.
 ///
 /// # Errors
 /// 409 if it does not.
 pub(super) fn check_namespaces(
     past: Past<'_>,
     moment: Revision,
+    undone: &[RecordedChange],
     plan: &Plan,
 ) -> Result<(), Status> {
-    let namespaces = plan.steps.iter().filter_map(|step| match step {
-        Step::Put(key, _) => Some(&*key.namespace),
-        _ => None,
-    });
-    for name in namespaces.collect::<BTreeSet<_>>() {
-        let key = Key::new(kinds::NAMESPACES, "", name);
-        let Some(present) = past.present.get_key(&key) else { continue };
-        if present.revision <= moment {
-            continue;
+    let mut moments = BTreeMap::new();
+    for step in &plan.steps {
+        if let Step::Put(key, _) = step
+            && !key.namespace.is_empty()
+        {
+            moments.entry(&key.namespace).or_insert_with(|| BTreeSet::from([moment]));
         }
-        let Some(then) = past.object_at(&key, moment)? else { continue };
-        if then.uid != present.uid && !have_one_origin(past, &key, [then.uid, present.uid])? {
+    }
+    for change in undone.iter().filter(|change| change.event.before.is_some()) {
+        if let Some(moments) = moments.get_mut(&change.event.object.key.namespace) {
+            moments.insert(Revision(change.command.first.0 - 1));
+        }
+    }
+
+    for (name, moments) in moments {
+        let key = Key::new(kinds::NAMESPACES, "", name);
+        let present = past.present.get_key(&key);
+        let mut uids: BTreeSet<_> = present.iter().map(|present| present.uid).collect();
+        for moment in moments {
+            if present.is_none_or(|present| present.revision > moment) {
+                uids.extend(past.object_at(&key, moment)?.map(|then| then.uid));
+            }
+        }
+        if uids.len() > 1 && !have_one_origin(past, &key, uids)? {
             let message = format!(
                 "the objects belong to an earlier namespace {name}, which may have had other \
                  users; to give them to today's, use `rutter restore --into-new-namespace`"
@@ -61,20 +74,21 @@ pub(super) fn check_namespaces(
     Ok(())
 }
 
-/// Whether two namespaces of one name go back to the same one, through restores. The annotation
+/// Whether namespaces of one name go back to the same one, through restores. The annotation
 /// counts only as a restore wrote it, because clients can change it.
-fn have_one_origin(past: Past<'_>, key: &Key, mut uids: [Uid; 2]) -> Result<bool, Status> {
+fn have_one_origin(past: Past<'_>, key: &Key, mut uids: BTreeSet<Uid>) -> Result<bool, Status> {
     let query = ChangeQuery::newest(Scope::object(key), LATER_CHANGES_MAX);
-    let mut restores = collect(past, query, |change| {
+    let restores = collect(past, query, |change| {
         change.event.before.is_none()
             && transaction_of(&change.command).is_some_and(|note| note != "apply")
     })?;
-    restores.sort_by_key(|change| Reverse(change.event.revision));
 
-    for created in restores.iter().map(|change| &change.event.object) {
+    for created in restores.iter().rev().map(|change| &change.event.object) {
         let source = created.value_at(kinds::RESTORED_FROM);
         let Some(source) = source.as_str().and_then(Uid::parse) else { continue };
-        uids = uids.map(|uid| if uid == created.uid { source } else { uid });
+        if uids.remove(&created.uid) {
+            uids.insert(source);
+        }
     }
-    Ok(uids[0] == uids[1])
+    Ok(uids.len() == 1)
 }

@@ -57,7 +57,7 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
     revival.add(version, if reverts { Existing::Revert } else { Existing::Keep })?;
     revival.finish(&mut plan)?;
     if !spec.into_new_namespace {
-        access::check_namespaces(past, moment, &plan)?;
+        access::check_namespaces(past, moment, &[], &plan)?;
     }
     access::remark(past, &mut plan);
 

@@ -57,7 +57,7 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan,
         reversal.reverse_object(key, &changes)?;
     }
     let mut plan = reversal.finish()?;
-    access::check_namespaces(past, moment, &plan)?;
+    access::check_namespaces(past, moment, &changes, &plan)?;
     access::remark(past, &mut plan);
     Ok(plan)
 }
