@@ -319,7 +319,14 @@ pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
 /// # Errors
 /// As `body`.
 pub fn replacement(old: &model::object::Object, object: &Value) -> Result<Body, BodyError> {
-    let body = Body::new(object, facet(&old.key.resource, object))?;
+    check_replacement(old, Body::new(object, facet(&old.key.resource, object))?)
+}
+
+/// Applies the limit of `replacement`.
+///
+/// # Errors
+/// If the body is too large.
+pub fn check_replacement(old: &model::object::Object, body: Body) -> Result<Body, BodyError> {
     let before = old.bytes.len() - (old.hole.1 - old.hole.0) as usize;
     let allowed = before.max(OBJECT_BYTES_MAX + OBJECT_RESERVE_BYTES / 2);
     if before > OBJECT_BYTES_MAX && body.text.len() <= allowed {
@@ -330,7 +337,10 @@ pub fn replacement(old: &model::object::Object, object: &Value) -> Result<Body, 
 }
 
 /// Applies the limit of controllers and nodes.
-pub(crate) fn check_size(body: Body) -> Result<Body, BodyError> {
+///
+/// # Errors
+/// If the body is too large.
+pub fn check_size(body: Body) -> Result<Body, BodyError> {
     let reserve = if body.facet.deleting.is_some() { 3 * OBJECT_RESERVE_BYTES } else { 0 };
     if body.text.len() > OBJECT_BYTES_MAX + reserve {
         return Err(BodyError::TooLarge(body.text.len()));

@@ -265,3 +265,6 @@ pub(crate) const REWRITE_BYTES: usize = 1024 * 1024;
 pub(crate) const FORK_COMMAND_WRITES_MAX: usize = 1_000;
 /// The delay before reconnecting to a member after a failure.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+/// Log lines about failed handshakes and refused joins, which anyone can cause.
+pub(crate) const STRANGER_LINES_A_MINUTE: usize = 60;

@@ -5,6 +5,7 @@ use crate::encryption::Encryption;
 use crate::format;
 use crate::join_tokens;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
+use crate::log_rate::LogRate;
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
@@ -47,6 +48,7 @@ pub struct LinkServer {
     node_services: Arc<OnceLock<NodeServices>>,
     /// The sessions of peers without a certificate, by address.
     joins: Slots<Option<IpAddr>>,
+    strangers_log: LogRate,
 }
 
 /// The services for nodes and joining machines. They need the CA, so a new member serves only other
@@ -129,6 +131,7 @@ impl LinkServer {
             general_tasks: rt::Spawner::current(),
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
+            strangers_log: LogRate::default(),
         }
     }
 
@@ -163,7 +166,10 @@ impl LinkServer {
                         let tasks = link_server.general_tasks.clone();
                         tasks.spawn("session", async move { link_server.serve(session).await });
                     }
-                    Err(error) => tracing::info!(%error, "session handshake failed"),
+                    Err(error) if link_server.strangers_log.allows(rt::now()) => {
+                        tracing::info!(%error, "session handshake failed");
+                    }
+                    Err(error) => tracing::debug!(%error, "session handshake failed"),
                 }
             });
         }
@@ -508,10 +514,12 @@ impl LinkServer {
         let answer = match self.admit(&request).await {
             Ok(answer) => answer,
             Err(why) => {
-                tracing::info!(
-                    remote = session.remote(), name = request.name, error = %why,
-                    "rejected a join request"
-                );
+                if self.strangers_log.allows(rt::now()) {
+                    tracing::info!(
+                        remote = session.remote(), name = request.name, error = %why,
+                        "rejected a join request"
+                    );
+                }
                 JoinResponse::Refused { why: why.to_string() }
             }
         };

@@ -109,6 +109,25 @@ pub fn holds_marks(key: &Key) -> bool {
     &*key.resource == ConfigMap::RESOURCE && &*key.name == MARKS
 }
 
+/// If `text` is a mark, returns words that name its time and the namespace whose users can set it.
+pub(crate) fn describe_mark(
+    past: Past<'_>,
+    namespace: &str,
+    text: &str,
+    revision: Revision,
+) -> Result<Option<String>, Status> {
+    if !is_mark_name(text) {
+        return Ok(None);
+    }
+    let shared = last_version(past, &Key::new(ConfigMap::RESOURCE, "default", MARKS))?;
+    let is_shared = shared.is_some_and(|marks| {
+        marks.value_at(&["data", text]).as_str() == Some(&revision.to_string())
+    });
+    let namespace = if is_shared { "default" } else { namespace };
+    let time = time_of(past, revision)?.map(|time| format!("{}, ", time.rfc3339()));
+    Ok(Some(format!(" ({}the mark {text} of the namespace {namespace})", time.unwrap_or_default())))
+}
+
 fn mark(past: Past<'_>, namespace: &str, name: &str) -> Result<Revision, Status> {
     let mut marks = BTreeMap::new();
     for namespace in ["default", namespace] {

@@ -10,10 +10,9 @@ use api::typed::core_v1::Event;
 use api::typed::{AnyObject, FromJson, List};
 use model::command::{Change, Condition, Write};
 use model::decision::{Decision, ProposedCommand};
-use model::limits::OBJECT_BYTES_MAX;
 use model::object::edit::{self, Edit};
 use model::object::key::Key;
-use model::object::{BodyError, Object};
+use model::object::{Body, Object};
 use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
@@ -57,13 +56,15 @@ pub(crate) fn put_with_field(
         Some(old) => EncodeError::of_update(old, new, error),
         None => EncodeError::of_create(new, error),
     };
-    let mut body = api::kinds::body(resource, value).map_err(failed)?;
+    let mut body = Body::new(value, api::kinds::facet(resource, value)).map_err(failed)?;
     let append = |_: &[u8], out: &mut Vec<u8>| out.extend_from_slice(json);
     let text = edit::apply(&body.text, &[(name, Edit::With(&append))]);
     body.text = text.expect("a body is canonical JSON").into();
-    if body.text.len() > OBJECT_BYTES_MAX {
-        return Err(failed(BodyError::TooLarge(body.text.len())));
-    }
+    let body = match old {
+        Some(old) => api::kinds::check_replacement(old, body),
+        None => api::kinds::check_size(body),
+    };
+    let body = body.map_err(failed)?;
     if old.is_some_and(|old| old.has_text(&body.text)) {
         return Ok(None);
     }

@@ -27,7 +27,8 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
     let (moment, when) = match &spec.at {
         Some(text) => {
             let moment = moment::resolve(past, namespace, text)?;
-            (moment, format!("at revision {moment}"))
+            let origin = moment::describe_mark(past, namespace, text, moment)?;
+            (moment, format!("at revision {moment}{}", origin.unwrap_or_default()))
         }
         None => {
             let RecordedChange { event, command } = deletion_of(past, &last)?;
