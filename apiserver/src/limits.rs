@@ -142,6 +142,8 @@ pub const ADMISSION_REMARKS_MAX: usize = 128;
 pub const ADMISSION_ANNOTATION_BYTES_MAX: usize = 32 * 1024;
 /// How much of a webhook's error page is shown to the client.
 pub const WEBHOOK_ERROR_BYTES_MAX: usize = 512;
+/// The redirects that one call of a webhook follows, as in Go.
+pub const WEBHOOK_REDIRECTS_MAX: usize = 10;
 /// How much of an unauthenticated client's body is discarded before responding.
 pub const ANONYMOUS_DISCARD_BYTES_MAX: usize = 64 * 1024;
 /// Time limit for the same.

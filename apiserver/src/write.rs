@@ -30,9 +30,10 @@ use crate::request::options::{DeleteOptions, WriteOptions, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
 use api::admission::request::Operation;
 use api::kinds::excerpt::{self, Ownership, PodRemainder};
+use api::kinds::strategy::Allocation;
 use api::status::Status;
 use api::{kinds, unimplemented};
-use commit::{UpdateAttempt, Written};
+use commit::{NewObject, UpdateAttempt, Written};
 use deletion::DeleteOutcome;
 use model::command::Refusal;
 use model::object::Object;
@@ -52,14 +53,6 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &request.query)?;
     let Decoded { value: mut object, mut warnings } =
         decode::object(request, options.validation).await?;
-    if metadata::has_resource_version(&object) {
-        // Kubernetes reports this as an internal error.
-        return Err(Status::new(
-            500,
-            "",
-            "resourceVersion should not be set on objects to be created",
-        ));
-    }
     metadata::set_namespace(request, &mut object)?;
     let mut retries = if metadata::needs_generated_name(&object) { DRAW_ATTEMPTS - 1 } else { 0 };
     let (written, create_warnings) = loop {
@@ -83,7 +76,8 @@ async fn create_object(
 ) -> Result<(Written, Warnings), Status> {
     let kind = &request.kind;
     let strategy = kinds::strategy(&request.kind);
-    let mut view = view_for_create(request, &object).await?;
+    let view = view_for_create(request, &object).await?;
+    let has_resource_version = metadata::has_resource_version(&object);
 
     let admission = AdmissionChain::new(request, &view, options.dry_run, None);
     admission.reset(&mut object)?;
@@ -96,34 +90,58 @@ async fn create_object(
     if metadata::needs_generated_name(&object) {
         metadata::generate_name(&mut object);
     }
+    let identity = metadata::new_identity(request, view.time());
+    identity.write_to(&mut object);
     admission.run(strategy.prepare, &mut object)?;
     // This is not part of the Secret's strategy, because the signing key never enters `api`.
     let hide_token = token_secret::prepare(request, &view, &mut object);
 
     let mut warnings = validation::validate(request, None, &object).await?;
-    warnings.extend(admission.validate(&token_secret::for_admission(&object, hide_token)).await?);
-    warnings.extend((strategy.warnings)(&object));
-    warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
-    warnings.extend(unimplemented::warnings(kind, &object));
+    let mut own_warnings = (strategy.warnings)(&object);
+    own_warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
+    own_warnings.extend(unimplemented::warnings(kind, &object));
 
-    let storable = conversion::to_storage(request, &object).await?;
-    if storable.is_some() || admission.is_dynamic() && request.origin.admission.webhook_called() {
-        // The namespace may have been deleted, or have got a quota, while the webhook answered.
-        view = Box::pin(view_for_create(request, &object)).await?;
-    }
-    if options.dry_run {
-        commit::create_dry_run(request, &view, &mut object)?;
-        if hide_token {
-            token_secret::hide_token(&mut object);
+    // After a conflict on a random address or port, admission must see the next one.
+    let mut draws = 0;
+    let (written, admission_warnings) = loop {
+        draws += 1;
+        let mut object = if strategy.allocate.is_some() { object.clone() } else { object.take() };
+        let allocations = commit::allocate(&admission, &mut object)?;
+        let warnings =
+            admission.validate(&token_secret::for_admission(&object, hide_token)).await?;
+
+        let storable = conversion::to_storage(request, &object).await?;
+        let mut view = view.clone();
+        if storable.is_some() || admission.is_dynamic() && request.origin.admission.webhook_called()
+        {
+            // The namespace may have been deleted, or have got a quota, while the webhook answered.
+            view = Box::pin(view_for_create(request, &object)).await?;
         }
-        return Ok((Written::NotStored(object), warnings));
-    }
-    let stored = commit::create(request, &view, storable.unwrap_or(object)).await?;
-    let stored = conversion::written(request, stored).await?;
-    Ok((
-        Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }),
-        warnings,
-    ))
+        if options.dry_run {
+            commit::create_dry_run(request, &view, &object)?;
+            if hide_token {
+                token_secret::hide_token(&mut object);
+            }
+            break (Written::NotStored(object), warnings);
+        }
+        if has_resource_version {
+            // Kubernetes checks this last, and reports an internal error.
+            return Err(Status::new(
+                500,
+                "",
+                "resourceVersion should not be set on objects to be created",
+            ));
+        }
+        let new = NewObject { value: storable.unwrap_or(object), identity, allocations, draws };
+        if let Some(stored) = commit::create(request, view, new).await? {
+            let stored = conversion::written(request, stored).await?;
+            let shown = if hide_token { token_secret::without_token(&stored)? } else { stored };
+            break (Written::Stored(shown), warnings);
+        }
+    };
+    warnings.extend(admission_warnings);
+    warnings.extend(own_warnings);
+    Ok((written, warnings))
 }
 
 /// A view in which the namespace of the new `object` is active.
@@ -200,7 +218,8 @@ pub async fn guaranteed_update(
         if options.applies {
             new = managed_fields::apply(request, Some(&old), new, options).await?;
         }
-        warnings.extend(before_update(request, &view, options, &old, &mut new).await?);
+        let allocations =
+            before_update(request, &view, options, &old, &mut new, &mut warnings).await?;
         if let Some(stored) = stored_template {
             kinds::keep_stored_template(&request.kind, stored, &old, &mut new);
         }
@@ -212,6 +231,7 @@ pub async fn guaranteed_update(
             current: current.clone(),
             old: &old,
             remainder,
+            allocations,
         };
         if let Some(written) = commit::update(request, attempt, new).await? {
             return Ok((written, warnings));
@@ -245,7 +265,8 @@ async fn before_update(
     options: &WriteOptions,
     old: &Value,
     new: &mut Value,
-) -> Result<Warnings, Status> {
+    warnings: &mut Warnings,
+) -> Result<Vec<Allocation>, Status> {
     let kind = &request.kind;
     let strategy = kinds::strategy(&request.kind);
     let subresource = request.target.subresource.as_str();
@@ -277,14 +298,15 @@ async fn before_update(
     }
     (strategy.update_unmanaged_fields)(old, new);
 
-    let mut warnings = validation::validate(request, Some(old), new).await?;
+    warnings.extend(validation::validate(request, Some(old), new).await?);
+    let allocations = if main_resource { commit::allocate(&admission, new)? } else { Vec::new() };
     warnings.extend(admission.validate(&token_secret::for_admission(new, hide_token)).await?);
     if main_resource {
         warnings.extend((strategy.warnings)(new));
         warnings.extend(kinds::core::pod::warnings::on_write(kind, Some(old), new));
         warnings.extend(unimplemented::warnings(kind, new));
     }
-    Ok(warnings)
+    Ok(allocations)
 }
 
 /// PATCH of an object or of a subresource such as `/status`.

@@ -532,6 +532,15 @@ async fn submit_all(
     drafts: Vec<ProposedCommand>,
 ) -> SubmitResult {
     let unused_id = CommandId(origin.id.0.wrapping_add(drafts.len() as u128));
+    let has_identity = |draft: &ProposedCommand| {
+        draft
+            .writes
+            .iter()
+            .filter_map(|write| write.change.body())
+            .any(|body| body.identity.is_some())
+    };
+    let mut identified = drafts.iter().map(has_identity).collect::<Vec<_>>().into_iter();
+    let mut has_used_identity = false;
     // Consecutive ids need only one random number, and their outcomes are stored side by side.
     let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| {
         Command { id: CommandId(id), note: note.into(), writes, ..origin.clone() }
@@ -543,8 +552,9 @@ async fn submit_all(
         if let Err(SubmitError::NoSpace(message)) = &outcome {
             no_space.get_or_insert_with(|| message.clone());
         }
+        let is_identified = identified.next() == Some(true);
         match outcome {
-            Ok(Outcome::Done { .. }) => {}
+            Ok(Outcome::Done { .. }) => has_used_identity |= is_identified,
             Ok(Outcome::Refused { refusal, .. }) => {
                 tracing::debug!(
                     %agent, ?refusal,
@@ -561,6 +571,10 @@ async fn submit_all(
                 result = SubmitResult::Failed;
             }
         }
+    }
+    // Answers outlive a conflict, but a uid in them must not be used twice.
+    if has_used_identity && result == SubmitResult::Conflict {
+        result = SubmitResult::Failed;
     }
 
     if let Some(message) = no_space {

@@ -18,8 +18,8 @@ use api::typed::batch_v1::{CronJob, Job};
 use api::unstructured::annotation;
 use model::command::Write;
 use model::decision::Decision;
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Identity, Object, Uid};
 use model::revision::Millis;
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
@@ -267,8 +267,15 @@ impl CronJobSync<'_> {
             return Ok(());
         }
         if self.view.get(Job::RESOURCE, namespace, &name).is_none() {
-            let job = self.job(&name, local_time);
-            self.writes.push(create(Job::RESOURCE, &job)?);
+            // This command changes the CronJob, so no other Job gets its uid from this version.
+            let identity = Identity::new(
+                Uid::derive(&[&self.object.hash.to_le_bytes(), name.as_bytes()].concat()),
+                self.now,
+            );
+            let mut job = self.job(&name, local_time);
+            identity.write_to(&mut job);
+            api::kinds::batch::job::selector::generate(&mut job);
+            self.writes.push(create(Job::RESOURCE, &job)?.identified(identity));
             self.record_event(false, "SuccessfulCreate", &format!("Created job {name}"));
         }
         CronJob::FIELD.status().last_schedule_time().set(&mut self.next, due.rfc3339());

@@ -219,8 +219,11 @@ fn perform(
         let revision = state.view.revision.next();
         let (event_type, object) = match body {
             Some(body) => {
-                let new_identity =
-                    || (uid(state.view.time, index, number, position), state.view.time);
+                let time = state.view.time;
+                let new_identity = || match body.identity {
+                    Some(chosen) => (chosen.uid, chosen.created(time)),
+                    None => (uid(time, index, number, position), time),
+                };
                 let (uid, created) = before
                     .as_ref()
                     .map_or_else(new_identity, |before| (before.uid, before.created));
@@ -262,13 +265,7 @@ fn unchanged(before: &Object, body: &Body) -> bool {
 /// member and in every replay.
 pub(crate) fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
     let index = if injected(Bug::UidNotUnique) { 0 } else { index };
-    let mut hasher = blake3::Hasher::new();
-    for part in [time.0, index, number as u64, position as u64] {
-        hasher.update(&part.to_le_bytes());
-    }
-    let mut half = [0; 16];
-    half.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    let number = u128::from_be_bytes(half);
-    // These bits are the UUID's version and variant.
-    Uid(number & !(0xf << 76) & !(0x3 << 62) | (0x8 << 76) | (0x2 << 62))
+    Uid::derive(
+        [time.0, index, number as u64, position as u64].map(u64::to_le_bytes).as_flattened(),
+    )
 }

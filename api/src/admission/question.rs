@@ -25,7 +25,7 @@ pub struct Question {
 /// The result of a question that no plug-in, policy or webhook has refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Review {
-    /// The object to write; `None` if it is that of the question.
+    /// The object to write; `None` if it is that of the question. A new object has its identity.
     pub object: Option<Value>,
     /// The webhooks and policies that changed it.
     pub changed_by: Vec<String>,

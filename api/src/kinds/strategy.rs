@@ -73,7 +73,7 @@ pub struct Strategy {
         fn(&Kind, Option<&Value>, &Value, &cel::Effort, &mut FieldErrors) -> Vec<String>,
     /// The warnings for the client that writes this valid object.
     pub warnings: fn(&Value) -> Vec<String>,
-    /// Runs after validation, and again after a conflict.
+    /// Runs between validation and validating admission, and again after a conflict.
     pub allocate: Option<Allocate>,
     /// The keys of an object's allocations. They are deleted when the object no longer has them.
     pub allocated_keys: fn(&Value) -> Vec<Key>,

@@ -19,7 +19,7 @@ use api::user::UserInfo;
 use api::{kinds, validation};
 use model::answers::Action;
 use model::command::{Change, Condition, Write};
-use model::object::{Body, Object};
+use model::object::{Body, Identity, Object};
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -122,7 +122,7 @@ pub(crate) async fn admit_create(
     let Some(object) = review(state, view, &question).await?.object else { return Ok(write) };
     let body = kinds::body(&write.key.resource, &object)
         .map_err(|error| Status::internal(format!("cannot store the admitted object: {error}")))?;
-    Ok(Write { change: Change::Put(body), ..write })
+    Ok(Write { change: Change::Put(Body { identity: Identity::read(&object), ..body }), ..write })
 }
 
 async fn run(
@@ -136,6 +136,12 @@ async fn run(
         None => Vec::new(),
     };
 
+    let is_create = question.action == Action::Create;
+    if is_create {
+        let chosen = question.new.as_ref().and_then(|new| new.identity);
+        let new = || metadata::new_identity(chain.request, chain.view.time());
+        chosen.unwrap_or_else(new).write_to(&mut object);
+    }
     let is_changed = !changed_by.is_empty() || question.is_unfinished;
     if is_changed {
         finish(chain, question, &decided, &mut object).map_err(|mut status| {
@@ -150,7 +156,7 @@ async fn run(
     if let Some(loaded) = chain.applicable(|configuration| &configuration.validating, shown) {
         chain.validate_dynamically(loaded, shown).await?;
     }
-    Ok(Review { object: is_changed.then_some(object), changed_by })
+    Ok(Review { object: (is_changed || is_create).then_some(object), changed_by })
 }
 
 /// Completes and validates a mutated object. The chain has reset the fields that a client cannot

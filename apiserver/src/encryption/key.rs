@@ -82,7 +82,7 @@ impl EncryptionKey {
         });
         sealed.ok_or(BodyError::NotAnObject)?;
         secret[SEALED_WITH] = self.id().into();
-        Body::new(&secret, (*plain.facet).clone())
+        Ok(Body { identity: plain.identity, ..Body::new(&secret, (*plain.facet).clone())? })
     }
 
     /// Returns `None` if this key did not seal the Secret at `key`.

@@ -1,12 +1,14 @@
 //! Posts reviews to the server of a `clientConfig`, for admission and conversion webhooks
 //! (Kubernetes' `util/webhook/client.go`).
-use super::client::{Address, CallError, ExtensionClient, ExtensionRequest, Server, Trust};
+use super::client::{
+    Address, CallError, ExtensionClient, ExtensionRequest, ExtensionResponse, Server, Trust,
+};
 use crate::http::request::JSON;
-use crate::limits::WEBHOOK_ERROR_BYTES_MAX;
+use crate::limits::{WEBHOOK_ERROR_BYTES_MAX, WEBHOOK_REDIRECTS_MAX};
 use api::admission::webhook::{self, ClientConfig};
 use api::typed::admissionregistration_v1::WebhookClientConfig;
 use bytes::Bytes;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, LOCATION, USER_AGENT};
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 use serde_json::Value;
 use std::time::Duration;
@@ -59,11 +61,10 @@ impl WebhookClient {
             webhook::Address::Service { namespace, name, port, path } => {
                 let namespace = namespace.as_str().into();
                 let name = name.as_str().into();
-                let path = format!("/{}", path.trim_start_matches('/'));
-                (Address::Service { namespace, name, port: *port }, path)
+                (Address::Service { namespace, name, port: *port }, path.to_string())
             }
         };
-        Ok(Self { server: Server { address, trust, identity: None }, path })
+        Ok(Self { server: Server { address, trust, identity: None }, path: clean(&path) })
     }
 
     /// Posts the JSON `review`, and returns the body of the response.
@@ -85,10 +86,16 @@ impl WebhookClient {
             (USER_AGENT, HeaderValue::from_static("kube-apiserver-admission")),
         ]);
         let method = Method::POST;
-        let request =
+        let mut request =
             ExtensionRequest { method, path: path(), headers, body: review, repeatable: true };
         let exchange = async {
-            let response = client.send(&self.server, request).await?;
+            let mut response = client.send(&self.server, request.clone()).await?;
+            for _ in 0..WEBHOOK_REDIRECTS_MAX {
+                let Some(path) = self.redirect(&response) else { break };
+                drop(response);
+                request.path = path;
+                response = client.send(&self.server, request.clone()).await?;
+            }
             Ok((response.code, response.body.collect(bytes_max).await?))
         };
 
@@ -104,6 +111,32 @@ impl WebhookClient {
             }
         }
     }
+
+    /// The path of a redirect that keeps the method. A review goes to no other server.
+    fn redirect(&self, response: &ExtensionResponse) -> Option<String> {
+        if !matches!(response.code.as_u16(), 307 | 308) {
+            return None;
+        }
+        let target: Uri = response.headers.get(LOCATION)?.to_str().ok()?.parse().ok()?;
+        let is_same_server = target.host().is_none_or(|host| {
+            format!("{host}:{}", target.port_u16().unwrap_or(HTTPS_PORT))
+                == self.server.address.to_string()
+        });
+        is_same_server.then(|| target.path_and_query().map(ToString::to_string))?
+    }
+}
+
+/// Resolves empty segments and dot segments, as Kubernetes' client does with Go's `path.Clean`.
+fn clean(path: &str) -> String {
+    let mut segments = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => _ = segments.pop(),
+            _ => segments.push(segment),
+        }
+    }
+    format!("/{}", segments.join("/"))
 }
 
 fn parse_url(url: &str) -> Option<(Address, String)> {
@@ -111,4 +144,15 @@ fn parse_url(url: &str) -> Option<(Address, String)> {
     let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').into();
     let port = uri.port_u16().unwrap_or(HTTPS_PORT);
     Some((Address::Host { host, port }, uri.path().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_cleaned_as_in_go() {
+        let paths = ["", "//failing", "/a/./b/../c/", "/../a//b"].map(clean);
+        assert_eq!(paths, ["/", "/failing", "/a/c", "/a/b"]);
+    }
 }

@@ -1,10 +1,10 @@
 //! The private copy of the state in which a transaction collects its writes.
 use model::command::{Change, Condition, Refusal, Write};
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Body, Identity, Object};
 use model::revision::Revision;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::apply::preview_above;
 use store::view::View;
@@ -27,12 +27,18 @@ struct Staged {
     view: Arc<View>,
     /// The written keys in the order of their first writes, possibly repeated.
     keys: Vec<Key>,
+    /// Those that admission has seen.
+    identities: BTreeMap<Key, Identity>,
 }
 
 impl Draft {
     pub(crate) fn new(base: Arc<View>, is_dry_run: bool) -> Self {
         let floor = Revision((1 << 62) + (rt::random() >> 3));
-        let staged = Mutex::new(Staged { view: base.clone(), keys: Vec::new() });
+        let staged = Mutex::new(Staged {
+            view: base.clone(),
+            keys: Vec::new(),
+            identities: BTreeMap::new(),
+        });
         Self { base, is_dry_run, is_forecast: false, floor, staged }
     }
 
@@ -53,6 +59,13 @@ impl Draft {
         let mut staged = self.staged.lock();
         let before = staged.view.clone();
         let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
+        for write in &writes {
+            if let (Condition::Absent, Change::Put(Body { identity: Some(identity), .. })) =
+                (write.condition, &write.change)
+            {
+                staged.identities.insert(write.key.clone(), *identity);
+            }
+        }
         let after = preview_above(&before, self.floor, writes)
             .map_err(|(write, refusal)| (write as usize, refusal))?;
 
@@ -66,7 +79,7 @@ impl Draft {
     /// One write for each key, on the condition that the object is still that of the base. So
     /// several charges of one quota become one write.
     pub(crate) fn writes(&self) -> Vec<Write> {
-        let Staged { view, keys } = &*self.staged.lock();
+        let Staged { view, keys, identities } = &*self.staged.lock();
         // Nothing is created in a namespace whose deletion has begun meanwhile.
         let namespaces = keys.iter().filter(|key| !key.namespace.is_empty());
         let namespaces = namespaces.map(|key| Key::new("namespaces", "", &key.namespace));
@@ -79,7 +92,11 @@ impl Draft {
             let change = match (old, new) {
                 (None, None) => return None,
                 (Some(old), Some(new)) if old.hash == new.hash => Change::Check,
-                (_, Some(new)) => Change::Put(new.body()),
+                (Some(_), Some(new)) => Change::Put(new.body()),
+                (None, Some(new)) => {
+                    let identity = identities.get(&key).copied();
+                    Change::Put(Body { identity, ..new.body() })
+                }
                 (Some(_), None) => Change::Delete,
             };
             let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));

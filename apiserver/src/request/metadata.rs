@@ -5,7 +5,8 @@ use api::kind::Kind;
 use api::kinds;
 use api::status::{Cause, Status};
 use api::validation::invalid::invalid;
-use model::object::Object;
+use model::object::{Identity, Object, Uid};
+use model::revision::Millis;
 use serde_json::{Map, Value, json};
 
 /// The object's metadata, created if it is missing or null.
@@ -150,6 +151,12 @@ pub fn needs_generated_name(value: &Value) -> bool {
 pub fn generate_name(value: &mut Value) {
     value["metadata"]["name"] =
         api::validation::names::generate(text(value, "generateName"), rt::random()).into();
+}
+
+/// Chooses the uid and creation time of a new object.
+pub(crate) fn new_identity(request: &ResourceRequest, log_time: Millis) -> Identity {
+    let now = request.state.member().now().max(log_time);
+    Identity::new(Uid::derive(&rt::unique().to_le_bytes()), now)
 }
 
 /// Clears the fields that a client may not set on a new object, and sets the first generation.

@@ -17,7 +17,7 @@ use api::validation::invalid::invalid;
 use model::command::{Change, Condition, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
-use model::object::{Body, BodyError, Object, Uid};
+use model::object::{Body, BodyError, Identity, Object};
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -50,49 +50,39 @@ impl Written {
     }
 }
 
-/// Stores a new object.
-pub(super) async fn create(
-    request: &ResourceRequest,
-    view: &Arc<View>,
-    mut value: Value,
-) -> Result<Arc<Object>, Status> {
-    try_create(request, view.clone(), &mut value)
-        .await?
-        .ok_or_else(|| already_exists(request, &value))
+/// A new object that has passed admission.
+pub(super) struct NewObject {
+    pub value: Value,
+    pub identity: Identity,
+    pub allocations: Vec<Allocation>,
+    /// How often its random allocations were drawn.
+    pub draws: usize,
 }
 
 /// Makes the checks of `create` on one view and stores nothing.
 pub(super) fn create_dry_run(
     request: &ResourceRequest,
     view: &View,
-    value: &mut Value,
+    value: &Value,
 ) -> Result<(), Status> {
     if view.get_key(&request.key(metadata::text(value, "name"))).is_some() {
         return Err(already_exists(request, value));
     }
-    allocate(&AdmissionChain::new(request, view, true, None), value)?;
-    quota::charges(request, view, None, value)?;
-    value["metadata"]["uid"] = Uid(rt::unique()).to_string().into();
-    value["metadata"]["creationTimestamp"] = rt::wall().rfc3339().into();
-    Ok(())
+    quota::charges(request, view, None, value).map(drop)
 }
 
-/// Retries conflicts on allocations and quotas. Returns `None` if the name is in use.
-async fn try_create(
+/// Stores a new object, and retries conflicts on quotas. Returns `None` if a random allocation is
+/// taken, and must be drawn again.
+pub(super) async fn create(
     request: &ResourceRequest,
     mut view: Arc<View>,
-    value: &mut Value,
+    new: NewObject,
 ) -> Result<Option<Arc<Object>>, Status> {
+    let NewObject { ref value, identity, allocations, draws } = new;
     let strategy = kinds::strategy(&request.kind);
-    let requested_spec = strategy.allocate.map(|_| value["spec"].clone());
     let mut linearizable = false;
-    let mut allocation_conflicts = 0;
     let mut quota_conflicts = 0;
     loop {
-        if let Some(spec) = &requested_spec {
-            value["spec"] = spec.clone();
-        }
-        let allocations = allocate(&AdmissionChain::new(request, &view, false, None), value)?;
         let charges = match quota::charges(request, &view, None, value) {
             Err(_) if !linearizable => {
                 // This view may be stale: check the quota again on a linearizable read.
@@ -111,7 +101,9 @@ async fn try_create(
         };
         let (charges, late_charges) = quota::split(charges);
         let name = metadata::text(value, "name");
-        let mut writes = vec![put(request, request.key(name), Condition::Absent, value)?];
+        let change = Change::Put(Body { identity: Some(identity), ..body(request, value)? });
+        let mut writes =
+            vec![Write { key: request.key(name), condition: Condition::Absent, change }];
         for allocation in &allocations {
             writes.push(put_new(allocation.key.clone(), &allocation.object)?);
         }
@@ -129,13 +121,14 @@ async fn try_create(
             }
             Err(refused) => refused,
         };
-        let Some(index) = refused.write.checked_sub(1) else { return Ok(None) };
-        let may_retry =
-            refused.refusal == Refusal::Exists && allocation_conflicts + 1 < DRAW_ATTEMPTS;
-        match allocations.into_iter().nth(index) {
-            Some(allocation) if allocation.random && may_retry => allocation_conflicts += 1,
+        let Some(index) = refused.write.checked_sub(1) else {
+            return Err(already_exists(request, value));
+        };
+        let may_retry = refused.refusal == Refusal::Exists && draws < DRAW_ATTEMPTS;
+        match allocations.get(index) {
+            Some(allocation) if allocation.random && may_retry => return Ok(None),
             Some(allocation) => {
-                return Err(invalid(&request.kind, name, vec![allocation.conflict]));
+                return Err(invalid(&request.kind, name, vec![allocation.conflict.clone()]));
             }
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
@@ -161,6 +154,8 @@ pub(super) struct UpdateAttempt<'a> {
     pub old: &'a Value,
     /// Set if `old` and the new object are excerpts.
     pub remainder: Option<PodRemainder<'a>>,
+    /// Those that `old` does not have.
+    pub allocations: Vec<Allocation>,
 }
 
 /// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last
@@ -171,16 +166,16 @@ pub(super) async fn update(
     attempt: UpdateAttempt<'_>,
     mut new: Value,
 ) -> Result<Option<Written>, Status> {
-    let UpdateAttempt { number, conditional, dry_run, view, current, old, remainder } = attempt;
+    let UpdateAttempt { number, conditional, dry_run, view, current, old, remainder, allocations } =
+        attempt;
     let charges = match quota::charges(request, view, Some(old), &new) {
         // The first view may be stale: check the quota again on a linearizable read.
         Err(_) if number == 1 => return Ok(None),
         charges => charges?,
     };
     let removes = metadata::can_be_removed(&request.kind, &new);
-    let mut storable = if removes { None } else { conversion::to_storage(request, &new).await? };
+    let storable = if removes { None } else { conversion::to_storage(request, &new).await? };
     if dry_run {
-        allocate(&AdmissionChain::new(request, view, true, Some(old)), &mut new)?;
         return Ok(Some(Written::NotStored(new)));
     }
     let key = current.key.clone();
@@ -195,7 +190,13 @@ pub(super) async fn update(
         let body = remainder.body(new.take()).map_err(body_error)?;
         vec![Write { key, condition, change: Change::Put(body) }]
     } else {
-        replace(request, view, key, condition, old, storable.as_mut().unwrap_or(&mut new))?
+        let mut writes = vec![put(request, key, condition, storable.as_ref().unwrap_or(&new))?];
+        for allocation in allocations {
+            writes.push(put_new(allocation.key, &allocation.object)?);
+        }
+        let kept = (kinds::strategy(&request.kind).allocated_keys)(&new);
+        writes.extend(release(request, view, old).filter(|write| !kept.contains(&write.key)));
+        writes
     };
     let first_charge = writes.len();
     if !removes {
@@ -221,28 +222,6 @@ pub(super) async fn update(
     }
 }
 
-/// The writes that store `new`, record its new allocations and release those that only `old` has.
-fn replace(
-    request: &ResourceRequest,
-    view: &View,
-    key: Key,
-    condition: Condition,
-    old: &Value,
-    new: &mut Value,
-) -> Result<Vec<Write>, Status> {
-    if !request.target.subresource.is_empty() {
-        return Ok(vec![put(request, key, condition, new)?]);
-    }
-    let allocations = allocate(&AdmissionChain::new(request, view, false, Some(old)), new)?;
-    let mut writes = vec![put(request, key, condition, new)?];
-    for allocation in allocations {
-        writes.push(put_new(allocation.key, &allocation.object)?);
-    }
-    let kept = (kinds::strategy(&request.kind).allocated_keys)(new);
-    writes.extend(release(request, view, old).filter(|write| !kept.contains(&write.key)));
-    Ok(writes)
-}
-
 /// The writes that remove `old` and release its allocations.
 pub(super) fn remove(
     request: &ResourceRequest,
@@ -263,10 +242,13 @@ pub(super) fn put(
     condition: Condition,
     value: &Value,
 ) -> Result<Write, Status> {
+    Ok(Write { key, condition, change: Change::Put(body(request, value)?) })
+}
+
+fn body(request: &ResourceRequest, value: &Value) -> Result<Body, Status> {
     let stored = kinds::to_storage(&request.kind, value);
     // `submit` applies the limit of this client.
-    let body = Body::new(&stored, kinds::facet(&request.kind.resource, &stored));
-    Ok(Write { key, condition, change: Change::Put(body.map_err(body_error)?) })
+    Body::new(&stored, kinds::facet(&request.kind.resource, &stored)).map_err(body_error)
 }
 
 fn body_error(error: BodyError) -> Status {
@@ -283,7 +265,11 @@ fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
     Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
 }
 
-fn allocate(admission: &AdmissionChain<'_>, value: &mut Value) -> Result<Vec<Allocation>, Status> {
+/// Fills in the addresses and ports of a valid object.
+pub(super) fn allocate(
+    admission: &AdmissionChain<'_>,
+    value: &mut Value,
+) -> Result<Vec<Allocation>, Status> {
     let Some(allocate) = kinds::strategy(&admission.request.kind).allocate else {
         return Ok(Vec::new());
     };

@@ -1,12 +1,9 @@
-//! Reads a Job's spec, and generates its selector and pod labels.
+//! Reads a Job's spec.
 use api::typed::batch_v1::Job;
 use api::typed::{CompletionMode, RestartPolicy};
 use model::object::Object;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-/// The pod labels for the Job's uid and name, each also in its form from before Kubernetes 1.27.
-const UID: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
-const NAME: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
 /// The default of `spec.managedBy`.
 const DEFAULT_MANAGER: &str = "kubernetes.io/job-controller";
 
@@ -67,29 +64,21 @@ pub(super) fn managed_elsewhere(job: Job<'_>) -> bool {
 }
 
 /// Returns the Job with a generated selector and pod labels, or `None` if it needs none.
-///
-/// They contain the uid, which is assigned only when the create is applied. So this controller adds
-/// them instead of the API server, even to Jobs that another controller manages.
+/// Only a Job of an old log can lack them.
 pub(super) fn with_generated_selector(job: &Object) -> Option<Value> {
     let mut value = job.value();
     let spec = Job::new(&value).spec();
     if spec.manual_selector() == Some(true) || spec.selector().present().is_some() {
         return None;
     }
-    let uid = job.uid.to_string();
-    Job::FIELD.spec().selector().set(&mut value, json!({"matchLabels": {UID[0]: uid}}));
-    for label in UID {
-        Job::FIELD.spec().template().metadata().labels().insert(&mut value, label, &*uid);
-    }
-    for label in NAME {
-        Job::FIELD.spec().template().metadata().labels().insert(&mut value, label, &*job.key.name);
-    }
+    api::kinds::batch::job::selector::generate(&mut value);
     Some(value)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn completions_default_to_one_only_without_parallelism() {

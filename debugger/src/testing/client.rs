@@ -9,7 +9,7 @@ use api::unstructured::{bump_generation, set, unset};
 use api::user::UserInfo;
 use controllers::framework::writes::{create, remove, replace};
 use model::command::Write;
-use model::object::Object;
+use model::object::{Identity, Object, Uid};
 use model::revision::Millis;
 use reconciler::cluster_model::Model;
 use serde_json::Value;
@@ -44,6 +44,12 @@ pub(super) fn put(model: &Model, kind: &Kind, author: (&str, &str), mut new: Val
     (strategy.reset_fields)(&request, &mut new);
     kinds::default(kind, &mut new);
     api::admission::admit(&api::admission::SHARED, &request, &mut new).expect("it is admitted");
+    let uid =
+        Uid::derive(format!("{} {} {namespace} {name}", view.revision(), kind.resource).as_bytes());
+    let identity = Identity::new(uid, model.now());
+    if old.is_none() {
+        identity.write_to(&mut new);
+    }
     (strategy.prepare)(&request, &mut new).expect("it is prepared");
     if strategy.generation && old.as_ref().is_none_or(|old| old["spec"] != new["spec"]) {
         bump_generation(&mut new);
@@ -69,7 +75,9 @@ pub(super) fn put(model: &Model, kind: &Kind, author: (&str, &str), mut new: Val
         Some(stored) if is_removed => return removal(view, stored),
         Some(stored) => writes.extend(replace(stored, &new).expect("it is not too large")),
         None => {
-            writes.push(create(&kind.resource, &new).expect("it is not too large"));
+            writes.push(
+                create(&kind.resource, &new).expect("it is not too large").identified(identity),
+            );
             created.extend((strategy.initial_objects)(view, &name));
         }
     }

@@ -43,7 +43,12 @@ impl TextDifference {
 }
 
 fn body(text: &str) -> Body {
-    Body { text: Bytes::copy_from_slice(text.as_bytes()), hole: 0, facet: Arc::default() }
+    Body {
+        text: Bytes::copy_from_slice(text.as_bytes()),
+        hole: 0,
+        facet: Arc::default(),
+        identity: None,
+    }
 }
 
 #[cfg(test)]

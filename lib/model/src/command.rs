@@ -1,7 +1,7 @@
 //! The commands in the log and their outcomes. A command holds objects and preconditions, so
 //! replaying it runs no API logic.
 use crate::object::key::Key;
-use crate::object::{Body, Object};
+use crate::object::{Body, Identity, Object};
 use crate::revision::{Millis, Revision};
 use crate::splice::Splice;
 use std::sync::Arc;
@@ -140,6 +140,17 @@ impl Command {
                 write.change = Change::Put(object.body());
             }
         }
+    }
+}
+
+impl Write {
+    /// Gives the object that this write creates a chosen identity.
+    #[must_use]
+    pub fn identified(mut self, identity: Identity) -> Self {
+        if let Change::Put(body) = &mut self.change {
+            body.identity = Some(identity);
+        }
+        self
     }
 }
 

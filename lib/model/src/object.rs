@@ -12,7 +12,7 @@ use crate::json::depth::LEVELS_MAX;
 use crate::limits::{OBJECT_BYTES_MAX, STORED_OBJECT_BYTES_MAX};
 use crate::object::facet::Facet;
 use crate::object::key::Key;
-pub use crate::object::uid::Uid;
+pub use crate::object::uid::{Identity, Uid};
 use crate::revision::{Millis, Revision};
 use bytes::Bytes;
 use serde_json::Value;
@@ -32,6 +32,8 @@ pub struct Body {
     pub hole: u32,
     /// Computed from the same value as `text`.
     pub facet: Arc<Facet>,
+    /// Counts only if the write creates the object. Without it, the fold uses the log position.
+    pub identity: Option<Identity>,
 }
 
 /// An object at one revision. Its bytes are shared by every get, list and watcher.
@@ -41,7 +43,8 @@ pub struct Object {
     pub key: Key,
     /// `metadata.uid`. It stays the same until the object is deleted.
     pub uid: Uid,
-    /// The time of the entry that created the object. The JSON has it in whole seconds.
+    /// The time of the entry that created the object, or [`Identity::created`]. The JSON has it in
+    /// whole seconds.
     pub created: Millis,
     /// `metadata.resourceVersion`: the revision of the last change.
     pub revision: Revision,
@@ -133,7 +136,7 @@ impl Body {
             return Err(BodyError::TooLarge(text.len()));
         }
         let hole = u32::try_from(hole).map_err(|_| BodyError::TooLarge(hole))?;
-        Ok(Self { text: text.into(), hole, facet: facet.into() })
+        Ok(Self { text: text.into(), hole, facet: facet.into(), identity: None })
     }
 
     /// Fills the hole and returns the object at `revision`. Used by the fold, and for responses
@@ -208,7 +211,7 @@ impl Object {
         let start = self.hole.0 as usize;
         let end = self.hole.1 as usize;
         let text = [&self.bytes[..start], &self.bytes[end..]].concat();
-        Body { text: text.into(), hole: self.hole.0, facet: self.facet.clone() }
+        Body { text: text.into(), hole: self.hole.0, facet: self.facet.clone(), identity: None }
     }
 }
 

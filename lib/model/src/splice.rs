@@ -104,7 +104,12 @@ impl Splice {
         if crc32c::crc32c(&text) != self.checksum {
             return Err(SpliceError::Checksum);
         }
-        Ok(Body { text: text.into(), hole: self.hole, facet: self.facet.apply(&old.facet) })
+        Ok(Body {
+            text: text.into(),
+            hole: self.hole,
+            facet: self.facet.apply(&old.facet),
+            identity: None,
+        })
     }
 }
 

@@ -1,5 +1,6 @@
-//! Generated inputs of a hostile client.
+//! Tests whose inputs are generated for each kind.
 mod allocator;
 mod growth;
 mod removal;
+mod reviews;
 mod server;

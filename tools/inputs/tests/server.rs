@@ -49,8 +49,11 @@ pub fn key(kind: &Kind, object: &Value) -> Key {
 
 impl Server {
     pub async fn new() -> Self {
-        let member = Member::standalone();
-        let server = Self { api: ApiServer::new(ServerConfig::new(member.clone())), member };
+        Self::with(ServerConfig::new(Member::standalone())).await
+    }
+
+    pub async fn with(config: ServerConfig) -> Self {
+        let server = Self { member: config.member.clone(), api: ApiServer::new(config) };
         apiserver::bootstrap::bootstrap(&server.api, 6443).await.expect("a cluster is founded");
 
         let rbac = "/apis/rbac.authorization.k8s.io/v1";

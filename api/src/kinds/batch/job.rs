@@ -1,5 +1,6 @@
 //! Job: runs pods until enough of them have succeeded.
 mod policies;
+pub mod selector;
 mod status;
 
 use crate::format::age;
@@ -13,7 +14,7 @@ use crate::selector::LabelSelector;
 use crate::table::column::Column;
 use crate::unstructured::text;
 use crate::validation::checks::{
-    go_map, go_selector, immutable, invalid_formatted, not_negative, number, one_of,
+    go_map, immutable, invalid_formatted, not_negative, number, one_of,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -22,7 +23,16 @@ use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "jobs.batch",
-    default: |_, object| default(object_mut(object, "spec")),
+    default: |_, object| {
+        default(object_mut(object, "spec"));
+        selector::default_labels(object);
+    },
+    prepare: |request, object| {
+        if request.old.is_none() {
+            selector::generate(object);
+        }
+        Ok(())
+    },
     validate: |_, object, errors| validate_spec(&object["spec"], "spec", errors),
     validate_create: |_, object, errors| validate_create(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, &new["spec"], errors),
@@ -203,18 +213,12 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
     }
     let selector = &spec["selector"];
     if spec["manualSelector"] != true {
-        if !selector.is_null() {
-            invalid_formatted(
-                "spec.selector",
-                &go_selector(selector),
-                "`selector` not auto-generated",
-                errors,
-            );
-        }
-        return;
+        selector::validate_generated(value, errors);
     }
     if selector.is_null() {
-        errors.required("spec.selector", "");
+        if spec["manualSelector"] == true {
+            errors.required("spec.selector", "");
+        }
         return;
     }
     let labels = &spec["template"]["metadata"]["labels"];

@@ -67,6 +67,16 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn default(value: &mut Value) {
+    if value["spec"]["type"] == "LoadBalancer"
+        && let Some(balancer) = value.pointer_mut("/status/loadBalancer")
+    {
+        for entry in items_mut(balancer, "ingress")
+            .filter(|entry| entry["ip"].as_str().is_some_and(|ip| !ip.is_empty()))
+        {
+            set(entry, "ipMode", json!("VIP"));
+        }
+    }
+
     let spec = object_mut(value, "spec");
     set(spec, "type", json!("ClusterIP"));
     set(spec, "sessionAffinity", json!("None"));

@@ -169,8 +169,8 @@ async fn run<F: Future<Output = Result<(Plan, Arc<View>), Status>>>(
     Err(contended())
 }
 
-/// Writes the owner references and the tokens that need the uids of new objects, which only the log
-/// assigns. They are part of the creations, so they need no further rights.
+/// Writes the owner references and the tokens that need the uids of new objects. They are part of
+/// the creations, so they need no further rights.
 async fn complete(
     request: &ResourceRequest,
     options: Options<'_>,

@@ -228,8 +228,8 @@ fn target<'a>(
 }
 
 /// Whether Kubernetes makes this write through the subresource `status` or `finalize`, or not at
-/// all. A controller keeps part of its state in the annotations of its own object, and a Job gets
-/// its selector only after its creation.
+/// all. A controller keeps part of its state in the annotations of its own object, and a Job of
+/// an old log may still need its selector.
 fn is_status_update(author: Author<'_>, question: &Question) -> bool {
     let (Action::Update, Some(old), Some(new)) = (question.action, &question.old, &question.new)
     else {

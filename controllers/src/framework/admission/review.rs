@@ -7,8 +7,8 @@ use api::admission::question::{Question, Review};
 use api::typed::AnyObject;
 use api::typed::apps_v1::ReplicaSet;
 use model::answers::{Action, Admitted, Answers};
-use model::object::Body;
 use model::object::facet::Facet;
+use model::object::{Body, Identity};
 use serde_json::Value;
 use store::view::View;
 
@@ -90,8 +90,11 @@ fn encode(
     changed_by: &[String],
 ) -> Result<Body, String> {
     let changed = |what: &str| format!("admission by {} has changed {what}", changed_by.join(", "));
-    let body = api::kinds::body(&question.key.resource, admitted)
+    let mut body = api::kinds::body(&question.key.resource, admitted)
         .map_err(|error| changed(&format!("the object, which cannot be stored: {error}")))?;
+    if question.action == Action::Create {
+        body.identity = Identity::read(admitted).or_else(|| question.new.as_ref()?.identity);
+    }
     let Some(decided) = question.new.as_ref().filter(|_| !changed_by.is_empty()) else {
         return Ok(body);
     };

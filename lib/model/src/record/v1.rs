@@ -233,6 +233,7 @@ fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError>
             text: record.slice_ref(text),
             hole: hole.into(),
             facet: facet(facet_of).into(),
+            identity: None,
         }),
         ArchivedChangeV1::Delete => Change::Delete,
     };

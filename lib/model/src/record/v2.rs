@@ -11,6 +11,7 @@
 //!           | 1:u8                                                    delete
 //!           | 2:u8                                                    check
 //!           | 3:u8 list(from:n keep:n insert:n) inserted:text hole:n crc32c:u32 facet
+//!           | 4:u8 uid:u128 second:n body:text hole:n facet           put with an identity
 //! facet     = flags:u8 [labels] [owners] [fields] [amounts] [deleting:n] generation:n
 //! labels    = list(key:text value:text)                               and so are fields
 //! owners    = list(uid:u128 flags:u8 kind:text name:text)           flags 1: controller, 2: block
@@ -25,9 +26,9 @@
 use super::error::RecordError;
 use crate::cluster::Format;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
-use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
 use crate::object::key::Key;
+use crate::object::{Body, Identity, Uid};
 use crate::revision::{Millis, Revision};
 use crate::splice::{FacetChange, Piece, Splice};
 use bytes::Bytes;
@@ -126,7 +127,13 @@ impl Encoder {
         }
         match change {
             Change::Put(body) => {
-                self.0.push(0);
+                if let Some(Identity { uid, second }) = body.identity {
+                    self.0.push(4);
+                    self.0.extend_from_slice(&uid.0.to_le_bytes());
+                    self.numbers([second]);
+                } else {
+                    self.0.push(0);
+                }
                 self.bytes(&body.text);
                 self.numbers([body.hole.into()]);
                 self.facet(&FacetParts::of_put(&body.facet));
@@ -312,6 +319,11 @@ impl<'a> Decoder<'a> {
             [1] => Change::Delete,
             [2] => Change::Check,
             [3] => Change::Splice(Arc::new(self.splice()?)),
+            [4] => {
+                let uid = Uid(u128::from_le_bytes(self.array()?));
+                let identity = Some(Identity { uid, second: self.number()? });
+                Change::Put(Body { identity, ..self.body()? })
+            }
             _ => return None,
         };
         Some(Write { key, condition, change })
@@ -330,7 +342,7 @@ impl<'a> Decoder<'a> {
             finalizers: parts.finalizers,
             generation: parts.generation,
         };
-        Some(Body { text, hole, facet: facet.into() })
+        Some(Body { text, hole, facet: facet.into(), identity: None })
     }
 
     fn splice(&mut self) -> Option<Splice> {

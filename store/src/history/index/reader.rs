@@ -179,6 +179,10 @@ impl<'a> IndexReader<'a> {
                     return Err(MISMATCH);
                 };
                 chain = splices;
+                let uid = match (whole.origin, body.identity) {
+                    (Origin::Created { .. }, Some(chosen)) => chosen.uid,
+                    _ => uid,
+                };
                 (body, uid, created)
             }
             _ => match self.base_object(key)? {
@@ -359,7 +363,7 @@ impl<'a> IndexReader<'a> {
     }
 }
 
-/// The uid and the creation time of a version whose write has a whole body.
+/// The uid and the creation time of a version whose write has a whole body without an identity.
 fn identity(version: &Version) -> Option<(Uid, Millis)> {
     match version.origin {
         Origin::Created { time, command, write } => {

@@ -10,6 +10,7 @@ pub fn run(bytes: &[u8]) {
         text: Bytes::copy_from_slice(text),
         hole: 0,
         facet: Default::default(),
+        identity: None,
     };
     // The first line is an old text, and the rest a new one. They need not be JSON.
     let (old, new) = bytes.split_at(bytes.iter().position(|byte| *byte == b'\n').unwrap_or(0));
