@@ -2,6 +2,7 @@
 //! at its first use, then used to prune, default and validate objects.
 mod all_of;
 mod cel_schema;
+pub mod cel_types;
 mod check;
 mod default;
 mod embedded;

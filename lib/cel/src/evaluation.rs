@@ -126,11 +126,11 @@ impl<'a> Evaluation<'_, 'a> {
                 let condition = self.condition(&operands[0])?;
                 self.evaluate(&operands[if condition { 1 } else { 2 }])
             }
-            Node::Operator(body, arguments) => self.apply(arguments, body),
-            Node::Call { method, function, arguments } => {
+            Node::Operator(body, arguments, _) => self.apply(arguments, body),
+            Node::Call { method, function, arguments, .. } => {
                 self.apply(arguments, |values, meter| call(*method, *function, values, meter))
             }
-            Node::Search(search, pattern, arguments) => {
+            Node::Search(search, pattern, arguments, _) => {
                 self.apply(arguments, |values, meter| search.run(pattern, values, meter))
             }
             Node::List(elements) => self.list(elements),

@@ -16,10 +16,10 @@
 //! # Ok::<(), cel::CompileError>(())
 //! ```
 mod bindings;
+mod check;
 mod environment;
 mod error;
 mod evaluation;
-mod fields;
 mod function;
 mod library;
 pub mod limits;
@@ -34,6 +34,8 @@ mod tree;
 mod value;
 
 pub use bindings::Bindings;
+pub use check::types::{Declared, Type};
+pub use check::{Checked, Declarations};
 pub use environment::Environment;
 pub use error::{CompileError, Error};
 pub use function::{Function, Library};

@@ -13,6 +13,9 @@ pub const INLINE_COST_MAX: u64 = 10_000;
 pub const SOURCE_BYTES_MAX: usize = 16 << 10;
 /// The cost of compiling all expressions of one object, as [`crate::Program::compile_cost`] has it.
 pub const COMPILE_COST_MAX: u64 = 5_000_000;
+/// The estimated cost of one rule of a custom kind for all its values, and of a schema's rules.
+pub const RULE_ESTIMATE_MAX: u64 = 10_000_000;
+pub const SCHEMA_ESTIMATE_MAX: u64 = 100_000_000;
 /// The stack of a thread that compiles or evaluates expressions.
 pub const STACK_BYTES: usize = 8 << 20;
 
@@ -27,3 +30,6 @@ pub(crate) const VALUE_DEPTH_MAX: u8 = 100;
 pub(crate) const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// The length of an error's message, which may quote a value.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1_000;
+
+/// The parts of a static type, such as three for `map(string, int)`.
+pub(crate) const TYPE_PARTS_MAX: usize = 16;

@@ -1,7 +1,4 @@
 //! A compiled expression.
-use crate::error::CompileError;
-use crate::fields;
-use crate::schema::Schema;
 use crate::tree::Node;
 
 /// A compiled expression. It is `Send` and `Sync`.
@@ -23,14 +20,5 @@ impl Program {
     #[must_use]
     pub fn compile_cost(&self) -> u64 {
         self.compile_cost
-    }
-
-    /// Checks the fields that the expression selects from its variables, which have `schema`.
-    /// `source` is the text of the expression.
-    ///
-    /// # Errors
-    /// If a field is not among the `properties` of its object.
-    pub fn check_fields(&self, source: &str, schema: &dyn Schema) -> Result<(), CompileError> {
-        fields::check(&self.root, source, schema)
     }
 }

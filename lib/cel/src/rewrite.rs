@@ -48,8 +48,8 @@ struct Rewriter<'r> {
 }
 
 impl Environment {
-    /// Parses `source`, and checks its names. Types are not checked. This takes far longer than
-    /// an evaluation, so keep the program.
+    /// Parses `source`, and checks its names. [`Program::check`] checks the types. This takes far
+    /// longer than an evaluation, so keep the program.
     ///
     /// # Errors
     /// If `source` is too long, has a syntax error or an invalid literal, or names something that

@@ -25,21 +25,30 @@ pub(crate) enum Node {
     },
     Conditional(Box<[Node; 3]>),
     /// A function that charges for the size of its arguments itself.
-    Operator(Body, Vec<Node>),
+    Operator(Body, Vec<Node>, Site),
     /// The method of an opaque receiver, or else the function.
     Call {
         method: Option<&'static str>,
         function: Option<Body>,
         arguments: Vec<Node>,
+        site: Site,
     },
     /// A search whose pattern is a literal.
-    Search(Search, Pattern, Vec<Node>),
+    Search(Search, Pattern, Vec<Node>, Site),
     List(Vec<Element>),
     /// A map, or an object with the name of its type.
     Map(Option<Arc<str>>, Vec<(Node, Element)>),
     Comprehension(Box<Comprehension>),
     /// A function on an optional that may leave its second operand unevaluated.
     Optional(OptionalStep, Box<[Node; 2]>),
+}
+
+/// A call in the source, for the type checker.
+#[derive(Debug)]
+pub(crate) struct Site {
+    /// That of a method has a dot in front.
+    pub(crate) name: Box<str>,
+    pub(crate) offset: usize,
 }
 
 #[derive(Debug)]

@@ -8,6 +8,7 @@ import re
 import sys
 from pathlib import Path
 
+import catalog
 import specification
 import yaml
 
@@ -34,7 +35,7 @@ def lines(file):
     return [line for line in file.read_text().splitlines() if line and not line.startswith("#")]
 
 
-def define(server, name, schema):
+def define(server, name, schema, query=""):
     """Creates a definition whose objects have `schema`."""
     version = {"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}}
     definition = {
@@ -46,7 +47,7 @@ def define(server, name, schema):
             "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
         },
     }
-    return server.send("POST", DEFINITIONS, body=json.dumps(definition))
+    return server.send("POST", DEFINITIONS + query, body=json.dumps(definition))
 
 
 def create(server, name, fields):
@@ -139,30 +140,55 @@ def answers(server, expressions):
     return found | dict(zip(expressions, results, strict=True))
 
 
-def check_specification(rutter):
-    """Reports the cases of cel-spec whose result is not the expected one."""
+def verdict(server, schema):
+    """The refused fields of a schema, each with the factor by which it is too costly."""
+    found = set()
+    for cause in causes(define(server, "trials", schema, "?dryRun=All&fieldValidation=Ignore")):
+        factor = re.search(r"by factor of (.*?)x", cause["message"])
+        # Go's order decides among rules of equal cost.
+        if "contributed to" not in cause["message"]:
+            found.add((SCHEMA_PATH.sub("", cause["field"]), factor[1] if factor else ""))
+    return sorted(found)
+
+
+def check_verdicts(rutter, judge, schemas):
+    """Reports each schema whose rules only one server refuses."""
+    wrong, refused, count = [], 0, 0
+    for name, schema in schemas:
+        ours, theirs = verdict(rutter, schema), verdict(judge, schema)
+        count, refused = count + 1, refused + bool(theirs)
+        if ours != theirs:
+            only = [sorted(set(one) - set(other)) for one, other in [(ours, theirs), (theirs, ours)]]
+            wrong.append(f"{name}\n  rutter: {only[0][:3]}\n  judge: {only[1][:3]}")
+    tap.report("types and estimated costs", "\n".join(wrong))
+    print(f"# {count - len(wrong)} of {count} verdicts are equal; the judge refused {refused}")
+
+
+def check_specification(rutter, judge):
+    """Reports the cases of cel-spec whose result is not the expected one. Kubernetes is stricter
+    about types than the specification, so a rule that the judge refuses may be refused."""
+
+    def is_refused(rule):
+        return verdict(judge, {"type": "object", catalog.RULES: [{"rule": rule, "message": "m"}]})
+
     cases = list(specification.cases(Path(os.environ["COMPAT_WORK"]) / "node"))
     results = evaluate(rutter, "spec", [rule for _, rule, _ in cases], {"type": "object"}, {})
     wrong = {
         name: result
-        for (name, _, must_fail), result in zip(cases, results, strict=True)
+        for (name, rule, must_fail), result in zip(cases, results, strict=True)
         if (result in ("true", "false") if must_fail else result != "true")
+        and not (result == "refused" and is_refused(rule))
     }
     known = [re.compile(line.split("\t")[0]) for line in lines(HERE / "differences.tsv")]
     new = [f"{name}: {wrong[name]}" for name in wrong if not any(k.search(name) for k in known)]
     unused = [f"unused: {one.pattern}" for one in known if not any(map(one.search, wrong))]
     tap.report("cel-spec", "\n".join(new + unused))
-    print(f"# {len(cases) - len(wrong)} of {len(cases)} cases have the specified result")
+    print(f"# {len(cases) - len(wrong)} of {len(cases)} cases pass")
 
 
-def check_with_judge(rutter, expressions):
+def check_with_judge(rutter, judge, expressions):
     """Reports each answer that differs from kube-apiserver's."""
-    try:
-        with servers.kube_apiserver() as judge:
-            theirs = answers(judge, expressions)
-    except servers.Unavailable as reason:
-        print(f"SKIPPED kube-apiserver: {reason}")
-        return
+    theirs = answers(judge, expressions)
     ours = answers(rutter, expressions)
     wrong = [name for name in theirs if ours[name] != theirs[name]]
     shown = [f"{name}\n  rutter: {ours[name]}\n  judge: {theirs[name]}" for name in wrong]
@@ -200,15 +226,26 @@ def main():
     """Runs the checks, and deletes their definitions."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gateway-api", type=Path, metavar="CHECKOUT", help="run its examples")
+    parser.add_argument("--catalog", type=Path, metavar="FOLDER", help="compare its JSON schemas")
     arguments = parser.parse_args()
 
     kubeconfig = os.environ["KUBECONFIG"]
     if arguments.gateway_api:
         check_gateway_api(servers.cluster(kubeconfig), arguments.gateway_api)
         tap.done()
-    check_with_judge(servers.cluster(kubeconfig), lines(HERE / "expressions.txt"))
     rutter = servers.cluster(kubeconfig)
-    check_specification(rutter)
+    try:
+        with servers.kube_apiserver() as judge:
+            if arguments.catalog:
+                check_verdicts(rutter, judge, catalog.published(arguments.catalog))
+            else:
+                expressions = lines(HERE / "expressions.txt")
+                check_with_judge(rutter, judge, expressions)
+                schema = yaml.safe_load((HERE / "rules.yaml").read_text())["schema"]
+                check_verdicts(rutter, judge, catalog.repeated(schema, expressions))
+                check_specification(rutter, judge)
+    except servers.Unavailable as reason:
+        print(f"SKIPPED kube-apiserver: {reason}")
     for definition in rutter.send("GET", DEFINITIONS)["body"]["items"]:
         if definition["spec"]["group"] == GROUP:
             rutter.send("DELETE", f"{DEFINITIONS}/{definition['metadata']['name']}")

@@ -7,7 +7,7 @@ use crate::limits::EXPRESSION_COST_MAX;
 use crate::meter::{Budget, Effort};
 use crate::operators;
 use crate::pattern::Pattern;
-use crate::tree::{Comprehension, Fold, Literal, Node, OptionalStep, Selection};
+use crate::tree::{Comprehension, Fold, Literal, Node, OptionalStep, Selection, Site};
 use crate::value::Value;
 use cel_interpreter::IdedExpr;
 use cel_interpreter::common::ast::{CallExpr, Expr, LiteralValue};
@@ -29,7 +29,11 @@ impl<'r> Rewriter<'r> {
             return self.comprehension((fold, variables), receiver, call);
         }
         match (name, arguments) {
-            ("size", []) => Ok(Node::Operator(operators::size, vec![self.rewrite(receiver)?])),
+            ("size", []) => Ok(Node::Operator(
+                operators::size,
+                vec![self.rewrite(receiver)?],
+                self.site(id, ".size"),
+            )),
             ("or" | "orValue", [fallback]) => {
                 let step = if name == "or" { OptionalStep::Or } else { OptionalStep::OrValue };
                 Ok(Node::Optional(step, self.pair(receiver, fallback)?))
@@ -71,7 +75,9 @@ impl<'r> Rewriter<'r> {
             }
             ("has", [other]) => Err(self.error(other.id, "invalid argument to has() macro")),
             _ => match operators::find(name, arguments.len()) {
-                Some(body) => Ok(Node::Operator(body, self.all(None, arguments)?)),
+                Some(body) => {
+                    Ok(Node::Operator(body, self.all(None, arguments)?, self.site(id, name)))
+                }
                 None => self.function(id, name, None, arguments),
             },
         }
@@ -99,11 +105,13 @@ impl<'r> Rewriter<'r> {
             return Err(self.error(id, &format!("found no matching overload for '{name}'")));
         }
 
+        let dot = if receiver.is_some() { "." } else { "" };
+        let site = self.site(id, &format!("{dot}{name}"));
         if let (Some(search), Some(Node::Literal(Literal::String(pattern)))) =
             (Search::named(name), arguments.get(1))
         {
             let at = parsed[usize::from(receiver.is_none())].id;
-            return Ok(Node::Search(search, self.pattern(at, name, pattern)?, arguments));
+            return Ok(Node::Search(search, self.pattern(at, name, pattern)?, arguments, site));
         }
         if let ("duration" | "timestamp", Some(function), [Node::Literal(Literal::String(text))]) =
             (name, function, &arguments[..])
@@ -115,7 +123,7 @@ impl<'r> Rewriter<'r> {
         }
         let method = method.map(|(name, _)| *name);
         let function = function.map(|one| one.body);
-        Ok(Node::Call { method, function, arguments })
+        Ok(Node::Call { method, function, arguments, site })
     }
 
     /// Compiles a literal pattern. An expression and its patterns share the limit of an evaluation.
@@ -163,6 +171,10 @@ impl<'r> Rewriter<'r> {
         };
         self.locals.push(name);
         Ok(())
+    }
+
+    fn site(&self, id: u64, name: &str) -> Site {
+        Site { name: name.into(), offset: self.offset(id) }
     }
 
     fn pair(

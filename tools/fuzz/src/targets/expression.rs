@@ -25,8 +25,10 @@ pub fn run(bytes: &[u8]) {
         },
     }});
     let schema = node::read(&schema, "", &mut FieldErrors::default());
+    let bounds = api::schema::structural::cel_types::declare(&schema);
+    let variables = bounds.iter().map(|root| ("self".into(), root.r#type.clone())).collect();
     // Only a panic matters here.
-    let _ = program.check_fields(source, &schema);
+    let _ = program.check(source, &cel::Declarations { variables, bounds });
 
     let evaluate = || {
         let effort = Effort::unlimited();

@@ -1,11 +1,12 @@
 //! Checks and compiles the rules of `x-kubernetes-validations` in a definition.
 use crate::schema::structural::cel_schema;
+use crate::schema::structural::cel_types::{self, REQUEST_BYTES};
 use crate::schema::structural::check::ERRORS_MAX;
 use crate::schema::structural::node::rule::{Expression, ValidationRule};
 use crate::schema::structural::node::{self, AdditionalProperties, SchemaNode, Unique};
 use crate::validation::errors::FieldErrors;
-use cel::limits::{COMPILE_COST_MAX, EXPRESSION_COST_MAX};
-use cel::{Effort, Program};
+use cel::limits::{COMPILE_COST_MAX, EXPRESSION_COST_MAX, RULE_ESTIMATE_MAX, SCHEMA_ESTIMATE_MAX};
+use cel::{Checked, Declarations, Declared, Effort, Program, Type};
 use serde_json::{Value, json};
 
 const REASONS: [&str; 4] =
@@ -16,34 +17,87 @@ pub struct RuleLinter<'l> {
     effort: &'l Effort,
     errors: &'l mut FieldErrors,
     compile_cost: u64,
+    /// The estimated cost of the current schema, and the paths that add most to it.
+    total_estimate: u64,
+    costliest: Vec<(u64, String)>,
+}
+
+/// What the enclosing schemas say about a value.
+#[derive(Clone, Copy)]
+struct Position<'a> {
+    declared: Option<&'a Declared>,
+    /// How often an object can have the value; `None` below a list or map without a bound.
+    occurrences: Option<u64>,
+    /// The path of the outermost list whose items have no old value.
+    unkeyed: Option<&'a str>,
+}
+
+impl Position<'_> {
+    fn element(self, bound: Option<u64>) -> Self {
+        let declared = self.declared.and_then(|declared| declared.element.as_deref());
+        let occurrences = self.occurrences.zip(bound).map(|(outer, own)| outer.saturating_mul(own));
+        Self { declared, occurrences, ..self }
+    }
 }
 
 impl<'l> RuleLinter<'l> {
     pub fn new(effort: &'l Effort, errors: &'l mut FieldErrors) -> Self {
-        Self { effort, errors, compile_cost: 0 }
+        Self { effort, errors, compile_cost: 0, total_estimate: 0, costliest: Vec::new() }
     }
 
     /// Checks the otherwise valid schema at `path`.
     pub fn check(&mut self, schema: &Value, path: &str) {
-        if has_rules(schema) && self.effort.allows(EXPRESSION_COST_MAX) {
-            self.check_node(&node::read(schema, path, &mut FieldErrors::default()), path, None);
+        if !has_rules(schema) || !self.effort.allows(EXPRESSION_COST_MAX) {
+            return;
+        }
+        let root =
+            SchemaNode { embedded: true, ..node::read(schema, path, &mut FieldErrors::default()) };
+        let declared = cel_types::declare(&root);
+        self.check_node(
+            &root,
+            path,
+            Position { declared: declared.as_ref(), occurrences: Some(1), unkeyed: None },
+        );
+
+        let total = std::mem::take(&mut self.total_estimate);
+        let costliest = std::mem::take(&mut self.costliest);
+        if total > SCHEMA_ESTIMATE_MAX {
+            for (_, rule) in costliest {
+                let detail = "contributed to estimated rule cost total exceeding cost limit for \
+                    entire OpenAPIv3 schema";
+                self.errors.forbidden(rule, detail);
+            }
+            let subject =
+                "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
+            self.errors.forbidden(path, &too_costly(subject, total, SCHEMA_ESTIMATE_MAX));
         }
     }
 
-    /// `unkeyed` is the path of the outermost list whose items have no old value.
-    fn check_node(&mut self, node: &SchemaNode, path: &str, unkeyed: Option<&str>) {
+    fn check_node(&mut self, node: &SchemaNode, path: &str, position: Position<'_>) {
         if !node.has_rules {
             return;
         }
+        let own = position.declared.is_none().then(|| cel_types::declare(node)).flatten();
+        let position = Position { declared: position.declared.or(own.as_ref()), ..position };
         for (name, inner) in &node.properties {
-            self.check_node(inner, &format!("{path}.properties[{name}]"), unkeyed);
+            let declared = position.declared.and_then(|declared| declared.field(name));
+            self.check_node(
+                inner,
+                &format!("{path}.properties[{name}]"),
+                Position { declared, ..position },
+            );
         }
         if let AdditionalProperties::Of(inner) = &node.additional {
-            self.check_node(inner, &format!("{path}.additionalProperties"), unkeyed);
+            let value = position.element(node.limits.property_count.1);
+            self.check_node(inner, &format!("{path}.additionalProperties"), value);
         }
         if let Some(inner) = &node.items {
             let here = (!matches!(node.unique, Unique::Keys(_))).then_some(path);
-            self.check_node(inner, &format!("{path}.items"), unkeyed.or(here));
+            let item = Position {
+                unkeyed: position.unkeyed.or(here),
+                ..position.element(node.limits.items.1)
+            };
+            self.check_node(inner, &format!("{path}.items"), item);
         }
 
         for (at, rule) in node.limits.rules.iter().enumerate() {
@@ -54,27 +108,37 @@ impl<'l> RuleLinter<'l> {
             let path = format!("{path}.x-kubernetes-validations[{at}]");
             check_fields(node, rule, &path, self.errors);
             if self.errors.causes.len() == before {
-                self.check_expressions(node, rule, &path, unkeyed);
+                self.check_expressions(rule, &path, position);
             }
         }
     }
 
-    fn check_expressions(
-        &mut self,
-        node: &SchemaNode,
-        rule: &ValidationRule,
-        path: &str,
-        unkeyed: Option<&str>,
-    ) {
+    fn check_expressions(&mut self, rule: &ValidationRule, path: &str, position: Position<'_>) {
         let at = format!("{path}.rule");
-        let program = self.compile(node, &rule.expression);
-        if let Err(error) = &program {
-            self.report(rule, &at, &format!("compilation failed: {error}"));
-        }
-        let message = rule.message_expression.as_ref();
-        if let Some(Err(error)) = message.map(|expression| self.compile(node, expression)) {
-            let detail = format!("messageExpression compilation failed: {error}");
-            self.report(rule, &format!("{path}.messageExpression"), &detail);
+        let Some(declared) = position.declared else {
+            return self.report(rule, &at, "a value without a type cannot have a rule");
+        };
+        let own = declared.r#type.clone();
+        let old = if rule.optional_old_self == Some(true) {
+            Type::optional(own.clone())
+        } else {
+            own.clone()
+        };
+        let variables = [("self".into(), own), ("oldSelf".into(), old)].into();
+        let declarations = Declarations { variables, bounds: Some(declared.clone()) };
+
+        let program = self.compile(&declarations, &rule.expression);
+        match &program {
+            Err(error) => self.report(rule, &at, &format!("compilation failed: {error}")),
+            Ok((_, checked)) if !checked.r#type.is(&Type::BOOL) => {
+                self.report(rule, &at, "cel expression must evaluate to a bool")
+            }
+            Ok((_, checked)) => {
+                let occurrences =
+                    position.occurrences.unwrap_or(REQUEST_BYTES / (declared.bytes_min + 1));
+                self.add_estimate(path, "rule", checked.cost_max.saturating_mul(occurrences));
+                self.check_message(rule, path, &declarations);
+            }
         }
         if self.compile_cost > COMPILE_COST_MAX {
             let detail = "the rules of this definition are too large to compile: shorten them or \
@@ -83,8 +147,8 @@ impl<'l> RuleLinter<'l> {
         }
 
         match (
-            program.is_ok_and(|program| program.uses("oldSelf")),
-            unkeyed,
+            program.is_ok_and(|(program, _)| program.uses("oldSelf")),
+            position.unkeyed,
             rule.optional_old_self,
         ) {
             (true, Some(list), _) => {
@@ -103,11 +167,37 @@ impl<'l> RuleLinter<'l> {
         }
     }
 
+    fn check_message(&mut self, rule: &ValidationRule, path: &str, declarations: &Declarations) {
+        let Some(message) = &rule.message_expression else { return };
+        let detail = match self.compile(declarations, message) {
+            Ok((_, checked)) if checked.r#type.is(&Type::STRING) => {
+                return self.add_estimate(path, "messageExpression", checked.cost_max);
+            }
+            Ok(_) => "messageExpression must evaluate to a string".into(),
+            Err(error) => format!("messageExpression compilation failed: {error}"),
+        };
+        self.report(rule, &format!("{path}.messageExpression"), &detail);
+    }
+
+    fn add_estimate(&mut self, rule: &str, field: &str, cost: u64) {
+        let path = format!("{rule}.{field}");
+        if cost > RULE_ESTIMATE_MAX {
+            let subject = format!("estimated {field} cost");
+            self.errors.forbidden(&path, &too_costly(&subject, cost, RULE_ESTIMATE_MAX));
+        }
+        self.total_estimate = self.total_estimate.saturating_add(cost);
+        if cost >= SCHEMA_ESTIMATE_MAX / 100 {
+            self.costliest.push((cost, path));
+            self.costliest.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
+            self.costliest.truncate(4);
+        }
+    }
+
     fn compile<'e>(
         &mut self,
-        node: &SchemaNode,
+        declarations: &Declarations,
         expression: &'e Expression,
-    ) -> Result<&'e Program, String> {
+    ) -> Result<(&'e Program, Checked), String> {
         let is_new = !expression.is_compiled();
         // An exhausted effort voids all errors.
         let compiled = expression.program(self.effort).ok_or_else(String::new)?;
@@ -118,8 +208,8 @@ impl<'l> RuleLinter<'l> {
         }
 
         let program = compiled.as_ref().map_err(ToString::to_string)?;
-        program.check_fields(&expression.source, node).map_err(|error| error.to_string())?;
-        Ok(program)
+        let checked = program.check(&expression.source, declarations);
+        Ok((program, checked.map_err(|error| error.to_string())?))
     }
 
     /// Shows the rule as Kubernetes shows its Go struct.
@@ -137,6 +227,18 @@ impl<'l> RuleLinter<'l> {
         );
         self.errors.add("FieldValueInvalid", &shown, path, detail);
     }
+}
+
+fn too_costly(subject: &str, cost: u64, limit: u64) -> String {
+    let factor = match cost as f64 / limit as f64 {
+        factor if factor > 100.0 => "more than 100".into(),
+        factor if factor < 1.5 => format!("{factor:.6}"),
+        factor => format!("{factor:.1}"),
+    };
+    format!(
+        "{subject} exceeds budget by factor of {factor}x (try simplifying the rule, or adding \
+         maxItems, maxProperties, and maxLength where arrays, maps, and strings are declared)"
+    )
 }
 
 fn has_rules(schema: &Value) -> bool {
