@@ -4,12 +4,15 @@
 //! The scheduler puts these writes into the command that binds the pod, so nothing is ever half
 //! bound. The volume controller uses the submodules for the claims that no scheduling decision
 //! binds.
+mod capacity;
 pub mod expansion;
 pub mod local_path;
 pub mod objects;
 
 use crate::kinds::core::pod::references::{VolumeClaim, volume_claims};
+use crate::typed::storage_v1::CSIDriver;
 use crate::unstructured::set;
+use capacity::StorageCapacity;
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -21,11 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The resources that decide where a pod can have its volumes, besides pods and the ConfigMap of
 /// parts.
-pub const INPUTS: [&str; 4] = [CLAIMS, VOLUMES, CLASSES, CSI_NODES];
+pub const INPUTS: [&str; 6] =
+    [CLAIMS, VOLUMES, CLASSES, CSI_NODES, CSIDriver::RESOURCE, capacity::RESOURCE];
 pub const CSI_NODES: &str = "csinodes.storage.k8s.io";
 
 const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
+const NO_SPACE: &str = "node(s) did not have enough free storage";
 const WRONG_NODE: &str = "node(s) didn't match PersistentVolume's node affinity";
 pub const WRONG_ZONE: &str = "node(s) had no available volume zone";
 const MISSING_VOLUME: &str =
@@ -81,6 +86,8 @@ struct DelayedClaim {
     candidates: Vec<Volume>,
     /// Whether the class can create a volume for this claim.
     provisions: bool,
+    /// `None` if the driver does not publish its free space.
+    capacity: Option<StorageCapacity>,
 }
 
 /// The claims of one pod, decoded once for the checks of all nodes.
@@ -163,7 +170,10 @@ impl PodVolumes {
         for value in self.bound.iter().chain(classes.map(|class| &class.value)) {
             hasher.update(value.to_string().as_bytes());
         }
-        for DelayedClaim { claim, candidates, provisions, .. } in &self.delayed {
+        for DelayedClaim { claim, candidates, provisions, capacity, .. } in &self.delayed {
+            if let Some(capacity) = capacity {
+                hasher.update(&capacity.hash.to_le_bytes());
+            }
             hasher.update(&[u8::from(*provisions)]).update(&claim.object.hash.to_le_bytes());
             for volume in candidates {
                 hasher.update(&volume.object.hash.to_le_bytes());
@@ -194,12 +204,12 @@ impl PodVolumes {
     /// it even if a bound claim refuses the node too.
     #[must_use]
     pub fn unbound_refusal(&self, node: &Object) -> Option<&'static str> {
-        self.choose(node).is_none().then_some(NO_VOLUME)
+        self.choose(node).err()
     }
 
     /// Returns an existing volume for each delayed claim, or `None` for a claim that gets a new
     /// one.
-    fn choose(&self, node: &Object) -> Option<Vec<Option<&Volume>>> {
+    fn choose(&self, node: &Object) -> Result<Vec<Option<&Volume>>, &'static str> {
         let mut chosen: Vec<Option<&Volume>> = Vec::new();
         for delayed in &self.delayed {
             let free = |volume: &&Volume| {
@@ -216,17 +226,21 @@ impl PodVolumes {
             if existing.is_none()
                 && !(selectable && delayed.provisions && delayed.class.allows(node))
             {
-                return None;
+                return Err(NO_VOLUME);
+            }
+            if existing.is_none() && delayed.capacity.as_ref().is_some_and(|one| !one.allows(node))
+            {
+                return Err(NO_SPACE);
             }
             chosen.push(existing);
         }
-        self.awaited.iter().all(|class| class.allows(node)).then_some(chosen)
+        self.awaited.iter().all(|class| class.allows(node)).then_some(chosen).ok_or(NO_VOLUME)
     }
 
     /// Binds the pod's unbound claims for a node that [`PodVolumes::check`] accepted, and records
     /// them in `taken`.
     pub fn bind(&self, node: &Object, now: Millis, taken: &mut Taken) -> Binding {
-        let Some(chosen) = self.choose(node) else {
+        let Ok(chosen) = self.choose(node) else {
             return Binding { writes: Vec::new(), ready: false };
         };
         let mut binding = Binding { writes: Vec::new(), ready: self.awaited.is_empty() };
@@ -272,7 +286,8 @@ impl DelayedClaim {
         candidates.retain(|volume| !taken.volumes.contains(&volume.object.key));
         let provisions =
             if class.builtin { local_path::check(&claim).is_ok() } else { class.has_provisioner() };
-        Ok(Self { claim, class, candidates, provisions })
+        let capacity = StorageCapacity::read(reader, &claim, &class);
+        Ok(Self { claim, class, candidates, provisions, capacity })
     }
 }
 

@@ -268,3 +268,9 @@ pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Log lines about failed handshakes and refused joins, which anyone can cause.
 pub(crate) const STRANGER_LINES_A_MINUTE: usize = 60;
+
+/// How long an exec may take to start in a container that is short of CPU. The end of the node's
+/// session ends the wait earlier.
+pub(crate) const POD_STREAM_START_MAX: Duration = Duration::from_secs(200);
+/// The reports of one node that are written at the same time.
+pub(crate) const REPORTS_AT_ONCE: usize = 64;

@@ -333,6 +333,9 @@ impl DeploymentSync<'_> {
         };
         let mut value = self.value.clone();
         let wake_at = put_status(&mut value, self.limits, counts, &newest, (self.view, self.now));
+        let terminating =
+            self.sets.iter().filter_map(|set| set.replica_set().status().terminating_replicas());
+        Deployment::FIELD.status().terminating_replicas().set(&mut value, terminating.sum::<i64>());
         let sets = new.into_iter().chain(0..self.sets.len()).map(|at| &self.sets[at].value);
         status::put_replica_failure(&mut value, sets, self.now);
         self.writes.extend(replace(self.object, &value)?);

@@ -244,6 +244,18 @@ impl<'a> SliceSync<'a> {
         put_with_field(EndpointSlice::RESOURCE, old, &slice, ("endpoints", &endpoints))
     }
 
+    /// The clients that should prefer an endpoint, by `trafficDistribution` (KEP-4444, KEP-3015).
+    fn hints(&self, node: &str, zone: Option<&str>) -> Option<Value> {
+        let node = match self.service.spec().traffic_distribution() {
+            "PreferSameNode" => Some(node),
+            "PreferSameZone" | "PreferClose" => None,
+            _ => return None,
+        };
+        let lists = [("forNodes", node), ("forZones", zone)].into_iter();
+        let lists = lists.filter_map(|(list, name)| Some((list, json!([{"name": name?}]))));
+        node.or(zone).map(|_| lists.collect())
+    }
+
     /// Returns the canonical JSON of a pod's endpoint.
     fn endpoint(&self, pod: &PodEndpoint<'_>) -> Vec<u8> {
         let publish = self.service.spec().publish_not_ready_addresses();
@@ -255,11 +267,16 @@ impl<'a> SliceSync<'a> {
         push_json(&mut out, r#","serving":"#, publish || serving);
         push_json(&mut out, r#","terminating":"#, terminating);
         out.extend_from_slice(b"},");
-        pod.push_hostname(&self.object.key.name, &mut out);
-        pod.push_target(&mut out);
 
         let node = self.context.view.get(Node::RESOURCE, "", pod.node);
-        if let Some(zone) = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone")) {
+        let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
+        if let Some(hints) = self.hints(pod.node, zone) {
+            push_json(&mut out, r#""hints":"#, hints);
+            out.push(b',');
+        }
+        pod.push_hostname(&self.object.key.name, &mut out);
+        pod.push_target(&mut out);
+        if let Some(zone) = zone {
             push_json(&mut out, r#","zone":"#, zone);
         }
         out.push(b'}');

@@ -120,3 +120,7 @@ pub const DRAIN_MILLIS_MAX: u64 = 600_000;
 pub const LOST_POD_MILLIS: u64 = 30_000;
 /// Pods, Object and External metrics of one autoscaler that are read. Each needs a request.
 pub(crate) const METRICS_REQUESTS_MAX: usize = 32;
+
+/// The pause of the load balancer after another writer has removed its addresses.
+pub const BALANCER_PAUSE_MIN: std::time::Duration = std::time::Duration::from_secs(30);
+pub const BALANCER_PAUSE_MAX: std::time::Duration = std::time::Duration::from_secs(600);

@@ -221,6 +221,9 @@ impl ReplicaSetSync<'_> {
         // Pods that fail together count as one failure.
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
         let due = last.map(|(due, _)| due).filter(|due| *due > self.now);
+        let has_ended =
+            |pod: &PodSummary| matches!(pod.phase, PodPhase::Failed | PodPhase::Succeeded);
+        let mut terminating = pods.iter().filter(|pod| !pod.active() && !has_ended(pod)).count();
         let mut active: Vec<PodSummary> = pods.into_iter().filter(counts).collect();
         let wanted = usize::try_from(self.set().spec().replicas().unwrap_or(1)).unwrap_or(0);
         let mut note = String::new();
@@ -237,8 +240,9 @@ impl ReplicaSetSync<'_> {
             // The status must not count the deleted pods, or a Deployment would treat them as
             // available.
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
+            terminating += deleted.len();
         }
-        let wake_at = self.update_status(&active)?.into_iter().chain(retry_at).min();
+        let wake_at = self.update_status(&active, terminating)?.into_iter().chain(retry_at).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes.list, note) })
     }
 
@@ -382,7 +386,11 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Writes the status. Returns when the next pod will have been ready for `minReadySeconds`.
-    fn update_status(&mut self, active: &[PodSummary]) -> Result<Option<Millis>, EncodeError> {
+    fn update_status(
+        &mut self,
+        active: &[PodSummary],
+        terminating: usize,
+    ) -> Result<Option<Millis>, EncodeError> {
         let wait = self.set().spec().min_ready_seconds().unwrap_or(0);
         let labels = self.set().spec().template().metadata().labels();
         let template = selectors::of_labels(labels);
@@ -400,6 +408,9 @@ impl ReplicaSetSync<'_> {
 
         let mut value = self.value.clone();
         ReplicaSet::FIELD.status().set(&mut value, status);
+        if &*self.object.key.resource == ReplicaSet::RESOURCE {
+            ReplicaSet::FIELD.status().terminating_replicas().set(&mut value, terminating);
+        }
         let conditions = self.set().status().conditions().as_slice().to_vec();
         ReplicaSet::FIELD.status().conditions().set_items(&mut value, conditions);
         self.set_replica_failure(&mut value);

@@ -11,6 +11,7 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::{remove, replace};
+use crate::limits::{BALANCER_PAUSE_MAX, BALANCER_PAUSE_MIN};
 use api::cloud;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
@@ -33,6 +34,8 @@ use store::view::View;
 pub const CONDITION: &str = "rutter.dev/LoadBalancerReady";
 /// The reason of the condition and of the Event if a port is refused.
 const REFUSED: &str = "PortUnavailable";
+/// The same if another writer keeps removing the addresses.
+const CLEARED: &str = "StatusCleared";
 
 /// A key is a Service, which may be deleted.
 pub(crate) const CONTROLLER: Controller =
@@ -103,9 +106,12 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key) else {
         return Ok(Decision::one(release().collect(), "the Service was deleted"));
     };
-    let service = object.value();
+    let mut service = object.value();
     Ok(match reason_to_ignore(view, object, Service::new(&service)) {
-        None => serve(context, object, service)?,
+        None => match back_off(context, object, &mut service)? {
+            Some(pause) => pause,
+            None => serve(context, object, service)?,
+        },
         Some(_)
             if conditions::find(&service, CONDITION).is_none() && release().next().is_none() =>
         {
@@ -141,6 +147,50 @@ fn has_foreign_entries(service: Service<'_>) -> bool {
 
 fn is_own_entry(entry: LoadBalancerIngress<'_>) -> bool {
     entry.ip_mode() == "Proxy" && entry.ports().json().is_array()
+}
+
+/// Pauses if another writer has removed addresses that were just written. The pause is as long as
+/// the Service is old, so it grows.
+fn back_off(
+    Context { view, now, .. }: Context<'_>,
+    object: &Object,
+    service: &mut Value,
+) -> Result<Option<Decision>, EncodeError> {
+    let Some(condition) = conditions::find(service, CONDITION).map(Condition::new) else {
+        return Ok(None);
+    };
+    let since = view.timer_start(condition.last_transition_time().millis().unwrap_or_default());
+    if condition.reason() == CLEARED {
+        let end = since + since.since(object.created).clamp(BALANCER_PAUSE_MIN, BALANCER_PAUSE_MAX);
+        return Ok((now < end).then(|| Decision { wake_at: Some(end), ..Decision::idle() }));
+    }
+    if !condition.status().is_true()
+        || !Service::new(service).status().load_balancer().ingress().is_empty()
+    {
+        return Ok(None);
+    }
+
+    let message = "another writer has removed the addresses; if another load balancer serves this \
+        Service, set load-balancer to off in the ConfigMap kube-system/parts";
+    conditions::put(
+        service,
+        StatusCondition { kind: CONDITION, status: "False", reason: CLEARED, message },
+        now,
+        false,
+    );
+    // A single removal is repaired at once, and only renews the time of the condition.
+    if now.since(since) > BALANCER_PAUSE_MIN {
+        return Ok(None);
+    }
+    let event = KubernetesEvent {
+        component: "service-controller",
+        warning: true,
+        reason: CLEARED,
+        message,
+    };
+    let writes =
+        replace(object, service)?.into_iter().chain(events::write(view, service, event, now));
+    Ok(Some(Decision::one(writes.collect(), message)))
 }
 
 fn serve(

@@ -63,6 +63,7 @@ pub use session::identity::{IdentityError, IdentityFiles, IdentityStore, NodeIde
 pub use session::known_log::GenerationFile;
 pub use session::renewal::{Renewal, join_cluster};
 
+use crate::devices::Devices;
 use crate::dns::ClusterDns;
 use crate::kubelet_port::KubeletPort;
 use crate::limits::{
@@ -123,6 +124,8 @@ pub struct AgentParts {
     /// A PersistentVolume goes to the first driver that supports it.
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
     pub plugins: PluginVolumes,
+    /// `None` if the node has no device plug-ins.
+    pub devices: Option<Arc<dyn Devices>>,
     pub pull_records: PullRecords,
     /// The directory of container logs.
     pub logs: PathBuf,
@@ -173,11 +176,21 @@ impl Agent {
             volumes,
             drivers,
             plugins,
+            devices,
             pull_records,
             logs,
         } = parts;
-        let interfaces =
-            PodInterfaces { node, runtime, network, volumes, drivers, plugins, pull_records, logs };
+        let interfaces = PodInterfaces {
+            node,
+            runtime,
+            network,
+            volumes,
+            drivers,
+            plugins,
+            devices,
+            pull_records,
+            logs,
+        };
         let runtime = interfaces.runtime.info().name;
         let network = NetworkInterfaces {
             network: interfaces.network.clone(),
@@ -258,6 +271,16 @@ impl Agent {
             }
             if let Some(drivers) = self.interfaces.plugins.csi_drivers() {
                 rt::spawn("CSI drivers", forward_csi_drivers(drivers, events.clone()));
+            }
+            if let Some(mut counts) =
+                self.interfaces.devices.as_ref().map(|devices| devices.counts())
+            {
+                let events = events.clone();
+                rt::spawn("device counts", async move {
+                    while counts.changed().await.is_ok() && events.send(LoopEvent::Devices).is_ok()
+                    {
+                    }
+                });
             }
             if let Some(shutdown) = self.shutdown.take() {
                 let events = events.clone();

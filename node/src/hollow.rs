@@ -54,6 +54,7 @@ pub async fn agent(
         policies: Some(idle.clone()),
         drivers: vec![idle],
         plugins: PluginVolumes::default(),
+        devices: None,
         pull_records: PullRecords::default(),
         logs: PathBuf::from("/nonexistent"),
     })

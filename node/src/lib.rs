@@ -1,6 +1,7 @@
 //! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
+pub mod devices;
 pub mod dns;
 pub mod hollow;
 pub mod image;

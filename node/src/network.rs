@@ -40,6 +40,10 @@ pub trait PodNetwork: Send + Sync {
     fn uses_pod_cidr(&self) -> bool {
         false
     }
+    /// Why no pod can be attached. The node is then not Ready. May block.
+    fn problem(&self) -> Option<String> {
+        None
+    }
     /// Gives the sandbox `id` a network namespace with an address: `spec.address` if that is free.
     /// After an error, `detach` cleans up.
     fn attach<'a>(

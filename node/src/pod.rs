@@ -6,6 +6,7 @@ pub mod api_servers;
 pub mod backoff;
 pub mod budget;
 pub mod env;
+mod env_file;
 pub mod eviction;
 #[cfg(test)]
 mod field_coverage;

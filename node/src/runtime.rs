@@ -84,6 +84,10 @@ pub struct RuntimeInfo {
     pub handlers: Vec<String>,
     /// The machine enforces SELinux labels.
     pub se_linux: bool,
+    /// The kernel enforces AppArmor profiles, and the runtime can apply them.
+    pub app_armor: bool,
+    /// The handlers that accept `hostUsers: false`; the default one has the empty name.
+    pub user_namespaces: Vec<String>,
     /// Where images and writable layers are stored, if not in the agent's directory.
     pub image_dir: Option<PathBuf>,
     /// The runtime's limitations on this host, as sentences for the operator.
@@ -129,6 +133,12 @@ pub struct SandboxSpec {
     pub host_network: bool,
     pub host_pid: bool,
     pub host_ipc: bool,
+    /// `hostUsers: false`.
+    #[serde(default)]
+    pub own_users: bool,
+    /// The machine's id for the root of such a pod. The runtime chooses it.
+    #[serde(default)]
+    pub first_host_id: Option<u32>,
     /// `shareProcessNamespace`.
     #[serde(default)]
     pub share_processes: bool,
@@ -148,6 +158,9 @@ pub struct SandboxSpec {
     /// The limits for a runtime that can only limit a pod as a whole.
     #[serde(default)]
     pub total_limits: Limits,
+    /// The limits for all pods of the node together.
+    #[serde(default)]
+    pub node_limits: Option<Limits>,
     /// The handler of the pod's RuntimeClass; `None` for the runtime's default.
     #[serde(default)]
     pub runtime_handler: Option<String>,
@@ -176,12 +189,12 @@ pub struct HostPort {
     pub address: String,
 }
 
-/// A seccomp profile.
+/// A profile of seccomp or AppArmor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SeccompProfile {
+pub enum Confinement {
     Unconfined,
     RuntimeDefault,
-    /// A file on the host, relative to the kubelet's profile directory.
+    /// A file below the kubelet's directory for seccomp, or the name of a loaded AppArmor profile.
     Localhost(String),
 }
 
@@ -224,7 +237,15 @@ pub struct ContainerSpec {
     pub capabilities_add: Vec<String>,
     pub capabilities_drop: Vec<String>,
     #[serde(default)]
-    pub seccomp: Option<SeccompProfile>,
+    pub seccomp: Option<Confinement>,
+    #[serde(default)]
+    pub app_armor: Option<Confinement>,
+    /// `procMount: Unmasked`, which only a pod with a user namespace gets.
+    #[serde(default)]
+    pub unmasked: bool,
+    /// Their variables and mounts are in `env` and `mounts` too.
+    #[serde(default)]
+    pub devices: Vec<DeviceGrant>,
     pub cpu_shares: u64,
     /// Microseconds per 100 ms.
     pub cpu_quota: Option<i64>,
@@ -299,6 +320,25 @@ pub struct Mount {
     /// The source is a block device that the container may open (`volumeDevices`).
     #[serde(default)]
     pub device: bool,
+}
+
+/// What one device plug-in adds to a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceGrant {
+    pub env: BTreeMap<String, String>,
+    pub mounts: Vec<Mount>,
+    pub files: Vec<DeviceFile>,
+    pub annotations: BTreeMap<String, String>,
+    /// Names of the Container Device Interface, such as `example.com/gpu=0`.
+    pub cdi_names: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceFile {
+    pub source: PathBuf,
+    pub target: String,
+    /// Any of `r`, `w` and `m` (mknod).
+    pub permissions: String,
 }
 
 /// `mountPropagation`: whether later submounts propagate between host and container.

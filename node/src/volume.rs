@@ -36,6 +36,13 @@ pub trait Volumes: Send + Sync {
         container: &Container,
         environment: &[(String, String)],
     ) -> Result<Vec<Mount>, VolumeError>;
+    /// Reads a small file of an emptyDir. The default is for volumes without content.
+    ///
+    /// # Errors
+    /// If the file is missing, too large, not a regular file, or outside the volume.
+    fn read_file(&self, _pod: &Pod, _volume: &str, _path: &str) -> Result<String, VolumeError> {
+        Ok(String::new())
+    }
     /// Removes the pod's volumes, except those that a plug-in has published. Idempotent.
     ///
     /// # Errors

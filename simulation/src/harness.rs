@@ -566,6 +566,7 @@ impl Harness {
             drivers: vec![Arc::new(host.volumes.clone())],
             plugins: host.plugin.open().await,
             meter: Arc::new(host.machine.clone()),
+            devices: None,
             pull_records: node::agent::PullRecords::default(),
             logs: "logs".into(),
         };

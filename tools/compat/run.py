@@ -33,6 +33,7 @@ SUITES = {
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
+    "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
     "console": [str(HERE.parent / "scripts/console"), "test"],
 }

@@ -140,7 +140,12 @@ fn a_daemon_set_installs_the_pod_network_and_killed_agents_leak_no_address() {
         let flags = flags(&dir.display().to_string());
         hosts.node_with(host, host, &flags.each_ref().map(String::as_str));
     }
-    hosts.reports("NetworkUnavailable", "NetworkImpaired", "has no CNI configuration");
+    // The operators of network plug-ins tolerate only this taint.
+    eventually("the node is not ready", || {
+        let node = hosts.kubectl("get node n1 -o jsonpath={.spec.taints}{.status.conditions}")?;
+        assert!(!node.contains("network-unavailable"), "{node}");
+        (node.contains("NetworkPluginNotReady") && node.contains("not-ready")).then_some(())
+    });
 
     let path = "/apis/apps/v1/namespaces/kube-system/daemonsets";
     hosts.ask(Method::POST, path, Some(&installer(&hosts))).expect("a DaemonSet");

@@ -1,6 +1,6 @@
 //! Opens streams to nodes for the API server: logs, exec, attach, port-forward and metrics. A
 //! stream uses the node's session with this member, or is relayed by the leader.
-use crate::limits::{POD_STREAMS_MAX, REQUEST_TIMEOUT};
+use crate::limits::{POD_STREAM_START_MAX, POD_STREAMS_MAX, REQUEST_TIMEOUT};
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use crate::nodes::evictable_stream::EvictableStream;
@@ -16,6 +16,7 @@ use link::session::{Receiver, Sender};
 use messages::PodStream;
 use messages::{NodeStream, StreamReply};
 use rt::fair::{Slot, Slots};
+use std::time::Duration;
 
 impl apiserver::state::nodes::Nodes for Nodes {
     fn open(
@@ -73,24 +74,22 @@ impl Nodes {
 
     async fn open_ready(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {
         let unavailable = |error| unavailable(node, &error);
-        let opening = async {
-            let (sender, mut receiver, slot) = self.open_any(node, head).await?;
-            let reply = slot.run(receiver.json::<StreamReply>()).await;
-            match reply.ok_or_else(|| too_many_streams(node))?.map_err(unavailable)? {
-                Some(StreamReply::Ready) => Ok((sender, receiver, slot)),
-                Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
-                None => {
-                    Err(unavailable(LinkError::Closed("the stream ended without a reply".into())))
-                }
-            }
+        let late = |wait: Duration| {
+            Status::unavailable(format!("node {node} did not answer in {} seconds", wait.as_secs()))
         };
-        let late = || {
-            Status::unavailable(format!(
-                "node {node} did not answer in {} seconds",
-                REQUEST_TIMEOUT.as_secs()
-            ))
-        };
-        rt::timeout(REQUEST_TIMEOUT, opening).await.ok_or_else(late)?
+        let wait =
+            if matches!(head, NodeStream::Pod(_)) { POD_STREAM_START_MAX } else { REQUEST_TIMEOUT };
+        let opened = rt::timeout(REQUEST_TIMEOUT, self.open_any(node, head)).await;
+        let (sender, mut receiver, slot) = opened.ok_or_else(|| late(REQUEST_TIMEOUT))??;
+
+        let reply = rt::timeout(wait, slot.run(receiver.json::<StreamReply>()))
+            .await
+            .ok_or_else(|| late(wait))?;
+        match reply.ok_or_else(|| too_many_streams(node))?.map_err(unavailable)? {
+            Some(StreamReply::Ready) => Ok((sender, receiver, slot)),
+            Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
+            None => Err(unavailable(LinkError::Closed("the stream ended without a reply".into()))),
+        }
     }
 
     async fn open_any(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {

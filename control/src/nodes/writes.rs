@@ -1,7 +1,7 @@
-//! Submits a node's reports in order, so that an older status never overwrites a newer one, and
-//! retries after conflicts. `report` decides what each report may write.
+//! Submits a node's reports, and retries after conflicts. Those about one object stay in order, so
+//! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
-use crate::limits::REPORT_RETRIES;
+use crate::limits::{REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::guard::NodeGuard;
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::Actor;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use consensus::Leader;
 use feed::report::{self, Rejection};
 use feed::volumes;
+use futures::future::join_all;
 use link::error::LinkError;
 use link::session::Session;
 use messages::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
@@ -65,15 +66,41 @@ impl ReportWriter {
         mut work: mpsc::Receiver<QueuedReport>,
         outbox: mpsc::Sender<Bytes>,
     ) -> LinkError {
-        while let Some((report, _bytes)) = work.recv().await {
+        loop {
+            let mut reports = Vec::new();
+            if work.recv_many(&mut reports, REPORTS_AT_ONCE).await == 0 || outbox.is_closed() {
+                return LinkError::Closed("the node closed its stream".into());
+            }
             // Boxed, because most sessions have no report at a given time.
-            let Some(answer) = Box::pin(self.handle(*report)).await else { continue };
-            let Ok(frame) = serde_json::to_vec(&answer) else { continue };
-            if outbox.send(frame.into()).await.is_err() {
-                break;
+            Box::pin(self.write_batch(reports, &outbox)).await;
+        }
+    }
+
+    /// Reports about different pods and Events share their commits. Any other waits for all before
+    /// it.
+    async fn write_batch(&self, reports: Vec<QueuedReport>, outbox: &mpsc::Sender<Bytes>) {
+        let write_in_order = |(_, reports): (_, Vec<QueuedReport>)| async move {
+            for (report, _bytes) in reports {
+                if let Some(answer) = self.handle(*report).await
+                    && let Ok(frame) = serde_json::to_vec(&answer)
+                    && outbox.send(frame.into()).await.is_err()
+                {
+                    break;
+                }
+            }
+        };
+        let mut subjects: Vec<(Option<String>, Vec<QueuedReport>)> = Vec::new();
+        for report in reports {
+            let subject = subject(&report.0);
+            if subjects.last().is_some_and(|(last, _)| last.is_some() != subject.is_some()) {
+                join_all(subjects.drain(..).map(write_in_order)).await;
+            }
+            match subjects.iter_mut().find(|(known, _)| *known == subject) {
+                Some((_, reports)) => reports.push(report),
+                None => subjects.push((subject, vec![report])),
             }
         }
-        LinkError::Closed("the node closed its stream".into())
+        join_all(subjects.into_iter().map(write_in_order)).await;
     }
 
     async fn handle(&self, report: FromNode) -> Option<ToNode> {
@@ -248,6 +275,22 @@ impl ReportWriter {
         };
         let admitted = Box::pin(access.admit(view, &self.node, write)).await;
         admitted.map_err(|status| status.message.clone())
+    }
+}
+
+/// Reports with different subjects do not depend on each other. `None` for one about the node.
+fn subject(report: &FromNode) -> Option<String> {
+    match report {
+        FromNode::Status { resource, .. } if resource != Pod::RESOURCE => None,
+        FromNode::Status { namespace, name, .. } | FromNode::Removed { namespace, name, .. } => {
+            Some(format!("{namespace}/{name}"))
+        }
+        FromNode::Event { object } => {
+            let name = model::object::raw::get(object.get().as_bytes(), &["metadata", "name"])?;
+            Some(String::from_utf8_lossy(name).into())
+        }
+        FromNode::Token { .. } => Some("tokens".into()),
+        _ => None,
     }
 }
 

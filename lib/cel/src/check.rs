@@ -148,7 +148,9 @@ impl<'a> Checker<'a> {
             Type::Generic("map", parts) => parts[1].clone(),
             Type::Dyn | Type::Free | Type::Named("Object" | "JSONPatch") => Type::Dyn,
             _ => {
-                return Err(self.error(&format!("type '{target}' does not support field selection")));
+                return Err(
+                    self.error(&format!("type '{target}' does not support field selection"))
+                );
             }
         };
 

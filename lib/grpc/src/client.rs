@@ -16,7 +16,7 @@ use std::time::Duration;
 use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 use tower::ServiceExt as _;
 
 /// The default of gRPC.
@@ -72,15 +72,35 @@ impl Client {
         path: &str,
         message: &impl Message,
     ) -> Result<R, Status> {
-        let answer = self.exchange(path, message.encode_to_vec()).await?;
-        R::decode(answer).map_err(|error| Status::internal(format!("malformed message: {error}")))
+        decode(self.exchange(path, message.encode_to_vec()).await?)
+    }
+
+    /// Calls a method that answers with a stream, and passes on each message until it ends.
+    ///
+    /// # Errors
+    /// As `call`.
+    pub async fn watch<R: Message + Default>(
+        &self,
+        path: &str,
+        message: &impl Message,
+        mut on_answer: impl FnMut(R),
+    ) -> Result<(), Status> {
+        let mut answers = self.open(path, message.encode_to_vec()).await?;
+        while let Some(answer) = answers.message().await? {
+            on_answer(decode(answer)?);
+        }
+        Ok(())
     }
 
     fn new(channel: Channel) -> Self {
         Self { channel, answer_bytes_max: ANSWER_BYTES_MAX, timeout: None }
     }
 
-    fn exchange(&self, path: &str, message: Vec<u8>) -> BoxFuture<'static, Result<Bytes, Status>> {
+    fn open(
+        &self,
+        path: &str,
+        message: Vec<u8>,
+    ) -> BoxFuture<'static, Result<Streaming<Bytes>, Status>> {
         let path = path.parse().expect("the names of services and methods are valid in a path");
         let channel = self.channel.clone();
         let transport = tower::service_fn(move |request| send(channel.clone(), request));
@@ -90,9 +110,16 @@ impl Client {
             request.set_timeout(timeout);
         }
 
+        Box::pin(
+            async move { Ok(grpc.server_streaming(request, path, Encoded).await?.into_inner()) },
+        )
+    }
+
+    fn exchange(&self, path: &str, message: Vec<u8>) -> BoxFuture<'static, Result<Bytes, Status>> {
+        let opening = self.open(path, message);
         Box::pin(async move {
             // `Grpc::unary` would drop further messages, so a part could pass for a whole list.
-            let mut answers = grpc.server_streaming(request, path, Encoded).await?.into_inner();
+            let mut answers = opening.await?;
             let not_one = || Status::internal("the body is not one gRPC message");
             let answer = answers.message().await?.ok_or_else(not_one)?;
             if answers.message().await?.is_some() { Err(not_one()) } else { Ok(answer) }
@@ -116,6 +143,10 @@ async fn send(channel: Channel, request: hyper::Request<Body>) -> Result<Respons
         frame
     });
     Ok(Response::from_parts(head, Body::new(body)))
+}
+
+fn decode<R: Message + Default>(answer: Bytes) -> Result<R, Status> {
+    R::decode(answer).map_err(|error| Status::internal(format!("malformed message: {error}")))
 }
 
 fn unavailable(error: &dyn std::error::Error) -> Status {

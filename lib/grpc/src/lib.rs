@@ -1,12 +1,13 @@
-//! Unary gRPC through tonic, without generated code: for CRI, CSI, probes and cloud providers.
+//! gRPC through tonic, without generated code: for CRI, CSI, devices, probes and cloud providers.
 mod client;
 mod codec;
+mod fixed_headers;
 mod server;
 pub mod socket;
 
 pub use client::Client;
 pub use prost::Message;
-pub use server::{Handler, decode, serve, serve_connection};
+pub use server::{Handler, decode, serve, serve_connection, serve_one_method};
 pub use tonic::{Code, Status};
 
 /// Defines protobuf messages. Each field has its tag, and then its encoding in prost's terms.

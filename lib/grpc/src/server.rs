@@ -8,7 +8,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 
@@ -21,10 +21,24 @@ pub type Handler =
 
 /// Accepts connections until the future is dropped. The socket's permissions decide who may call.
 pub async fn serve(handler: Handler, listener: UnixListener) {
+    accept(handler, listener, |stream| Box::new(stream)).await;
+}
+
+/// Like `serve`, for a service with one method whose clients may send invalid headers. The handler
+/// always gets the path `/`.
+pub async fn serve_one_method(handler: Handler, listener: UnixListener) {
+    accept(handler, listener, crate::fixed_headers::wrap).await;
+}
+
+async fn accept(
+    handler: Handler,
+    listener: UnixListener,
+    wrap: fn(UnixStream) -> Box<dyn https::Stream>,
+) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                rt::spawn("gRPC connection", serve_connection(handler.clone(), Box::new(stream)));
+                rt::spawn("gRPC connection", serve_connection(handler.clone(), wrap(stream)));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection, will retry");

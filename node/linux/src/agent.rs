@@ -11,13 +11,14 @@ pub use volumes::VolumeSettings;
 
 use crate::address::{self, Interfaces};
 use crate::context::Context as _;
+use crate::devices;
 use crate::dns::supervisor::{self, DnsSupervisor};
 use crate::host;
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
 use crate::meter::HostMeter;
 use crate::network::bridge::Bridge;
-use crate::network::cni::plugins::{self, CniNetwork, CniRoutes};
+use crate::network::cni::plugins::{self, CniNetwork};
 use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::network::policy::NftablesPolicies;
@@ -226,6 +227,7 @@ async fn open_agent(
     let may_mount = privileges::may_mount() && !runtime.info().plain_processes;
     let layout = config.volumes.apply(dir, may_mount)?;
     let (plugins, _) = volumes::open_plugins(&identity.node, dir, &machine.boot_id).await?;
+    let devices = may_mount.then(|| devices::start(dir, &layout, &machine.boot_id)).transpose()?;
     create_private_dir(&dir.join("pulls"))?;
     let pull_file = Arc::new(DiskStateFile::new(&dir.join("pulls")));
     let image_dir = runtime.info().image_dir.unwrap_or_else(|| dir.to_owned());
@@ -250,6 +252,7 @@ async fn open_agent(
         volumes: Arc::new(Directory::new(dir)),
         drivers: volume_drivers(dir),
         plugins,
+        devices,
         pull_records: PullRecords::new(pull_file, config.images.sharing),
         logs: layout.pod_logs(),
     });
@@ -349,7 +352,7 @@ fn open_plugins(
 }
 
 fn volume_drivers(dir: &Path) -> Vec<Arc<dyn VolumeDriver>> {
-    vec![Arc::new(LocalDriver::new(dir))]
+    vec![Arc::new(LocalDriver::new(dir).with_mounts())]
 }
 
 /// The networks that can attach pods.
@@ -532,9 +535,7 @@ fn open_network(
         link,
     ));
     match cni {
-        Some(CniCaller::Agent(network)) => {
-            (Some(network.clone()), Arc::new(CniRoutes { network, routes: others }))
-        }
+        Some(CniCaller::Agent(network)) => (Some(network), others),
         Some(CniCaller::Runtime(paths)) => {
             let cni = Arc::new(Cni::new(paths, dir, bridge, others));
             (Some(cni.clone()), cni)
@@ -619,6 +620,7 @@ pub fn purge<'a>(
             volumes: Arc::new(volumes.clone()),
             drivers: volume_drivers(&dir),
             plugins,
+            devices: None,
             pull_records: PullRecords::default(),
             logs: Layout::of(&dir).pod_logs(),
         };

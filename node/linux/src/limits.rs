@@ -187,3 +187,14 @@ pub const TRIAL_FAILURES_MAX: u32 = 3;
 pub(crate) const LAYER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// How many claims a node remembers whose data it has removed.
 pub(crate) const RECLAIMED_CLAIMS_MAX: usize = 10_000;
+
+/// How long a device plug-in may take for one call.
+pub const DEVICE_PLUGIN_WAIT: Duration = Duration::from_secs(30);
+/// The resources of device plug-ins on one node.
+pub const DEVICE_RESOURCES_MAX: usize = 256;
+/// A file from which a container takes variables.
+pub const ENV_FILE_BYTES_MAX: u64 = 256 << 10;
+/// How long the metrics wait for the file system of a volume.
+pub const VOLUME_METRICS_WAIT: Duration = Duration::from_secs(1);
+/// How long the inspection, the formatting or the mount of a local disk may take.
+pub const LOCAL_DISK_WAIT: Duration = Duration::from_secs(600);

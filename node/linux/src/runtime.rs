@@ -1,5 +1,8 @@
 //! The container runtimes: the embedded one, with its two engines, and the CRI client.
+mod app_armor;
+mod cdi;
 pub(crate) mod cgroup;
+mod container_id;
 mod container_view;
 pub mod cri;
 mod devices;

@@ -18,6 +18,7 @@ mod process;
 mod propagation;
 pub mod protocol;
 mod stdio;
+mod users;
 
 pub use pause::reap_forever;
 

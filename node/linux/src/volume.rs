@@ -13,11 +13,12 @@ mod log_links;
 pub(crate) mod mount;
 mod nested;
 pub mod nfs;
-mod pod_home;
+pub(crate) mod pod_home;
 mod program;
 pub(crate) mod subpath;
 
 use crate::context::Context as _;
+use crate::limits::ENV_FILE_BYTES_MAX;
 use crate::privileges::may_mount;
 use crate::{disk_usage, tree};
 use api::typed::core_v1::NFSVolumeSource;
@@ -34,7 +35,8 @@ use node::volume::VolumeError;
 use node::volume::Volumes;
 use pod_home::PodHome;
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
@@ -156,6 +158,22 @@ impl Volumes for Directory {
         let devices =
             container.volume_devices.iter().map(|device| device_mount(pod, device, &home));
         mounts.into_iter().map(|one| Ok(one.mount)).chain(devices).collect()
+    }
+
+    fn read_file(&self, pod: &Pod, volume: &str, path: &str) -> Result<String, VolumeError> {
+        let base = PodHome::of(&self.layout, &pod.metadata.uid)?.volume(find(pod, volume)?)?;
+        let found = subpath::open(&base, path, false)
+            .map_err(|source| VolumeError::SubPath { volume: volume.into(), source })?;
+        // The handle stays with this file, whatever a container does to the path.
+        let file = PathBuf::from(format!("/proc/self/fd/{}", found.handle.as_raw_fd()));
+        let meta = file.metadata().at(&found.path)?;
+        if !meta.is_file() || meta.len() > ENV_FILE_BYTES_MAX {
+            return Err(VolumeError::Content(format!(
+                "{path} must be a regular file of at most {ENV_FILE_BYTES_MAX} bytes"
+            )));
+        }
+        let file = std::fs::File::open(file).at(&found.path)?;
+        Ok(std::io::read_to_string(file.take(ENV_FILE_BYTES_MAX)).at(&found.path)?)
     }
 
     fn remove(&self, uid: &str) -> Result<(), VolumeError> {
@@ -306,6 +324,14 @@ fn make_one(
     }
     if let Some(image) = &volume.image {
         return image::make(location, sources.images.get(&image.reference).map(Vec::as_slice));
+    }
+    if volume.has_claim() {
+        let generated = format!("{}-{}", pod.metadata.name, volume.name);
+        let claim =
+            volume.persistent_volume_claim.as_ref().map_or(&generated, |one| &one.claim_name);
+        let links = home.dir.join(pod_home::CLAIM_LINKS);
+        layout::create(&links)?;
+        link(location, &links.join(path_component(claim)?))?;
     }
     if volume.is_published() {
         return sources.published.get(&volume.name).map_or(Ok(()), |path| link(path, location));

@@ -68,6 +68,7 @@ async fn agent(
         volumes: Arc::new(Directory::new(fixture.dir())),
         drivers: Vec::new(),
         plugins: Default::default(),
+        devices: None,
         pull_records: node::agent::PullRecords::default(),
         logs: fixture.dir().join("logs"),
     });

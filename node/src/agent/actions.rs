@@ -14,6 +14,7 @@ use super::health;
 use super::pull_records::PullRecords;
 use super::resolver::{self, PodDefaults};
 use super::volume_requests::VolumeRequests;
+use crate::devices::Devices;
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
 use crate::network::{NetworkError, PodNetwork};
@@ -24,7 +25,7 @@ use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
 use crate::pod::unsupported::{NodeFeatures, find_unsupported};
-use crate::runtime::{Runtime, RuntimeError, SandboxSpec};
+use crate::runtime::{ContainerSpec, Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use crate::volume::plugin_volumes::PluginVolumes;
@@ -49,6 +50,7 @@ pub struct PodInterfaces {
     pub volumes: Arc<dyn Volumes>,
     pub drivers: Vec<Arc<dyn VolumeDriver>>,
     pub plugins: PluginVolumes,
+    pub devices: Option<Arc<dyn Devices>>,
     pub pull_records: PullRecords,
     pub logs: PathBuf,
 }
@@ -92,10 +94,18 @@ impl PodInterfaces {
         Ok(uids.filter(|uid| !known.contains(uid)).collect())
     }
 
-    /// The uids of the pods that have volumes on this node, perhaps with repetitions. May block.
+    /// The uids of the pods that have volumes or devices, perhaps with repetitions. May block.
     fn pods_with_volumes(&self) -> Vec<String> {
         let published = self.drivers.iter().flat_map(|driver| driver.pods());
-        published.chain(self.plugins.pods()).chain(self.volumes.uids()).collect()
+        published
+            .chain(self.plugins.pods())
+            .chain(self.volumes.uids())
+            .chain(self.pods_with_devices())
+            .collect()
+    }
+
+    pub(crate) fn pods_with_devices(&self) -> Vec<String> {
+        self.devices.as_ref().map(|devices| devices.pods()).unwrap_or_default()
     }
 
     /// Whether the pod's address comes from the node's podCIDR.
@@ -359,6 +369,9 @@ async fn remove_data(interfaces: &PodInterfaces, pod: &Pod) -> Result<(), Remove
 
 /// The pod's own volumes go first, because its subPaths are mounts of the published ones.
 async fn release_volumes(interfaces: &PodInterfaces, uid: &str) -> Result<(), RemoveError> {
+    if let Some(devices) = &interfaces.devices {
+        devices.release(uid)?;
+    }
     interfaces.volumes.remove(uid)?;
     for driver in &interfaces.drivers {
         driver.unpublish(uid).await?;
@@ -453,24 +466,28 @@ async fn start_container(
     result
 }
 
-async fn create_and_start(
+async fn container_spec(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
-    name: &str,
+    container: &Container,
     counts: RunCounts,
-) -> Result<(), RuntimeError> {
-    let container = request.container(name)?;
+) -> Result<ContainerSpec, RuntimeError> {
     let runtime = interfaces.runtime.info();
     let features = NodeFeatures {
         se_linux: runtime.se_linux,
+        app_armor: runtime.app_armor,
+        user_namespaces: !runtime.user_namespaces.is_empty(),
         recursive_read_only: runtime.recursive_read_only,
         devices: !runtime.plain_processes,
     };
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));
     }
-    let mut env =
-        env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
+    let read_file = |volume: &str, path: &str| {
+        interfaces.volumes.read_file(&request.pod, volume, path).map_err(|error| error.to_string())
+    };
+    let mut env = env::resolve_with_files(&request.pod, container, &request.sources, &read_file)
+        .map_err(RuntimeError::Config)?;
     if runtime.plain_processes {
         env.push((
             API_SERVERS_VARIABLE.into(),
@@ -487,13 +504,34 @@ async fn create_and_start(
             }
         }
     }
-    let mounts = interfaces
+    let mut mounts = interfaces
         .volumes
         .mounts(&request.pod, container, &env)
         .map_err(|error| RuntimeError::Config(error.to_string()))?;
+
+    let devices = match &interfaces.devices {
+        Some(devices) => devices.allocate(&request.pod, container).await?,
+        None => Vec::new(),
+    };
+    for grant in &devices {
+        // The container's own variables and mounts come later, and so take precedence.
+        env.splice(..0, grant.env.clone());
+        mounts.splice(..0, grant.mounts.clone());
+    }
     let start = StartOptions { counts, env, mounts, defaults: &request.defaults };
     let spec =
         runtime_spec::container(&request.pod, container, start).map_err(RuntimeError::Config)?;
+    Ok(ContainerSpec { devices, ..spec })
+}
+
+async fn create_and_start(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    name: &str,
+    counts: RunCounts,
+) -> Result<(), RuntimeError> {
+    let container = request.container(name)?;
+    let spec = container_spec(interfaces, request, container, counts).await?;
     let log = log_dir(&interfaces.logs, &request.pod).join(&spec.log_path);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
     // A container that cannot start counts as exited with the reason `StartError`, and its restart

@@ -49,6 +49,7 @@ impl NodeContext {
             defaults: PodDefaults {
                 resolver: machine.resolver.clone(),
                 memory_bytes: machine.memory_bytes,
+                node_limits: Some(machine.pod_limits()),
                 ..PodDefaults::default()
             },
             cache: ObjectCache::default(),

@@ -39,6 +39,8 @@ pub(crate) enum LoopEvent {
     VolumesChecked(String, Upkeep),
     /// All CSI drivers that have registered.
     CsiDrivers(Vec<CsiNodeDriver>),
+    /// The number of devices has changed.
+    Devices,
     Reclaim(ReclaimEvent),
     DiskMeasured(String, DiskUsage),
     /// An action recorded a Kubernetes Event.

@@ -3,6 +3,7 @@
 use super::node_settings::NodeSettings;
 use super::resource_settings::ResourceSettings;
 use crate::limits::PODS_MAX;
+use crate::pod::resources::Limits;
 use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
 use rt::process::architecture;
@@ -53,6 +54,18 @@ impl Machine {
             amounts.insert("cpu".into(), format!("{free}m"));
         }
         amounts
+    }
+
+    /// What the kernel gives to all pods together (kubelet: `enforceNodeAllocatable`). The eviction
+    /// threshold is not subtracted, so that eviction comes before the OOM killer.
+    pub(crate) fn pod_limits(&self) -> Limits {
+        let millicores = (self.cores * 1_000).saturating_sub(self.resources.reserved_millicores);
+        let memory = self.resources.unreserved_memory(self.memory_bytes);
+        Limits {
+            cpu_shares: millicores * 1_024 / 1_000,
+            cpu_quota: None,
+            memory_bytes: i64::try_from(memory).ok().filter(|bytes| *bytes > 0),
+        }
     }
 
     /// The Node's `status.capacity`.

@@ -262,6 +262,10 @@ impl NetworkSync {
         let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
         let settings = ProxySettings {
             node: self.node.clone(),
+            zone: cache
+                .node(&self.node)
+                .and_then(|node| node.metadata().labels().get("topology.kubernetes.io/zone"))
+                .map(Into::into),
             address: self.host_ip,
             own,
             others: self.neighbours.clone(),

@@ -42,14 +42,15 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
     let annotations = json!({
         "rutter.dev/lacks": runtime.limitations.join("; "), STORAGE_DIRECTORY: machine.storage_dir,
     });
-    let handler_features = json!({
-        "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
-        "userNamespaces": false,
-    });
+    let handler = |name: &str| {
+        json!({"name": name, "features": {
+            "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
+            "userNamespaces": runtime.user_namespaces.iter().any(|known| known == name),
+        }})
+    };
     // The empty name stands for the default handler.
     let handlers = std::iter::once("").chain(runtime.handlers.iter().map(String::as_str));
-    let handlers: Value =
-        handlers.map(|name| json!({"name": name, "features": handler_features})).collect();
+    let handlers: Value = handlers.map(handler).collect();
     json!({
         "apiVersion": Node::API_VERSION, "kind": Node::KIND,
         "metadata": {"name": name, "labels": labels, "annotations": annotations},

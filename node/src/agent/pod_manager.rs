@@ -99,12 +99,15 @@ impl PodManager {
             let pod = context.cache.get(&self.pods[&uid].key()).map(core_v1::Pod::new);
             let (Some(node), Some(pod)) = (context.node(), pod) else { continue };
             let sysctls = &context.machine.allowed_unsafe_sysctls;
-            let admission = match context.shutting_down_since {
+            let mut admission = match context.shutting_down_since {
                 Some(_) => Err(shutdown_rejection()),
                 None => admission::check(pod, node, &self.allocated_to_others(&uid), sysctls),
             };
 
             let Some(state) = self.pods.get_mut(&uid) else { continue };
+            if let (Ok(()), Ok(pod), false) = (&admission, &state.pod, context.runtime.app_armor) {
+                admission = admission::check_unconfined(pod);
+            }
             if let Err(Rejection { reason, message }) = &admission {
                 let event = Event::warning(reason.clone(), "", message.clone());
                 context.outbox.record_pod_event(state, &event);
@@ -145,7 +148,9 @@ impl PodManager {
     ) {
         let uid = &pod.metadata.uid;
         let Some(state) = self.pods.get_mut(uid) else { return };
-        state.observed.has_plugin_volumes = context.interfaces.plugins.has_pod(uid);
+        let interfaces = &context.interfaces;
+        state.observed.uses_plugins =
+            interfaces.plugins.has_pod(uid) || interfaces.pods_with_devices().contains(uid);
         state.notice_used_volumes(pod);
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {

@@ -9,6 +9,7 @@ use super::node_settings::SettingsWriter;
 use super::shutdown;
 use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
 use api::kinds::storage::csi_node::NODE_IDS;
+use api::typed::core_v1::Node;
 use messages::{CsiNodeDriver, FromNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -40,6 +41,10 @@ impl Registration {
 
     pub(super) fn update_now(&mut self) {
         self.at = Some(Millis::EPOCH);
+    }
+
+    pub(super) fn update_soon(&mut self) {
+        self.at = self.at.map(|at| at.min(clock::now() + REGISTER_AGAIN));
     }
 
     pub(super) fn set_csi_drivers(&mut self, drivers: Vec<CsiNodeDriver>, context: &NodeContext) {
@@ -109,6 +114,16 @@ impl Registration {
             network: &NetworkPart::ALL.map(|part| (part, network.problem(part))),
         };
         let mut node = node_object::build(&facts, context.node(), rt::wall());
+        let counts =
+            context.interfaces.devices.iter().flat_map(|one| one.counts().borrow().clone());
+        for (resource, count) in counts {
+            Node::FIELD.status().capacity().insert(&mut node, &resource, count.all.to_string());
+            Node::FIELD.status().allocatable().insert(
+                &mut node,
+                &resource,
+                count.healthy.to_string(),
+            );
+        }
         context.volumes_in_use.add_to(&mut node);
         self.settings.add_to(&mut node, &context.machine.node, &context.machine.ip, context.node());
 

@@ -23,6 +23,8 @@ pub(crate) struct PodDefaults {
     pub(crate) resolver: Dns,
     /// The host's memory, for the OOM score of Burstable pods.
     pub(crate) memory_bytes: u64,
+    /// The limits for all pods together.
+    pub(crate) node_limits: Option<crate::pod::resources::Limits>,
 }
 
 /// The DNS server for pods: the node's own, at the first address of its podCIDR. If the Service
@@ -139,6 +141,7 @@ mod tests {
             options: vec![],
         };
         PodDefaults {
+            node_limits: None,
             domain: "cluster.local".into(),
             dns: Some("10.244.1.1".into()),
             resolver,

@@ -60,11 +60,15 @@ impl Default for ResourceSettings {
 impl ResourceSettings {
     /// The memory that pods may request on a machine with `total` bytes.
     pub(super) fn allocatable_memory(&self, total: u64) -> u64 {
+        let threshold = self.hard.get(&Signal::Memory).map_or(0, |threshold| threshold.of(total));
+        self.unreserved_memory(total).saturating_sub(threshold)
+    }
+
+    pub(super) fn unreserved_memory(&self, total: u64) -> u64 {
         let (least, most) = limits::MEMORY_RESERVED_BYTES;
         let default = Threshold::percent(limits::MEMORY_RESERVED_PERCENT).of(total);
         let reserved = self.reserved_memory_bytes.unwrap_or(default.clamp(least, most));
-        let threshold = self.hard.get(&Signal::Memory).map_or(0, |threshold| threshold.of(total));
-        total.saturating_sub(reserved).saturating_sub(threshold)
+        total.saturating_sub(reserved)
     }
 }
 

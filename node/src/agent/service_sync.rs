@@ -17,6 +17,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ProxySettings {
     pub(super) node: String,
+    pub(super) zone: Option<String>,
     pub(super) address: Option<Ipv4Addr>,
     /// The node's podCIDR.
     pub(super) own: Option<Cidr>,
@@ -95,6 +96,7 @@ impl ProxySync {
             let neighbours: Vec<&str> = settings.neighbours.iter().map(String::as_str).collect();
             let host = Host {
                 node,
+                zone: settings.zone.as_deref(),
                 address: *address,
                 neighbours: &neighbours,
                 dns_address: *dns_address,

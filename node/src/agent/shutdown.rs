@@ -84,7 +84,7 @@ fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Milli
 /// take over.
 fn is_finished(state: &PodState, context: &NodeContext) -> bool {
     let is_stored = state.pod.as_ref().is_ok_and(|pod| terminal_phase(pod).is_some());
-    let is_released = is_stored && !state.observed.has_plugin_volumes;
+    let is_released = is_stored && !state.observed.uses_plugins;
     state.listing.has_succeeded()
         && !state.observed.active()
         && (is_released || !context.outbox.connected)

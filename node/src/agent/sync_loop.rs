@@ -225,6 +225,7 @@ impl SyncLoop {
                 self.registration.set_csi_drivers(drivers, &self.context);
                 volume_manager::retry_waiting(&mut self.pods, &self.context);
             }
+            LoopEvent::Devices => self.registration.update_soon(),
             LoopEvent::DiskMeasured(uid, usage) => self.with_pod(&uid, |state, context| {
                 volume_manager::finish_measurement(state, &usage, context);
             }),

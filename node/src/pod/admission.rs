@@ -2,6 +2,7 @@
 //! `NoExecute` taints (kubelet: the `PodAdmitHandler`s). Pure. Rutter's scheduler has not checked
 //! pods that were bound by `spec.nodeName` or by another scheduler.
 use super::sysctl::{self, SysctlPattern};
+use super::unsupported::{NO_APP_ARMOR, needs_app_armor};
 use api::kinds::core::pod::qos::qos_class;
 use api::scheduling::{self, HostPort, host_ports};
 use api::typed::core_v1::{Node, Pod};
@@ -148,18 +149,13 @@ fn check_features(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
         let cause = "SupplementalGroupsPolicy=Strict is not supported in this node";
         return Err(rejection("SupplementalGroupsPolicyNotSupported", cause));
     }
-
-    for container in spec.init_containers().iter().chain(spec.containers()) {
-        let own = container.security_context().app_armor_profile().r#type();
-        let profile = if own.is_empty() { security.app_armor_profile().r#type() } else { own };
-        if !matches!(profile, "" | "Unconfined") {
-            let cause = format!(
-                "Cannot enforce AppArmor: profiles of type {profile} are not supported by this node"
-            );
-            return Err(rejection("AppArmor", &cause));
-        }
-    }
     Ok(())
+}
+
+/// The further check of a node without AppArmor.
+pub(crate) fn check_unconfined(pod: &super::spec::Pod) -> Result<(), Rejection> {
+    let is_confined = pod.spec.all_containers().any(|container| needs_app_armor(pod, container));
+    if is_confined { Err(rejection("AppArmor", NO_APP_ARMOR)) } else { Ok(()) }
 }
 
 /// Fails with the first insufficient resource and a message.
@@ -279,7 +275,6 @@ mod tests {
                 "",
                 "SupplementalGroupsPolicyNotSupported",
             ),
-            (security(json!({"appArmorProfile": {"type": "RuntimeDefault"}})), "", "AppArmor"),
             (requests(json!({"hugepages-2Mi": "2Mi"})), "", "OutOfhugepages-2Mi"),
             (json!({}), "MemoryPressure", "Evicted"),
             (json!({"tolerations": [{"operator": "Exists"}]}), "MemoryPressure", ""),
@@ -301,5 +296,19 @@ mod tests {
         }
         let labelled = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
         assert_eq!(reason(labelled, ""), "PodOSSelectorNodeLabelDoesNotMatch");
+    }
+
+    #[test]
+    fn a_node_without_app_armor_refuses_the_deprecated_annotation_too() {
+        let mut pod = crate::pod::spec::Pod::default();
+        pod.spec
+            .containers
+            .push(crate::pod::spec::Container { name: "c".into(), ..Default::default() });
+        for (profile, is_admitted) in [("unconfined", true), ("localhost/strict", false)] {
+            pod.metadata
+                .annotations
+                .insert("container.apparmor.security.beta.kubernetes.io/c".into(), profile.into());
+            assert_eq!(check_unconfined(&pod).is_ok(), is_admitted);
+        }
     }
 }

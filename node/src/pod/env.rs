@@ -56,6 +56,16 @@ pub fn resolve(
     container: &Container,
     sources: &Sources,
 ) -> Result<Vec<(String, String)>, String> {
+    resolve_with_files(pod, container, sources, &|_, _| Ok(String::new()))
+}
+
+/// As `resolve`. `read_file` gets the name of a volume and a path in it.
+pub(crate) fn resolve_with_files(
+    pod: &Pod,
+    container: &Container,
+    sources: &Sources,
+    read_file: &dyn Fn(&str, &str) -> Result<String, String>,
+) -> Result<Vec<(String, String)>, String> {
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     let has_links = pod.spec.enable_service_links.unwrap_or(true);
     let linked = if has_links { &sources.services[..] } else { &[] };
@@ -87,6 +97,12 @@ pub fn resolve(
     for variable in &container.env {
         let value = match &variable.value_from {
             None => expand(&variable.value, &known, &mut budget)?,
+            Some(ValueFrom { file_key_ref: Some(reference), .. }) => {
+                let text = read_file(&reference.volume_name, &reference.path)?;
+                budget.charge(text.len())?;
+                let Some(value) = super::env_file::value(&text, reference)? else { continue };
+                value.to_owned()
+            }
             Some(from) => {
                 let Some(value) = resolve_value_from(pod, container, from, sources)? else {
                     continue;

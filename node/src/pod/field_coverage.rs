@@ -29,11 +29,8 @@ const ELSEWHERE: [(&str, &str); 15] = [
 ];
 
 /// Fields that the node reads only to refuse the pod. The client gets a warning on creation.
-const REFUSED: [&str; 3] = [
-    "spec.hostUsers",
-    "spec.securityContext.seLinuxOptions",
-    "spec.containers[].securityContext.seLinuxOptions",
-];
+const REFUSED: [&str; 2] =
+    ["spec.securityContext.seLinuxOptions", "spec.containers[].securityContext.seLinuxOptions"];
 
 /// Collects the field names that serde reads for a struct.
 #[derive(Default)]

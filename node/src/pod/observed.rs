@@ -22,8 +22,8 @@ pub struct Observed {
     pub volumes_ready: bool,
     /// The pod has volumes, and this agent has not released them since their last setup.
     pub may_have_volumes: bool,
-    /// A plug-in may have mounted a volume for the pod.
-    pub has_plugin_volumes: bool,
+    /// A plug-in may have mounted a volume for the pod, or has given it a device.
+    pub uses_plugins: bool,
     pub failures: BTreeMap<ActionKey, Failure>,
     /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,

@@ -254,7 +254,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
             let reason = "the pod's other containers have ended";
             // Until the final phase is stored, a restarted agent could run the pod again.
             if terminate_pod(pod, observed, now, reason, &mut plan)
-                && (observed.may_have_volumes || observed.has_plugin_volumes)
+                && (observed.may_have_volumes || observed.uses_plugins)
                 && terminal_phase(pod).is_some()
                 && due_now(&ActionKey::Volumes, observed, now, &mut plan)
             {

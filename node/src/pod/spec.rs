@@ -275,6 +275,8 @@ pub struct SecurityContext {
     pub run_as_group: Option<u32>,
     pub run_as_non_root: Option<bool>,
     pub privileged: bool,
+    /// `Default` or `Unmasked`.
+    pub proc_mount: String,
     pub read_only_root_filesystem: bool,
     pub allow_privilege_escalation: Option<bool>,
     pub capabilities: Capabilities,
@@ -404,6 +406,16 @@ pub struct ValueFrom {
     pub resource_field_ref: Option<ResourceFieldRef>,
     pub config_map_key_ref: Option<KeyRef>,
     pub secret_key_ref: Option<KeyRef>,
+    pub file_key_ref: Option<FileKeyRef>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct FileKeyRef {
+    pub volume_name: String,
+    pub path: String,
+    pub key: String,
+    pub optional: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -637,6 +649,22 @@ impl Pod {
     #[must_use]
     pub fn status(&self) -> PodStatus<'_> {
         PodStatus::new(&self.status)
+    }
+
+    /// The container's own profile, that of its deprecated annotation, or the pod's.
+    #[must_use]
+    pub fn app_armor_profile(&self, container: &Container) -> Option<SecurityProfile> {
+        let name = format!("container.apparmor.security.beta.kubernetes.io/{}", container.name);
+        let annotated = self.metadata.annotations.get(&name).map(|text| {
+            let (kind, name) = match text.as_str() {
+                "unconfined" => ("Unconfined", ""),
+                "" | "runtime/default" => ("RuntimeDefault", ""),
+                other => ("Localhost", other.strip_prefix("localhost/").unwrap_or(other)),
+            };
+            SecurityProfile { kind: kind.into(), localhost_profile: name.into() }
+        });
+        let of_pod = || self.spec.security_context.app_armor_profile.clone();
+        container.security_context.app_armor_profile.clone().or(annotated).or_else(of_pod)
     }
 
     /// Whether the system needs the pod, so that it is never evicted and stops last.

@@ -351,6 +351,15 @@ fn container_status(
     now: Millis,
 ) -> Value {
     let attempts = observed.containers.get(&container.name).map(Vec::as_slice).unwrap_or_default();
+    // A restart counts when the container starts, because a kubelet creates and starts it at once.
+    let attempts = match attempts {
+        [earlier @ .., ContainerRun { state: ContainerState::Created, .. }]
+            if !earlier.is_empty() =>
+        {
+            earlier
+        }
+        all => all,
+    };
     let newest = attempts.last();
     let probes = newest.and_then(|newest| {
         observed.probes.get(&container.name).filter(|probes| probes.id == newest.id)

@@ -7,6 +7,8 @@ use super::spec::{Container, Pod};
 pub struct NodeFeatures {
     /// The machine enforces SELinux labels.
     pub se_linux: bool,
+    pub app_armor: bool,
+    pub user_namespaces: bool,
     /// The runtime supports recursive read-only mounts.
     pub recursive_read_only: bool,
     /// The runtime can give a container a block device.
@@ -22,18 +24,14 @@ pub fn find_unsupported(
 ) -> Option<String> {
     let own = &container.security_context;
     let all = &pod.spec.security_context;
-    let profile = own.app_armor_profile.as_ref().or(all.app_armor_profile.as_ref());
     let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
     let recursive =
         container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
-    if pod.spec.host_users == Some(false) {
+    if pod.spec.host_users == Some(false) && !features.user_namespaces {
         return Some("hostUsers false: this node has no user namespaces for pods".into());
     }
-    if let Some(profile) = profile.filter(|profile| profile.kind != "Unconfined") {
-        return Some(format!(
-            "Cannot enforce AppArmor: profiles of type {} are not supported by this node",
-            profile.kind
-        ));
+    if !features.app_armor && needs_app_armor(pod, container) {
+        return Some(NO_APP_ARMOR.into());
     }
     if features.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
         return Some(
@@ -57,6 +55,13 @@ pub fn find_unsupported(
     })
 }
 
+pub(super) const NO_APP_ARMOR: &str =
+    "Cannot enforce AppArmor: AppArmor is not enabled on the host";
+
+pub(super) fn needs_app_armor(pod: &Pod, container: &Container) -> bool {
+    pod.app_armor_profile(container).is_some_and(|profile| profile.kind != "Unconfined")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,8 +79,14 @@ mod tests {
             let ask = |features| find_unsupported(&pod, &pod.spec.containers[0], features);
             (
                 ask(NodeFeatures::default()).is_some(),
-                ask(NodeFeatures { se_linux: true, recursive_read_only: true, devices: true })
-                    .is_some(),
+                ask(NodeFeatures {
+                    se_linux: true,
+                    recursive_read_only: true,
+                    devices: true,
+                    app_armor: true,
+                    user_namespaces: true,
+                })
+                .is_some(),
             )
         };
         let profile = |kind: &str| json!({"appArmorProfile": {"type": kind}});
@@ -86,10 +97,10 @@ mod tests {
         };
         let table = [
             ("restartPolicy", json!("Never"), false, (false, false)),
-            ("hostUsers", json!(false), false, (true, true)),
+            ("hostUsers", json!(false), false, (true, false)),
             ("hostUsers", json!(true), false, (false, false)),
-            ("securityContext", profile("RuntimeDefault"), false, (true, true)),
-            ("securityContext", profile("Localhost"), true, (true, true)),
+            ("securityContext", profile("RuntimeDefault"), false, (true, false)),
+            ("securityContext", profile("Localhost"), true, (true, false)),
             ("securityContext", profile("Unconfined"), true, (false, false)),
             ("securityContext", json!({"seLinuxOptions": {"type": "spc_t"}}), true, (false, true)),
             ("volumeDevices", json!([{"name": "d", "devicePath": "/dev/x"}]), true, (true, false)),

@@ -27,6 +27,9 @@ pub(super) struct PortEndpoints {
 struct SliceAddresses {
     all: Addresses,
     local: Addresses,
+    /// For this node and for its zone: the ready endpoints whose hints name it. `None` if a ready
+    /// endpoint has no such hints.
+    hinted: [Option<Vec<Ipv4Addr>>; 2],
 }
 
 /// Terminating endpoints that still serve get connections only if none is ready (KEP-1669).
@@ -40,12 +43,13 @@ impl<'a> ServiceEndpoints<'a> {
     /// `is_local` gets the name of a node. `rotation` decides which endpoints a limit leaves out.
     pub(super) fn new(
         slices: &'a [ProxiedSlice<'a>],
+        node_and_zone: [&str; 2],
         is_local: impl Fn(&str) -> bool,
         rotation: usize,
     ) -> Self {
         let mut endpoints = Self { slices: Vec::new(), ports: BTreeMap::new() };
         for (index, slice) in rotated(slices, rotation).enumerate() {
-            endpoints.slices.push(SliceAddresses::new(slice, &is_local, rotation));
+            endpoints.slices.push(SliceAddresses::new(slice, node_and_zone, &is_local, rotation));
             for port in slice.ports.iter().flatten() {
                 let protocol = Protocol::parse(port.protocol.unwrap_or_default());
                 let name = port.name.as_deref().unwrap_or_default();
@@ -67,7 +71,7 @@ impl<'a> ServiceEndpoints<'a> {
     pub(super) fn of_port(&self, name: &'a str, protocol: Protocol, limit: usize) -> PortEndpoints {
         let slices = self.ports.get(&(name, protocol)).map_or(&[][..], Vec::as_slice);
         let mut is_partial = false;
-        let mut select = |list: fn(&SliceAddresses) -> &[Ipv4Addr]| -> Vec<Endpoint> {
+        let mut select = |list: &dyn Fn(&SliceAddresses) -> &[Ipv4Addr]| -> Vec<Endpoint> {
             let mut found = slices.iter().flat_map(|&(index, port)| {
                 list(&self.slices[index]).iter().map(move |&ip| Endpoint { ip, port })
             });
@@ -76,23 +80,39 @@ impl<'a> ServiceEndpoints<'a> {
             chosen.into_iter().collect()
         };
 
-        let mut all = select(|slice| &slice.all.ready);
-        if all.is_empty() {
-            all = select(|slice| &slice.all.draining);
+        let mut all = Vec::new();
+        for level in 0..2 {
+            if all.is_empty()
+                && slices.iter().all(|(index, _)| self.slices[*index].hinted[level].is_some())
+            {
+                all = select(&|slice| slice.hinted[level].as_deref().unwrap_or_default());
+            }
         }
-        let mut local = select(|slice| &slice.local.ready);
+        if all.is_empty() {
+            all = select(&|slice| &slice.all.ready);
+        }
+        if all.is_empty() {
+            all = select(&|slice| &slice.all.draining);
+        }
+        let mut local = select(&|slice| &slice.local.ready);
         let local_ready = local.len();
         if local.is_empty() {
-            local = select(|slice| &slice.local.draining);
+            local = select(&|slice| &slice.local.draining);
         }
         PortEndpoints { all, local, local_ready, is_partial }
     }
 }
 
 impl SliceAddresses {
-    fn new(slice: &ProxiedSlice<'_>, is_local: impl Fn(&str) -> bool, rotation: usize) -> Self {
+    fn new(
+        slice: &ProxiedSlice<'_>,
+        node_and_zone: [&str; 2],
+        is_local: impl Fn(&str) -> bool,
+        rotation: usize,
+    ) -> Self {
         let of_members = slice.is_of_members();
-        let mut addresses = Self::default();
+        let mut addresses =
+            Self { hinted: [Some(Vec::new()), Some(Vec::new())], ..Self::default() };
         for endpoint in rotated(slice.endpoints.as_deref().unwrap_or_default(), rotation) {
             // All addresses of an endpoint lead to the same pod.
             let first = endpoint.addresses.iter().flatten().next();
@@ -100,6 +120,24 @@ impl SliceAddresses {
             let ip = if of_members { on_machine(ip) } else { ip };
             let conditions = endpoint.conditions.unwrap_or_default();
             addresses.all.add(ip, conditions);
+            if conditions.ready != Some(false) {
+                let lists = endpoint
+                    .hints
+                    .as_ref()
+                    .map(|hints| [hints.for_nodes.as_deref(), hints.for_zones.as_deref()])
+                    .unwrap_or_default();
+                for ((hinted, list), own) in
+                    addresses.hinted.iter_mut().zip(lists).zip(node_and_zone)
+                {
+                    match (hinted, list.unwrap_or_default()) {
+                        (hinted, []) => *hinted = None,
+                        (Some(hinted), list) if list.iter().any(|hint| hint.name == own) => {
+                            hinted.push(ip)
+                        }
+                        _ => {}
+                    }
+                }
+            }
             if endpoint.node_name.is_some_and(|node| !node.is_empty() && is_local(node)) {
                 addresses.local.add(ip, conditions);
             }

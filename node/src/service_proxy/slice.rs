@@ -1,5 +1,6 @@
 //! Decodes the fields of an EndpointSlice that Service rules need. Every node does this for each
 //! change of an endpoint in the cluster, so it builds no JSON tree. Pure.
+use crate::pod::spec::ObjectName;
 use api::kinds::core::service::cluster_ips::MEMBERS_MANAGER;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -37,6 +38,14 @@ pub(super) struct ProxiedEndpoint<'a> {
     pub(super) addresses: Option<Vec<&'a str>>,
     pub(super) conditions: Option<ProxiedConditions>,
     pub(super) node_name: Option<&'a str>,
+    pub(super) hints: Option<ProxiedHints>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ProxiedHints {
+    pub(super) for_nodes: Option<Vec<ObjectName>>,
+    pub(super) for_zones: Option<Vec<ObjectName>>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]

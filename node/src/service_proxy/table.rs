@@ -57,7 +57,7 @@ pub struct ServicePort {
     pub internal_policy: TrafficPolicy,
     /// `externalTrafficPolicy`.
     pub external_policy: TrafficPolicy,
-    /// Endpoints on all nodes.
+    /// Endpoints on all nodes, or the nearest ones if they have hints.
     pub endpoints: Vec<Endpoint>,
     /// Endpoints on this node.
     pub local_endpoints: Vec<Endpoint>,
@@ -93,6 +93,7 @@ pub struct HealthCheck {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Host<'a> {
     pub node: &'a str,
+    pub zone: Option<&'a str>,
     /// The machine's address.
     pub address: Option<Ipv4Addr>,
     /// The other nodes on the same machine.
@@ -297,7 +298,12 @@ impl<'a> PortBuilder<'a> {
         let is_local =
             |node: &str| node == host.node || (shares_endpoints && host.neighbours.contains(&node));
         let rotation = crc32c::crc32c(host.node.as_bytes()) as usize;
-        let endpoints = ServiceEndpoints::new(slices, is_local, rotation);
+        let endpoints = ServiceEndpoints::new(
+            slices,
+            [host.node, host.zone.unwrap_or_default()],
+            is_local,
+            rotation,
+        );
 
         let mut problem = None;
         let mut cluster_addresses = cluster_addresses(service);

@@ -14,7 +14,8 @@ def rewrite(schema, change):
     """Applies `change` to a copy of each level of a schema."""
     result = change(dict(schema))
     if "properties" in schema:
-        result["properties"] = {k: rewrite(v, change) for k, v in schema["properties"].items()}
+        fields = [(name, one) for name, one in schema["properties"].items() if one is not False]
+        result["properties"] = {name: rewrite(one, change) for name, one in fields}
     for name in ("items", "additionalProperties"):
         if isinstance(schema.get(name), dict):
             result[name] = rewrite(schema[name], change)
@@ -25,7 +26,9 @@ def structural(level):
     """What matters to rules, of a schema that was converted for a JSON validator."""
     kept = (*KEPT, *(f"x-kubernetes-{name}" for name in EXTENSIONS))
     result = {name: level[name] for name in kept if name in level}
-    if level.get("type") in WRONG_TYPES and "default" in level:
+    if isinstance(level.get("type"), list):
+        result["type"] = level["type"][0]
+    if result.get("type") in WRONG_TYPES and "default" in level:
         result["default"] = level["default"]
     if "type" not in result and "x-kubernetes-preserve-unknown-fields" not in result:
         result["x-kubernetes-int-or-string"] = True

@@ -182,8 +182,10 @@ def check_specification(rutter, judge):
     known = [re.compile(line.split("\t")[0]) for line in lines(HERE / "differences.tsv")]
     new = [f"{name}: {wrong[name]}" for name in wrong if not any(k.search(name) for k in known)]
     unused = [f"unused: {one.pattern}" for one in known if not any(map(one.search, wrong))]
+    refused = results.count("refused")
+    assert refused < len(cases) / 5, f"{refused} cases were not evaluated"
     tap.report("cel-spec", "\n".join(new + unused))
-    print(f"# {len(cases) - len(wrong)} of {len(cases)} cases pass")
+    print(f"# {len(cases) - len(wrong)} of {len(cases)} cases pass; {refused} rules were refused")
 
 
 def check_with_judge(rutter, judge, expressions):

@@ -62,7 +62,8 @@ def rule(case):
 
     wanted = literal(case.get("value", {"boolValue": True}))
     test = "result != result" if "NaN')" in wanted else f"result == {wanted}"
-    return f"[{source}].all(result, {test} && type(result) == type({wanted}))", False
+    # The estimated cost of `==` on two computed types has no bound.
+    return f"[{source}].all(result, {test} && type(result) in [type({wanted})])", False
 
 
 def cases(directory):

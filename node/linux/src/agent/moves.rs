@@ -33,6 +33,7 @@ pub(super) async fn serve(
     meter: &Arc<HostMeter>,
 ) -> Served {
     let port = Arc::new(kubelet_port::Server::new(Metrics::new(Source {
+        measuring: Arc::default(),
         node: identity.node.clone(),
         machine: machine.clone(),
         runtime: runtime.clone(),

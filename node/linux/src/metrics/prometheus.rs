@@ -6,6 +6,7 @@ use model::revision::Millis;
 use node::agent::pressure::{Pressure, Signal};
 use node::runtime::ContainerView;
 use rt::monitor::{Metric, Report};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 /// Microseconds of the period to which a CPU quota applies.
@@ -38,6 +39,26 @@ pub(super) fn kubelet(snapshot: &Snapshot) -> String {
     }
     let removed = activities.removed_images;
     page.add("kubelet_image_garbage_collected_total", &[("reason", "space")], removed);
+
+    // Pods may share a claim.
+    let mut claims = BTreeMap::new();
+    for pod in &snapshot.pods {
+        claims.extend(
+            pod.claims.iter().map(|one| ((&*pod.sandbox.namespace, &*one.claim), &one.disk)),
+        );
+    }
+    for ((namespace, claim), disk) in claims {
+        for (name, value) in [
+            ("kubelet_volume_stats_capacity_bytes", disk.capacity_bytes),
+            ("kubelet_volume_stats_available_bytes", disk.available_bytes),
+            ("kubelet_volume_stats_used_bytes", disk.used_bytes),
+            ("kubelet_volume_stats_inodes", disk.inodes),
+            ("kubelet_volume_stats_inodes_free", disk.inodes_free),
+            ("kubelet_volume_stats_inodes_used", disk.inodes.saturating_sub(disk.inodes_free)),
+        ] {
+            page.add(name, &[("namespace", namespace), ("persistentvolumeclaim", claim)], value);
+        }
+    }
 
     page.0.process();
     page.print()
@@ -94,7 +115,7 @@ pub(super) fn cadvisor(snapshot: &Snapshot) -> String {
     }
 
     for pod in &snapshot.pods {
-        let Pod { sandbox, total, interfaces, containers } = pod;
+        let Pod { sandbox, total, interfaces, containers, .. } = pod;
         let names = [("namespace", &*sandbox.namespace), ("pod", &*sandbox.name)];
         let labels = [&[("id", &*total.id)], &names[..]].concat();
         page.cgroup(snapshot, &labels, total, Some(sandbox.created));

@@ -1,15 +1,18 @@
 //! Measures the machine, its pods and their running containers once, for all pages.
 use super::kernel::{self, Cgroup, Details, Interface};
-use crate::limits::METRICS_WINDOW_MAX;
+use crate::limits::{METRICS_WINDOW_MAX, VOLUME_METRICS_WAIT};
 use crate::meter::{Activities, HostMeter};
 use crate::runtime::cgroup::{self, CGROUPS};
 use crate::runtime::stats;
+use crate::volume::layout::Layout;
+use crate::volume::pod_home::CLAIM_LINKS;
 use model::revision::Millis;
 use nix::sys::stat::{major, minor};
 use node::agent::machine::Machine;
 use node::agent::pressure::{Availability, ResourceMeter as _};
 use node::runtime::{ContainerView, Counters, Runtime, RuntimeError, SandboxView};
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +24,8 @@ pub(crate) struct Source {
     pub(crate) meter: Arc<HostMeter>,
     /// The agent's directory.
     pub(crate) dir: PathBuf,
+    /// The claims that are being measured. The file system of one may never answer.
+    pub(crate) measuring: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 pub(super) struct Snapshot {
@@ -47,6 +52,13 @@ pub(super) struct Pod {
     /// Empty for a pod in the machine's network.
     pub(super) interfaces: Vec<Interface>,
     pub(super) containers: Vec<(ContainerView, Reading)>,
+    pub(super) claims: Vec<ClaimUsage>,
+}
+
+pub(super) struct ClaimUsage {
+    pub(super) claim: String,
+    pub(super) volume: String,
+    pub(super) disk: FileSystem,
 }
 
 /// The usage of a machine, a pod or a container.
@@ -119,7 +131,29 @@ impl Source {
             devices.entry(numbers.clone()).or_insert_with(|| kernel::device_name(numbers));
         }
         snapshot.devices = devices;
+        futures::future::join_all(snapshot.pods.iter_mut().map(|pod| self.measure_claims(pod)))
+            .await;
         Ok(snapshot)
+    }
+
+    async fn measure_claims(&self, pod: &mut Pod) {
+        let links = Layout::of(&self.dir).pods().join(&pod.sandbox.uid).join(CLAIM_LINKS);
+        for link in
+            std::fs::read_dir(links).into_iter().flatten().flatten().map(|entry| entry.path())
+        {
+            if !self.measuring.lock().insert(link.clone()) {
+                continue;
+            }
+            let measuring = self.measuring.clone();
+            let task = rt::blocking("volume metrics", move || {
+                let usage = claim_usage(&link);
+                measuring.lock().remove(&link);
+                usage
+            });
+            if let Some(Ok(usage)) = rt::timeout(VOLUME_METRICS_WAIT, task).await {
+                pod.claims.extend(usage);
+            }
+        }
     }
 }
 
@@ -178,7 +212,15 @@ fn measure_pod(
         total: read(id, counters),
         interfaces: interfaces.unwrap_or_default(),
         containers,
+        claims: Vec::new(),
     }
+}
+
+/// `None` for a block volume.
+fn claim_usage(link: &Path) -> Option<ClaimUsage> {
+    let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
+    let disk = link.is_dir().then(|| file_system(link))??;
+    Some(ClaimUsage { claim: name(link)?, volume: name(&link.read_link().ok()?)?, disk })
 }
 
 fn file_system(dir: &Path) -> Option<FileSystem> {

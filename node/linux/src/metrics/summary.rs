@@ -1,19 +1,12 @@
 //! Renders a snapshot as `/stats/summary` (kubelet: `stats/v1alpha1`).
 use super::kernel::Interface;
-use super::snapshot::{Pod, Reading, Snapshot};
+use super::snapshot::{FileSystem, Pod, Reading, Snapshot};
 use model::revision::Millis;
 use serde_json::{Value, json};
 
 pub(super) fn render(snapshot: &Snapshot) -> String {
     let time = snapshot.time.rfc3339();
-    let disk = snapshot.disk.as_ref().map(|disk| {
-        json!({
-            "time": time, "capacityBytes": disk.capacity_bytes,
-            "availableBytes": disk.available_bytes, "usedBytes": disk.used_bytes,
-            "inodes": disk.inodes, "inodesFree": disk.inodes_free,
-            "inodesUsed": disk.inodes.saturating_sub(disk.inodes_free),
-        })
-    });
+    let disk = snapshot.disk.as_ref().map(|disk| file_system(disk, &time));
     let processes = snapshot
         .pids
         .map(|pids| json!({"time": time, "maxpid": pids.total, "curproc": pids.total - pids.free}));
@@ -31,7 +24,24 @@ pub(super) fn render(snapshot: &Snapshot) -> String {
     summary.to_string()
 }
 
-fn pod(Pod { sandbox, total, interfaces, containers }: &Pod, time: &str) -> Value {
+fn file_system(disk: &FileSystem, time: &str) -> Value {
+    json!({
+        "time": time, "capacityBytes": disk.capacity_bytes,
+        "availableBytes": disk.available_bytes, "usedBytes": disk.used_bytes,
+        "inodes": disk.inodes, "inodesFree": disk.inodes_free,
+        "inodesUsed": disk.inodes.saturating_sub(disk.inodes_free),
+    })
+}
+
+fn pod(Pod { sandbox, total, interfaces, containers, claims }: &Pod, time: &str) -> Value {
+    let volumes = claims.iter().filter_map(|usage| {
+        let mut volume = file_system(&usage.disk, time);
+        let claim = json!({"name": usage.claim, "namespace": sandbox.namespace});
+        volume
+            .as_object_mut()?
+            .extend([("name".into(), json!(usage.volume)), ("pvcRef".into(), claim)]);
+        Some(volume)
+    });
     let containers = containers.iter().map(|(container, reading)| {
         let limit = container.limits.and_then(|limits| limits.memory_bytes?.try_into().ok());
         json!({
@@ -43,7 +53,7 @@ fn pod(Pod { sandbox, total, interfaces, containers }: &Pod, time: &str) -> Valu
         "podRef": {"name": sandbox.name, "namespace": sandbox.namespace, "uid": sandbox.uid},
         "startTime": sandbox.created.rfc3339(), "containers": containers.collect::<Value>(),
         "cpu": cpu(total, time), "memory": memory(total, None, time),
-        "network": network(interfaces, time),
+        "network": network(interfaces, time), "volume": volumes.collect::<Value>(),
     })
 }
 

@@ -110,7 +110,7 @@ impl Bridge {
         self.write_source_checks(&mut state, range).await?;
 
         let netns = self.dir.join("netns").join(id);
-        netns::make(&netns).await?;
+        netns::make(&netns, spec.first_host_id).await?;
         let (host, inside) = veth_names(id);
         let pod = links::PodInterface { ip, range, mtu: self.mtu };
         links::join(&self.bridge, &host, &inside, &netns, pod).await?;

@@ -1,27 +1,33 @@
 //! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter
 //! them.
 use crate::context::Context as _;
+use crate::user_namespace::NamespaceHolder;
 use node::network::NetworkError;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::path::Path;
 
-/// Creates a namespace at `path` unless one exists there.
-pub(super) async fn make(path: &Path) -> Result<(), NetworkError> {
+/// Creates a namespace at `path` unless one exists there. With `first_id`, a new user namespace
+/// owns it.
+pub(super) async fn make(path: &Path, first_id: Option<u32>) -> Result<(), NetworkError> {
     if is_namespace(path) {
         return Ok(());
     }
-    let mount_point = path.to_owned();
-    inside(None, move || async move {
-        const OPERATION: &str = "mount the pod's network namespace";
-        std::fs::File::create(&mount_point).cannot(OPERATION)?;
-        let ours = Path::new("/proc/thread-self/ns/net");
-        mount(Some(ours), &mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-            .cannot(OPERATION)?;
-        Ok(())
-    })
-    .await
+    if let Some(first_id) = first_id {
+        let holder =
+            NamespaceHolder::with_network(first_id).cannot("create the pod's user namespace")?;
+        return persist(&holder.file("ns/net"), path);
+    }
+    let path = path.to_owned();
+    inside(None, move || async move { persist(Path::new("/proc/thread-self/ns/net"), &path) }).await
+}
+
+fn persist(namespace: &Path, mount_point: &Path) -> Result<(), NetworkError> {
+    const OPERATION: &str = "mount the pod's network namespace";
+    std::fs::File::create(mount_point).cannot(OPERATION)?;
+    Ok(mount(Some(namespace), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        .cannot(OPERATION)?)
 }
 
 /// Unmounts the namespace. The kernel frees it when its last process exits.

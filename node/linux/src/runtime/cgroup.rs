@@ -63,6 +63,13 @@ pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
 /// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers and its
 /// overhead; otherwise all pods would get equal CPU time on a busy host, whatever they request.
 pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
+    if let Some(all) = pod.node_limits
+        && let Err(error) =
+            limit(&dirs(ROOT), Limits { cpu_shares: all.cpu_shares.min(CPU_SHARES_MAX), ..all })
+    {
+        tracing::warn!(%error, "cannot limit the cgroup of all pods; will retry at the next start");
+    }
+
     let there = containers
         .iter()
         .filter(|container| container.end.is_none())

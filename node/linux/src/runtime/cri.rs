@@ -86,6 +86,8 @@ impl Cri {
             client.call(method!(image "ImageFsInfo"), cri::Empty {}).await.unwrap_or_default();
         let disk = disks.image_filesystems.into_iter().find_map(|disk| disk.fs_id);
         let runtime_info = RuntimeInfo {
+            app_armor: super::app_armor::is_enabled(),
+            user_namespaces: Vec::new(),
             hollow: false,
             name: "cri".into(),
             scheme: version.runtime_name,

@@ -4,16 +4,17 @@ use crate::context::Context as _;
 use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
-use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
+use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
-    cgroup, container_view, embedded_storage, gvisor, gvisor_root, image_volumes, oci, process,
-    stats,
+    cgroup, container_id, container_view, embedded_storage, gvisor, gvisor_root, image_volumes,
+    oci, process, stats,
 };
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
     STATE_FILE, SandboxRecord, ShimRequest, StateRecord,
 };
+use crate::user_namespace;
 use model::backoff::doubling;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
@@ -157,19 +158,13 @@ impl Embedded {
             .map_err(|_| RuntimeError::NotFound(format!("sandbox {id} not found")))
     }
 
-    /// A container's sandbox and directory. Container ids begin with their sandbox's.
+    /// A container's sandbox and directory.
     fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
-        let sandbox = id
-            .split_once('.')
-            .map(|(sandbox, _)| sandbox)
-            .filter(|sandbox| !sandbox.is_empty() && !id.contains('/'));
-        let dir = sandbox
-            .map(|sandbox| self.sandbox_dir(sandbox).join(CONTAINERS).join(id))
-            .filter(|dir| dir.is_dir());
-        match (sandbox, dir) {
-            (Some(sandbox), Some(dir)) => Ok((sandbox.to_owned(), dir)),
-            _ => Err(RuntimeError::NotFound(format!("container {id} not found"))),
-        }
+        let missing = || RuntimeError::NotFound(format!("container {id} not found"));
+        let sandbox = self.ids().into_iter().find(|one| container_id::is_in(id, one));
+        let sandbox = sandbox.ok_or_else(missing)?;
+        let dir = self.sandbox_dir(&sandbox).join(CONTAINERS).join(id);
+        if dir.is_dir() { Ok((sandbox, dir)) } else { Err(missing()) }
     }
 
     /// Removes unused image layers in the background.
@@ -263,13 +258,16 @@ impl Embedded {
         });
     }
 
-    async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
+    async fn create_sandbox(&self, mut spec: SandboxSpec) -> Result<String, RuntimeError> {
         let handler = self.handler(&spec)?;
+        handler::check_users(&spec, handler.as_ref())?;
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
         let dir = self.sandbox_dir(&id);
         std::fs::create_dir_all(dir.join(CONTAINERS)).cannot("create the sandbox's directory")?;
         let followed = spec.clone();
         let made = async {
+            spec.first_host_id =
+                spec.own_users.then(|| user_namespace::reserve(&dir)).transpose()?;
             let mut record = SandboxRecord {
                 id: id.clone(),
                 engine: self.engine,
@@ -392,7 +390,7 @@ impl Embedded {
         let image = registry::find(&self.images, &spec.image)
             .await?
             .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
-        let id = format!("{sandbox}.{:016x}", rt::random());
+        let id = container_id::new(sandbox);
         let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
         std::fs::create_dir_all(&dir).cannot("create the container's directory")?;
         if self.engine == Engine::Oci {
@@ -632,6 +630,8 @@ impl Runtime for Embedded {
             groups_policy: self.engine == Engine::Oci,
             handlers: self.handlers.keys().cloned().collect(),
             se_linux: super::se_linux::is_enabled(),
+            app_armor: self.engine == Engine::Oci && super::app_armor::is_enabled(),
+            user_namespaces: handler::with_user_namespaces(&self.handlers),
             image_dir: None,
             limitations: self.limitations.clone(),
         }
@@ -708,7 +708,7 @@ impl Runtime for Embedded {
     }
 
     fn start_problem(&self) -> Option<String> {
-        self.starts.problem.borrow().clone()
+        self.starts.problem.borrow().clone().or_else(|| self.network.problem())
     }
 
     fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {

@@ -4,7 +4,7 @@
 use crate::shim::protocol::{self, STATE_FILE, SandboxRecord, StateRecord};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use node::runtime::{ContainerSpec, Propagation, RuntimeError, SandboxSpec, SeccompProfile};
+use node::runtime::{Confinement, ContainerSpec, Propagation, RuntimeError, SandboxSpec};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -39,8 +39,10 @@ pub(super) fn check_container(pod: &SandboxSpec, spec: &ContainerSpec) -> Result
     let total = pod.total_limits;
     refuse_first(&[
         (spec.privileged, "privileged"),
+        (!spec.devices.is_empty(), "the devices of a plug-in"),
+        (!matches!(spec.app_armor, None | Some(Confinement::Unconfined)), "an AppArmor profile"),
         (!spec.target.is_empty(), "targetContainerName"),
-        (matches!(spec.seccomp, Some(SeccompProfile::Localhost(_))), "a Localhost seccompProfile"),
+        (matches!(spec.seccomp, Some(Confinement::Localhost(_))), "a Localhost seccompProfile"),
         (spec.mounts.iter().any(|one| one.propagation != Propagation::None), "mountPropagation"),
         (spec.mounts.iter().any(|one| one.device), "volumeDevices"),
         (

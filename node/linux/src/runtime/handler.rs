@@ -1,5 +1,6 @@
 //! Runtime handlers (KEP-585): the OCI runtime programs among which a RuntimeClass chooses.
 use crate::limits::RUNTIME_CALL_WAIT;
+use node::runtime::{RuntimeError, SandboxSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -133,6 +134,33 @@ fn locate(program: &str) -> Option<PathBuf> {
         dirs.map(|dir| dir.join(program)).find(|path| path.is_file())
     };
     std::path::absolute(found?).ok()
+}
+
+/// The names of the handlers that accept `hostUsers: false`, with the empty one for the default.
+pub(super) fn with_user_namespaces(handlers: &BTreeMap<String, Handler>) -> Vec<String> {
+    let able = handlers.iter().filter(|(_, handler)| !handler.gvisor);
+    let mut names: Vec<String> = able.map(|(name, _)| name.clone()).collect();
+    if names.iter().any(|name| name == DEFAULT_HANDLER) {
+        names.push(String::new());
+    }
+    names
+}
+
+/// Refuses a pod whose user namespace the handler cannot give it.
+pub(super) fn check_users(
+    pod: &SandboxSpec,
+    handler: Option<&Handler>,
+) -> Result<(), RuntimeError> {
+    let reason = match handler {
+        _ if !pod.own_users => return Ok(()),
+        _ if pod.share_processes => "it cannot be combined with shareProcessNamespace",
+        _ if pod.host_network || pod.host_pid || pod.host_ipc => {
+            "it cannot be combined with a namespace of the host"
+        }
+        Some(handler) if !handler.gvisor => return Ok(()),
+        _ => "this runtime has no user namespaces for pods",
+    };
+    Err(RuntimeError::Config(format!("hostUsers false: {reason}")))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a
 //! pod's containers share. Also removes their cgroups.
 use super::cgroup::{self, ROOT};
-use super::{devices, gvisor, seccomp, user};
+use super::{app_armor, cdi, container_id, devices, gvisor, seccomp, user};
 use crate::image::Image;
 use crate::limits::CONTAINER_PROCESSES_MAX;
 use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
@@ -253,6 +253,9 @@ fn runtime_spec(
             "bounding": capabilities, "effective": capabilities, "permitted": capabilities,
         },
     });
+    if let Some(profile) = app_armor::profile(spec, dir)? {
+        process["apparmorProfile"] = profile.into();
+    }
     if spec.no_new_privileges {
         process["noNewPrivileges"] = true.into();
     }
@@ -267,8 +270,10 @@ fn runtime_spec(
         "cgroupsPath": cgroup(sandbox, &container.id), "rootfsPropagation": "slave",
     });
     if spec.privileged {
-        linux["devices"] = devices::host_devices(Path::new("/dev")).into();
-    } else {
+        if !sandbox.spec.own_users {
+            linux["devices"] = devices::host_devices(Path::new("/dev")).into();
+        }
+    } else if !spec.unmasked {
         linux["maskedPaths"] = masked_paths().into();
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
@@ -455,6 +460,7 @@ pub fn write_bundle(
             .map_err(failed)?
     };
     let mut spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
+    cdi::apply(&mut spec, &container.spec.devices, &cdi::DIRS)?;
     if sandbox.is_gvisor() {
         gvisor::join_sandbox(&mut spec, sandbox);
     }
@@ -497,7 +503,7 @@ pub fn reclaim(cgroup: &str) {
     }
 }
 
-/// Kills the containers of a sandbox whose shim has exited. They are found by their ID prefix, so a
+/// Kills the containers of a sandbox whose shim has exited. They are found by their ids, so a
 /// newer sandbox of the pod is not affected.
 pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
     for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
@@ -505,7 +511,7 @@ pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
             child
                 .file_name()
                 .and_then(|name| name.to_str())
-                .is_some_and(|name| name.starts_with(sandbox))
+                .is_some_and(|name| container_id::is_in(name, sandbox))
         };
         child_cgroups(&dir).iter().filter(of_it).for_each(|child| kill_and_remove(child));
     }

@@ -1,6 +1,6 @@
 //! The seccomp filter in a container's runtime spec (`linux.seccomp`): the default profile as
 //! containerd has it, or a file of this machine.
-use node::runtime::{ContainerSpec, RuntimeError, SeccompProfile};
+use node::runtime::{Confinement, ContainerSpec, RuntimeError};
 use serde_json::{Value, json};
 use std::path::{Component, Path};
 
@@ -29,9 +29,9 @@ pub(super) fn filter(
 ) -> Result<Option<Value>, RuntimeError> {
     match &spec.seccomp {
         _ if spec.privileged => Ok(None),
-        None | Some(SeccompProfile::Unconfined) => Ok(None),
-        Some(SeccompProfile::RuntimeDefault) => Ok(Some(default_profile(capabilities))),
-        Some(SeccompProfile::Localhost(name)) => local_profile(name).map(Some),
+        None | Some(Confinement::Unconfined) => Ok(None),
+        Some(Confinement::RuntimeDefault) => Ok(Some(default_profile(capabilities))),
+        Some(Confinement::Localhost(name)) => local_profile(name).map(Some),
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
         let names = |capabilities: &[&str]| {
             let capabilities: Vec<String> = capabilities.iter().map(|&name| name.into()).collect();
             let spec = ContainerSpec {
-                seccomp: Some(SeccompProfile::RuntimeDefault),
+                seccomp: Some(Confinement::RuntimeDefault),
                 ..ContainerSpec::default()
             };
             let filter = filter(&spec, &capabilities).expect("a profile").expect("a filter");
@@ -124,11 +124,11 @@ mod tests {
                 .map(|found| found.is_some())
         };
         assert_eq!(filtered(None, false).ok(), Some(false));
-        assert_eq!(filtered(Some(SeccompProfile::Unconfined), false).ok(), Some(false));
-        assert_eq!(filtered(Some(SeccompProfile::RuntimeDefault), true).ok(), Some(false));
+        assert_eq!(filtered(Some(Confinement::Unconfined), false).ok(), Some(false));
+        assert_eq!(filtered(Some(Confinement::RuntimeDefault), true).ok(), Some(false));
         for name in ["../x.json", "/etc/x.json", "none.json"] {
             assert!(matches!(
-                filtered(Some(SeccompProfile::Localhost(name.into())), false),
+                filtered(Some(Confinement::Localhost(name.into())), false),
                 Err(RuntimeError::Config(_))
             ));
         }

@@ -11,6 +11,8 @@ pub(super) struct LogWriter {
     path: PathBuf,
     file: File,
     written: u64,
+    /// The time of the last line, in nanoseconds since the epoch.
+    last_nanos: u64,
     /// Unfinished lines of stdout and stderr.
     partial: [Vec<u8>; 2],
 }
@@ -22,7 +24,13 @@ impl LogWriter {
         }
         let file = File::options().create(true).append(true).open(path)?;
         let written = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), file, written, partial: [Vec::new(), Vec::new()] })
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            written,
+            last_nanos: 0,
+            partial: [Vec::new(), Vec::new()],
+        })
     }
 
     /// Appends output of the container.
@@ -34,12 +42,12 @@ impl LogWriter {
             partial.extend_from_slice(piece);
             if partial.last() == Some(&b'\n') {
                 partial.pop();
-                render(is_stderr, true, partial, &mut out);
+                render(&mut self.last_nanos, is_stderr, true, partial, &mut out);
                 partial.clear();
             }
             while partial.len() >= LOG_LINE_MAX {
                 let rest = partial.split_off(LOG_LINE_MAX);
-                render(is_stderr, false, partial, &mut out);
+                render(&mut self.last_nanos, is_stderr, false, partial, &mut out);
                 *partial = rest;
             }
         }
@@ -53,7 +61,7 @@ impl LogWriter {
             return Ok(());
         }
         let mut out = Vec::new();
-        render(is_stderr, false, &partial, &mut out);
+        render(&mut self.last_nanos, is_stderr, false, &partial, &mut out);
         self.write(&out)
     }
 
@@ -72,15 +80,18 @@ impl LogWriter {
     }
 }
 
-fn render(is_stderr: bool, full: bool, line: &[u8], out: &mut Vec<u8>) {
-    let now = rt::wall().0;
-    let stamp = Millis(now).rfc3339();
-    // The format has nanoseconds, but `rt` gives milliseconds.
+/// Each line gets a later time, because log stores drop equal lines of the same time.
+fn render(last_nanos: &mut u64, is_stderr: bool, full: bool, line: &[u8], out: &mut Vec<u8>) {
+    let now = rt::wall().0.saturating_mul(1_000_000);
+    let was_clock_set_back = last_nanos.saturating_sub(now) > 1_000_000_000;
+    *last_nanos = if was_clock_set_back { now } else { now.max(last_nanos.saturating_add(1)) };
+    let stamp = Millis(*last_nanos / 1_000_000).rfc3339();
+    // Writing to memory cannot fail.
     let _ = write!(
         out,
-        "{}.{:03}000000Z {} {} ",
+        "{}.{:09}Z {} {} ",
         &stamp[..19],
-        now % 1_000,
+        *last_nanos % 1_000_000_000,
         if is_stderr { "stderr" } else { "stdout" },
         if full { "F" } else { "P" }
     );
@@ -107,6 +118,7 @@ mod tests {
         assert_eq!(rest[..3], ["stdout F one", "stderr F oops", "stdout F two"]);
         assert!(rest[3].starts_with("stdout P xxx") && rest[3].len() == LOG_LINE_MAX + 9);
         assert_eq!(rest[4], "stdout P xxxxx");
+        assert!(text.lines().is_sorted_by(|first, second| first[..30] < second[..30]));
         assert_eq!(text.as_bytes()[30], b' ');
     }
 }

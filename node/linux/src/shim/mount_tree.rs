@@ -9,6 +9,7 @@ use std::path::Path;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x04;
 const MOVE_MOUNT_T_SYMLINKS: libc::c_uint = 0x10;
 const MOUNT_ATTR_RDONLY: u64 = 1;
+const MOUNT_ATTR_IDMAP: u64 = 0x10_0000;
 
 /// Copies the mount of `path` and the mounts below it.
 pub(super) fn copy(path: &Path) -> nix::Result<OwnedFd> {
@@ -25,8 +26,16 @@ pub(super) fn copy(path: &Path) -> nix::Result<OwnedFd> {
 
 /// Makes the top mount of a copy read-only. It needs Linux 5.12.
 pub(super) fn make_read_only(copy: &OwnedFd) -> nix::Result<()> {
-    // `struct mount_attr`, whose first field has the attributes to set.
-    let attributes = [MOUNT_ATTR_RDONLY, 0, 0, 0];
+    set_attributes(copy, [MOUNT_ATTR_RDONLY, 0, 0, 0])
+}
+
+/// Makes the top mount of a copy show each owner as the user with that id in the namespace `users`.
+pub(super) fn map_ids(copy: &OwnedFd, users: &std::fs::File) -> nix::Result<()> {
+    set_attributes(copy, [MOUNT_ATTR_IDMAP, 0, 0, users.as_raw_fd().unsigned_abs().into()])
+}
+
+/// `attributes` is a `struct mount_attr`.
+fn set_attributes(copy: &OwnedFd, attributes: [u64; 4]) -> nix::Result<()> {
     let fd = copy.as_raw_fd();
     let size = size_of_val(&attributes);
     // SAFETY: the call reads one C string and `size` bytes.

@@ -4,6 +4,7 @@
 use super::error::ShimError;
 use super::pause;
 use super::protocol::SandboxRecord;
+use super::users::{self, PodUsers};
 use crate::context::Context as _;
 use crate::runtime::oci::PID_NAMESPACE_FILE;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -12,19 +13,30 @@ use std::path::{Path, PathBuf};
 
 /// Moves the shim into the pod's namespaces: what is started from here inherits network, host name,
 /// IPC and mounts.
-pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), ShimError> {
+pub(super) fn enter(
+    dir: &Path,
+    record: &SandboxRecord,
+    users: Option<&PodUsers>,
+) -> Result<(), ShimError> {
+    let create = |kind, name| match users {
+        Some(users) => users.unshare(kind, name),
+        None => Ok(unshare(kind)?),
+    };
     if let Some(netns) = &record.netns {
         let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
         setns(file, CloneFlags::CLONE_NEWNET).cannot("enter the pod's network namespace")?;
     }
     if !record.spec.host_network {
-        unshare(CloneFlags::CLONE_NEWUTS).cannot("create the pod's UTS namespace")?;
+        create(CloneFlags::CLONE_NEWUTS, "uts").cannot("create the pod's UTS namespace")?;
         nix::unistd::sethostname(&record.spec.hostname).cannot("set the pod's host name")?;
     }
     if !record.spec.host_ipc {
-        unshare(CloneFlags::CLONE_NEWIPC).cannot("create the pod's IPC namespace")?;
+        create(CloneFlags::CLONE_NEWIPC, "ipc").cannot("create the pod's IPC namespace")?;
     }
     enter_mount_namespace(dir, record)?;
+    if users.is_some() {
+        PodUsers::mount_stage()?;
+    }
     if record.spec.share_processes {
         pause::start(&dir.join(PID_NAMESPACE_FILE), &dir.join("shm"))?;
     }
@@ -82,6 +94,7 @@ fn set_sysctls(record: &SandboxRecord) -> Result<(), String> {
 }
 
 pub(super) fn discard(dir: &Path) {
+    users::discard(dir);
     let _ = umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH);
 }
 

@@ -7,6 +7,7 @@ use super::console::ConsoleSocket;
 use super::error::ShimError;
 use super::protocol::{self, ContainerRecord, STATE_FILE, SandboxRecord, StateRecord};
 use super::stdio::Pipes;
+use super::users::PodUsers;
 use super::{mount_targets, oci, propagation};
 use crate::context::Context as _;
 use crate::runtime::handler::Handler;
@@ -34,6 +35,7 @@ pub(super) struct OciEngine {
     sandbox: SandboxRecord,
     handler: Handler,
     host_mount_namespace: File,
+    users: Option<PodUsers>,
     /// The process of the pod's gVisor sandbox.
     pub(super) gvisor_pid: Option<i32>,
 }
@@ -84,13 +86,14 @@ impl OciEngine {
             sandbox: sandbox.clone(),
             handler,
             host_mount_namespace: File::open(own).at(own)?,
+            users: PodUsers::open(sandbox)?,
             gvisor_pid: None,
         };
         if engine.handler.gvisor {
             oci::enter_mount_namespace(dir, sandbox)?;
             engine.gvisor_pid = Some(engine.start_gvisor()?);
         } else {
-            oci::enter(dir, sandbox)?;
+            oci::enter(dir, sandbox, engine.users.as_ref())?;
         }
         Ok(engine)
     }
@@ -116,9 +119,14 @@ impl OciEngine {
         record: &ContainerRecord,
     ) -> Result<Progress, ShimError> {
         let spec = &record.spec;
-        oci::mount_root(dir, &record.run.lowers, spec.privileged).map_err(ShimError::Oci)?;
+        let mapped = self.users.as_ref().map(|users| users.map_layers(dir, record)).transpose()?;
+        oci::mount_root(dir, mapped.as_ref().unwrap_or(&record.run.lowers), spec.privileged)
+            .map_err(ShimError::Oci)?;
         let shm = bundle::shared_memory(&self.dir, &self.sandbox);
         mount_targets::check(&dir.join("rootfs"), &shm, spec)?;
+        if let Some(users) = &self.users {
+            users.map_spec(dir)?;
+        }
 
         let limited = spec.limits().is_bounded() || self.sandbox.spec.limits.is_bounded();
         let container = NewContainer {

@@ -148,6 +148,10 @@ impl Layout {
         self.kubelet.join("plugins")
     }
 
+    pub(crate) fn device_plugins(&self) -> PathBuf {
+        self.kubelet.join("device-plugins")
+    }
+
     pub(super) fn registry(&self) -> PathBuf {
         self.kubelet.join("plugins_registry")
     }
@@ -158,7 +162,7 @@ impl Layout {
     }
 
     /// The path on this machine for a path that a pod names as if its node were a kubelet.
-    pub(super) fn redirect(&self, path: &Path) -> PathBuf {
+    pub(crate) fn redirect(&self, path: &Path) -> PathBuf {
         let is_log = |rest: &Path| {
             let inside = |dir: &PathBuf| self.logs().join(rest).starts_with(dir);
             rest.as_os_str().is_empty() || [self.pod_logs(), self.log_links()].iter().any(inside)

@@ -4,9 +4,10 @@
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
 mod deleted;
+mod pod_mounts;
 mod reclaimed;
 
-use super::layout::{KUBELET_DIR, path_component};
+use super::layout::{KUBELET_DIR, Layout, path_component};
 use super::{empty_dir, fs_group, host_path, mount};
 use crate::limits::VOLUME_FREE_BYTES_MIN;
 use crate::tree::{self, ignore_missing};
@@ -26,7 +27,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
@@ -65,6 +66,8 @@ pub struct LocalDriver {
     agent_dir: PathBuf,
     root: PathBuf,
     deleted: DeletedVolumes,
+    /// Set if volumes are also mounted in their pods' directories.
+    layout: Option<Layout>,
     /// By volume name. A volume is never published while it is being reclaimed.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -76,7 +79,19 @@ impl LocalDriver {
     pub fn new(agent_dir: &Path) -> Self {
         let root = agent_dir.join(DIR);
         let deleted = DeletedVolumes::new(&root, agent_dir);
-        Self { agent_dir: agent_dir.to_owned(), root, deleted, locks: Mutex::default() }
+        Self {
+            agent_dir: agent_dir.to_owned(),
+            root,
+            deleted,
+            layout: None,
+            locks: Mutex::default(),
+        }
+    }
+
+    /// Also mounts each `local` volume where a kubelet does, if this process may.
+    #[must_use]
+    pub fn with_mounts(self) -> Self {
+        Self { layout: crate::privileges::may_mount().then(|| Layout::of(&self.agent_dir)), ..self }
     }
 
     fn lock(&self, name: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
@@ -236,8 +251,17 @@ impl VolumeDriver for LocalDriver {
     ) -> DriverFuture<'a, PathBuf> {
         Box::pin(async move {
             let volume = PersistentVolume::new(volume);
-            let (name, path) = self.locate(volume)?;
+            let (name, mut path) = self.locate(volume)?;
             let _guard = self.lock(name).await;
+            let has_files =
+                volume.spec().local().present().is_some() && volume.spec().volume_mode() != "Block";
+            let layout = if has_files { self.layout.as_ref() } else { None };
+            if let Some(layout) = layout
+                && path.metadata().is_ok_and(|meta| meta.file_type().is_block_device())
+            {
+                path = pod_mounts::add(layout, &pod.metadata.uid, volume, &path, read_only).await?;
+            }
+
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
             let mark = marks.join(name);
             let failed = |error| VolumeError::disk(&path, error);
@@ -260,12 +284,18 @@ impl VolumeDriver for LocalDriver {
             fs::create_dir_all(&marks)
                 .and_then(|()| File::create(&mark))
                 .map_err(|error| VolumeError::disk(&self.agent_dir, error))?;
+            if let Some(layout) = layout {
+                pod_mounts::add(layout, &pod.metadata.uid, volume, &path, read_only).await?;
+            }
             Ok(path)
         })
     }
 
     fn unpublish<'a>(&'a self, pod_uid: &'a str) -> DriverFuture<'a, ()> {
         Box::pin(async move {
+            if let Some(layout) = &self.layout {
+                pod_mounts::remove(layout, pod_uid)?;
+            }
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(pod_uid)?);
             tree::remove(&marks).map_err(|error| VolumeError::disk(&marks, error))?;
             Ok(())

@@ -16,7 +16,7 @@ pub(super) fn is_root() -> bool {
 }
 
 /// Ensures a directory with exactly this mode. A symlink at `path` is an error.
-pub(super) fn directory(path: &Path, mode: u32) -> io::Result<()> {
+pub(crate) fn directory(path: &Path, mode: u32) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
         Ok(meta) if !meta.is_dir() => return Err(io::Error::from(ErrorKind::NotADirectory)),
         Ok(meta) if meta.permissions().mode() & 0o7777 == mode => return Ok(()),

@@ -15,6 +15,8 @@ const OWN: [&str; 6] = [
 ];
 /// Holds a symlink to each volume that a driver or a plug-in has published.
 const PUBLISHED: &str = "published";
+/// Holds a symlink for each claim, which leads to its entry in `PUBLISHED`.
+pub(crate) const CLAIM_LINKS: &str = "claims";
 
 pub(super) struct PodHome<'a> {
     layout: &'a Layout,
@@ -49,7 +51,7 @@ impl<'a> PodHome<'a> {
 
     /// The trees that are deleted with the pod. No plug-in mounts anything in them.
     pub(super) fn own_trees(&self) -> Vec<PathBuf> {
-        OWN.iter().chain(&[PUBLISHED]).map(|name| self.dir.join(name)).collect()
+        OWN.iter().chain(&[PUBLISHED, CLAIM_LINKS]).map(|name| self.dir.join(name)).collect()
     }
 
     pub(super) fn host_path(&self, host: &HostPath) -> PathBuf {

@@ -11,7 +11,7 @@ use node::pod::resources::Limits;
 use node::pod::spec::Pod;
 use node::runtime::exec_output::collect;
 use node::runtime::{
-    ContainerSpec, Dns, Mount, Propagation, Runtime, RuntimeError, SandboxSpec, SeccompProfile,
+    Confinement, ContainerSpec, Dns, Mount, Propagation, Runtime, RuntimeError, SandboxSpec,
 };
 use node::volume::Volumes as _;
 use node_linux::volume::Directory;
@@ -148,14 +148,14 @@ pub(super) async fn security_context(fixture: &RuntimeFixture, runtime: &dyn Run
         spec.groups = vec![2_000];
         spec.no_new_privileges = true;
         spec.capabilities_drop = vec!["ALL".into()];
-        spec.seccomp = Some(SeccompProfile::RuntimeDefault);
+        spec.seccomp = Some(Confinement::RuntimeDefault);
     });
     assert_eq!(strict.await, ["1000", "1001 2000", "0000000000000000", "1", "2", "no"]);
 
     let uid = format!("filter-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     let spec = ContainerSpec {
-        seccomp: Some(SeccompProfile::RuntimeDefault),
+        seccomp: Some(Confinement::RuntimeDefault),
         ..shell(fixture, "c", "while :; do sleep 0.05; done")
     };
     let made = runtime.create(&id, spec).await.expect("creates");

@@ -7,7 +7,7 @@ use crate::pod::resources::{
 };
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::pod::sysctl;
-use crate::runtime::{ContainerSpec, HostPort, Mount, SandboxSpec, SeccompProfile};
+use crate::runtime::{Confinement, ContainerSpec, HostPort, Mount, SandboxSpec};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -56,6 +56,8 @@ pub(crate) fn sandbox(
         host_network: spec.host_network,
         host_pid: spec.host_pid,
         host_ipc: spec.host_ipc,
+        own_users: spec.host_users == Some(false),
+        first_host_id: None,
         share_processes: spec.share_process_namespace,
         privileged: spec
             .init_containers
@@ -68,6 +70,7 @@ pub(crate) fn sandbox(
         limits: pod_limits(pod),
         overhead_cpu_shares: overhead(pod).cpu_shares,
         total_limits: total_limits(pod),
+        node_limits: defaults.node_limits,
         runtime_handler: None,
         ports: if spec.host_network {
             Vec::new()
@@ -163,6 +166,9 @@ pub(crate) fn container(
         capabilities_add: own.capabilities.add.clone(),
         capabilities_drop: own.capabilities.drop.clone(),
         seccomp: own.seccomp_profile.as_ref().or(all.seccomp_profile.as_ref()).map(profile),
+        app_armor: pod.app_armor_profile(container).as_ref().map(profile),
+        unmasked: own.proc_mount == "Unmasked" && pod.spec.host_users == Some(false),
+        devices: Vec::new(),
         cpu_shares: limits.cpu_shares,
         cpu_quota: limits.cpu_quota,
         memory_bytes: limits.memory_bytes,
@@ -182,11 +188,11 @@ pub(crate) fn container(
     })
 }
 
-fn profile(requested: &SecurityProfile) -> SeccompProfile {
+fn profile(requested: &SecurityProfile) -> Confinement {
     match requested.kind.as_str() {
-        "RuntimeDefault" => SeccompProfile::RuntimeDefault,
-        "Localhost" => SeccompProfile::Localhost(requested.localhost_profile.clone()),
-        _ => SeccompProfile::Unconfined,
+        "RuntimeDefault" => Confinement::RuntimeDefault,
+        "Localhost" => Confinement::Localhost(requested.localhost_profile.clone()),
+        _ => Confinement::Unconfined,
     }
 }
 

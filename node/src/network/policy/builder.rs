@@ -3,6 +3,7 @@ use super::table::{DNS_PORT, PolicyTable, Ports, Ranges, Rule};
 use crate::limits::POLICY_ELEMENTS_MAX;
 use crate::network::address::Cidr;
 use crate::service_proxy::table::Protocol;
+use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
 use api::network_policy::{
     self, Direction, Namespaces, ParsedPolicy, PeerSelector, Peers, PolicyRule, Port, PortNumber,
     named_ports,
@@ -65,6 +66,21 @@ pub fn policy_table(inputs: &PolicyInputs) -> (PolicyTable, Vec<String>) {
         over_limit.extend(first_over_limit);
     }
     (builder.table, over_limit)
+}
+
+/// A member that listens on loopback is published with another address than the filter sees. That
+/// published address decides.
+fn with_member_loopback(ranges: &[(u32, u32)]) -> Vec<(u32, u32)> {
+    let loopback = Ipv4Addr::LOCALHOST.to_bits();
+    let mut result = Vec::new();
+    for &(first, last) in ranges {
+        let around = [(first, last.min(loopback - 1)), (first.max(loopback + 1), last)];
+        result.extend(around.into_iter().filter(|(first, last)| first <= last));
+        if (first..=last).contains(&MEMBER_LOOPBACK.to_bits()) {
+            result.push((loopback, loopback));
+        }
+    }
+    result
 }
 
 fn namespace_of(object: &Value) -> &str {
@@ -205,7 +221,7 @@ impl<'a> Builder<'a> {
             return *index;
         }
 
-        let mut ranges = peers.ranges.clone();
+        let mut ranges = with_member_loopback(&peers.ranges);
         for selector in &peers.selectors {
             let namespaces = self.pods.iter().filter(|(name, _)| self.covers(selector, name));
             let pods = namespaces.flat_map(|(_, pods)| pods);

@@ -235,8 +235,13 @@ fn the_first_node_of_a_machine_opens_its_ports_for_all_its_endpoints() {
     ];
     let address = Ipv4Addr::new(192, 0, 2, 1);
     let opened = |node, neighbour| {
-        let host =
-            Host { node, address: Some(address), neighbours: &[neighbour], dns_address: None };
+        let host = Host {
+            node,
+            zone: None,
+            address: Some(address),
+            neighbours: &[neighbour],
+            dns_address: None,
+        };
         let port = service_ports(&services, &slices, host).remove(0);
         (port.balancer_addresses, port.node_port, port.health_check)
     };

@@ -4,6 +4,8 @@ use crate::validation::checks::{child_path, invalid_each, one_of, require_text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 /// Pod fields that an environment variable may refer to.
 const FIELDS: [&str; 9] = [
@@ -62,6 +64,35 @@ pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) 
     }
 }
 
+/// A variable from a file must name an emptyDir of the pod.
+pub(crate) fn validate_file_volumes(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let volumes = LazyCell::new(|| {
+        let volumes = items(spec, "volumes").iter();
+        volumes
+            .map(|one| (text(one, "name"), one["emptyDir"].is_object()))
+            .collect::<BTreeMap<_, _>>()
+    });
+    for list in ["initContainers", "containers", "ephemeralContainers"] {
+        for (index, container) in items(spec, list).iter().enumerate() {
+            for (at, variable) in items(container, "env").iter().enumerate() {
+                let Some(source) = variable["valueFrom"].get("fileKeyRef") else { continue };
+                let name = text(source, "volumeName");
+                let field =
+                    format!("{path}.{list}[{index}].env[{at}].valueFrom.fileKeyRef.volumeName");
+                match volumes.get(name) {
+                    Some(true) => {}
+                    Some(false) => errors.invalid_text(
+                        field,
+                        name,
+                        "referenced volume must be of type emptyDir",
+                    ),
+                    None => errors.not_found(field, name),
+                }
+            }
+        }
+    }
+}
+
 fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
     let name = require_text(variable, "name", path, errors);
     if !name.is_empty() {
@@ -95,7 +126,17 @@ fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
     if from["fileKeyRef"].is_object() {
         let path = child_path(&path, "fileKeyRef");
         for field in ["key", "volumeName", "path"] {
-            require_text(&from["fileKeyRef"], field, &path, errors);
+            let value = require_text(&from["fileKeyRef"], field, &path, errors);
+            let problems = match field {
+                _ if value.is_empty() => continue,
+                "key" => names::variable(value),
+                "volumeName" => names::label(value),
+                _ if value.split('/').any(|part| part == "..") => {
+                    vec!["must not contain '..'".into()]
+                }
+                _ => continue,
+            };
+            invalid_each(&child_path(&path, field), value, problems, errors);
         }
     }
     let sources = from.as_object().map_or(0, serde_json::Map::len);

@@ -43,6 +43,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     let volumes = volumes::validate(spec, path, errors);
     let claims = validate_resource_claims(spec, path, errors);
     containers::validate(spec, path, &containers::PodScope { volumes, claims }, errors);
+    super::environment::validate_file_volumes(spec, path, errors);
     one_of(
         &child_path(path, "restartPolicy"),
         text(spec, "restartPolicy"),

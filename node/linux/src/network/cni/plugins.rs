@@ -13,7 +13,6 @@ use crate::nft;
 use crate::shim::protocol;
 use node::network::address::Cidr;
 use node::network::cni::CniError;
-use node::network::routes::{DesiredRoutes, RouteChanges, Routes, RoutesError};
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
@@ -139,7 +138,7 @@ impl CniNetwork {
             && record.configuration.declares("ips")
         {
             record.capabilities.insert("ips".into(), json!([address]));
-            match self.add(id, &mut record).await {
+            match self.add(id, pod, &mut record).await {
                 Ok(attachment) => return Ok(attachment),
                 Err(error) => tracing::info!(
                     pod = pod.name, %error, "a pod cannot have its last address; asking for any"
@@ -147,12 +146,13 @@ impl CniNetwork {
             }
             record.capabilities.remove("ips");
         }
-        self.add(id, &mut record).await
+        self.add(id, pod, &mut record).await
     }
 
     async fn add(
         &self,
         id: &str,
+        pod: &SandboxSpec,
         record: &mut AttachmentRecord,
     ) -> Result<Attachment, NetworkError> {
         // Plug-ins refuse a second `ADD`, and a failed one may have left a link in the namespace.
@@ -161,7 +161,7 @@ impl CniNetwork {
         save(&dir, record).await?;
         std::fs::create_dir_all(&self.namespaces).cannot_on("create", &self.namespaces)?;
         crate::volume::mount::share(&self.namespaces)?;
-        netns::make(&record.netns).await?;
+        netns::make(&record.netns, pod.first_host_id).await?;
         filters::prepare_namespace(&record.netns).await?;
 
         let invocation = self.invocation("ADD", id, &dir, record);
@@ -318,6 +318,10 @@ fn load(dir: &Path) -> Result<Option<AttachmentRecord>, SystemError> {
 }
 
 impl PodNetwork for CniNetwork {
+    fn problem(&self) -> Option<String> {
+        self.configuration().err().map(|error| format!("NetworkPluginNotReady: {error}"))
+    }
+
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         *self.range.lock() = Some(Cidr::parse(cidr)?);
         Ok(())
@@ -351,36 +355,5 @@ impl PodNetwork for CniNetwork {
 
     fn purge(&self) -> NetworkFuture<'_, ()> {
         Box::pin(self.clear())
-    }
-}
-
-/// Applies the routes, and then fails if the network has no usable configuration, so that the Node
-/// reports `NetworkUnavailable`.
-pub(crate) struct CniRoutes {
-    pub(crate) network: Arc<CniNetwork>,
-    pub(crate) routes: Arc<dyn Routes>,
-}
-
-impl Routes for CniRoutes {
-    fn apply<'a>(
-        &'a self,
-        desired: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
-        Box::pin(async move {
-            let warning = self.routes.apply(desired).await?;
-            self.network.configuration().map_err(NetworkError::from)?;
-            Ok(warning)
-        })
-    }
-
-    fn update<'a>(
-        &'a self,
-        changed: &'a RouteChanges,
-    ) -> NetworkFuture<'a, Result<bool, RoutesError>> {
-        self.routes.update(changed)
-    }
-
-    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
-        self.routes.remove()
     }
 }

@@ -198,6 +198,7 @@ grpc::protobuf_messages! {
         #[13, string, repeated] masked_paths: Vec<String>,
         #[14, string, repeated] readonly_paths: Vec<String>,
         #[15, message, optional] seccomp: Option<CriSecurityProfile>,
+        #[16, message, optional] apparmor: Option<CriSecurityProfile>,
     }
 
     struct CriSecurityProfile {
@@ -237,6 +238,11 @@ grpc::protobuf_messages! {
         #[13, bool] stdin_once: bool,
         #[14, bool] tty: bool,
         #[15, message, optional] linux: Option<LinuxContainerConfig>,
+        #[17, message, repeated] cdi_devices: Vec<CriCdiDevice>,
+    }
+
+    struct CriCdiDevice {
+        #[1, string] name: String,
     }
 
     struct CriDevice {

@@ -6,8 +6,8 @@ use crate::limits::{CRI_ANNOTATION_BYTES_MAX, CRI_SANDBOX_BYTES_MAX};
 use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
-    ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec,
-    SandboxView, SeccompProfile, User,
+    Confinement, ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError,
+    SandboxSpec, SandboxView, User,
 };
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -170,11 +170,9 @@ pub(super) fn container(
         };
         bind(&mount.target, &mount.source, mount.read_only, propagation);
     }
-    let devices = spec.mounts.iter().filter(|mount| mount.device).map(|mount| cri::CriDevice {
-        container_path: mount.target.clone(),
-        host_path: mount.source.display().to_string(),
-        permissions: if mount.read_only { "r" } else { "rw" }.into(),
-    });
+    for (name, value) in spec.devices.iter().flat_map(|grant| grant.annotations.clone()) {
+        annotations.entry(name).or_insert(value);
+    }
     let mut labels = selector(Some(&pod.uid));
     labels.insert("io.kubernetes.pod.name".into(), pod.name.clone());
     labels.insert("io.kubernetes.pod.namespace".into(), pod.namespace.clone());
@@ -191,7 +189,13 @@ pub(super) fn container(
             .map(|(key, value)| cri::KeyValue { key: key.clone(), value: value.clone() })
             .collect(),
         mounts,
-        devices: devices.collect(),
+        devices: devices(spec),
+        cdi_devices: spec
+            .devices
+            .iter()
+            .flat_map(|grant| grant.cdi_names.clone())
+            .map(|name| cri::CriCdiDevice { name })
+            .collect(),
         labels,
         annotations,
         log_path: spec.log_path.display().to_string(),
@@ -200,6 +204,19 @@ pub(super) fn container(
         tty: spec.tty,
         linux: Some(linux(pod, spec)),
     }
+}
+
+fn devices(spec: &ContainerSpec) -> Vec<cri::CriDevice> {
+    let device = |source: &Path, target: &str, permissions: &str| cri::CriDevice {
+        container_path: target.into(),
+        host_path: source.display().to_string(),
+        permissions: permissions.into(),
+    };
+    let volumes = spec.mounts.iter().filter(|mount| mount.device).map(|mount| {
+        device(&mount.source, &mount.target, if mount.read_only { "r" } else { "rw" })
+    });
+    let files = spec.devices.iter().flat_map(|grant| &grant.files);
+    volumes.chain(files.map(|file| device(&file.source, &file.target, &file.permissions))).collect()
 }
 
 /// Names the image that was checked, because a pull can move its tag. A runtime takes a group only
@@ -259,20 +276,19 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
             readonly_rootfs: spec.read_only_root,
             supplemental_groups: spec.groups.iter().map(|&group| group.into()).collect(),
             no_new_privs: spec.no_new_privileges,
-            seccomp: Some(seccomp(spec)),
+            seccomp: Some(profile(spec.seccomp.as_ref(), &format!("{LOCAL_PROFILES}/"))),
+            apparmor: spec.app_armor.as_ref().map(|wanted| profile(Some(wanted), "")),
             masked_paths: if spec.privileged { Vec::new() } else { oci::masked_paths() },
             readonly_paths: paths(&oci::READ_ONLY_PATHS),
         }),
     }
 }
 
-fn seccomp(spec: &ContainerSpec) -> cri::CriSecurityProfile {
-    let (profile_type, localhost_ref) = match &spec.seccomp {
-        Some(SeccompProfile::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
-        Some(SeccompProfile::Localhost(name)) => {
-            (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}"))
-        }
-        None | Some(SeccompProfile::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
+fn profile(wanted: Option<&Confinement>, prefix: &str) -> cri::CriSecurityProfile {
+    let (profile_type, localhost_ref) = match wanted {
+        Some(Confinement::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
+        Some(Confinement::Localhost(name)) => (cri::PROFILE_LOCALHOST, format!("{prefix}{name}")),
+        None | Some(Confinement::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
     };
     cri::CriSecurityProfile { profile_type, localhost_ref }
 }

@@ -25,10 +25,13 @@ pub(super) struct Driver {
     pub(super) is_redirected: bool,
 }
 
+/// A device plug-in has no driver.
+type Attempt = Result<Option<Driver>, DriverError>;
+
 pub(super) struct CsiRegistry {
     layout: Layout,
     /// The result of the last attempt for each socket; `None` before the first has ended.
-    sockets: Mutex<BTreeMap<Socket, Option<Result<Driver, DriverError>>>>,
+    sockets: Mutex<BTreeMap<Socket, Option<Attempt>>>,
     drivers: watch::Sender<Vec<CsiNodeDriver>>,
     pub(super) changes: watch::Receiver<Vec<CsiNodeDriver>>,
 }
@@ -72,7 +75,7 @@ impl CsiRegistry {
     pub(super) fn find(&self, name: &str) -> Result<Driver, DriverError> {
         let sockets = self.sockets();
         let attempts = || sockets.values().flatten();
-        let found = attempts().flatten().rfind(|driver| driver.info.name == name);
+        let found = attempts().flatten().flatten().rfind(|driver| driver.info.name == name);
         found.cloned().ok_or_else(|| {
             let hint = match attempts().find_map(|attempt| attempt.as_ref().err()) {
                 Some(error) => format!("a registration has failed: {error}"),
@@ -82,7 +85,7 @@ impl CsiRegistry {
         })
     }
 
-    fn sockets(&self) -> MutexGuard<'_, BTreeMap<Socket, Option<Result<Driver, DriverError>>>> {
+    fn sockets(&self) -> MutexGuard<'_, BTreeMap<Socket, Option<Attempt>>> {
         self.sockets.lock()
     }
 
@@ -104,7 +107,7 @@ impl CsiRegistry {
 
     fn announce(&self) {
         let sockets = self.sockets();
-        let registered = sockets.values().flatten().flatten();
+        let registered = sockets.values().flatten().flatten().flatten();
         let by_name: BTreeMap<_, _> = registered.map(|one| (&one.info.name, &one.info)).collect();
         let list: Vec<CsiNodeDriver> = by_name.into_values().cloned().collect();
         self.drivers.send_if_modified(|known| std::mem::replace(known, list) != *known);
@@ -127,7 +130,10 @@ async fn keep_trying(registry: Weak<CsiRegistry>, layout: Layout, socket: Socket
         let succeeded = attempt.is_ok();
         let path = socket.path.display();
         match &attempt {
-            Ok(driver) => tracing::info!(driver = driver.info.name, "registered a CSI driver"),
+            Ok(None) => {}
+            Ok(Some(driver)) => {
+                tracing::info!(driver = driver.info.name, "registered a CSI driver")
+            }
             Err(error) => {
                 tracing::warn!(socket = %path, %error, "cannot register a CSI driver; will retry");
             }
@@ -146,14 +152,24 @@ async fn keep_trying(registry: Weak<CsiRegistry>, layout: Layout, socket: Socket
     }
 }
 
-async fn register(layout: &Layout, socket: &Path) -> Result<Driver, DriverError> {
+async fn register(layout: &Layout, socket: &Path) -> Attempt {
     let wait = CSI_REGISTRATION_WAIT;
     let name = socket.file_name().unwrap_or_default().to_string_lossy();
     let plugin: PluginInfo = call(socket, (REGISTRATION, "GetInfo"), NoFields {}, wait)
         .await
         .map_err(|status| DriverError::call(&name, "GetInfo", &describe(&status)))?;
 
-    let driver = describe_driver(layout, socket, &plugin).await;
+    let endpoint = Path::new(plugin.endpoint.trim_start_matches("unix://"));
+    let served =
+        if plugin.endpoint.is_empty() { socket.to_owned() } else { layout.redirect(endpoint) };
+    let driver = if plugin.r#type == "DevicePlugin" {
+        let registered = crate::devices::register_found(layout, &plugin.name, &served).await;
+        registered
+            .map(|()| None)
+            .map_err(|status| DriverError::call(&plugin.name, "Register", &describe(&status)))
+    } else {
+        describe_driver(served, endpoint, &plugin).await.map(Some)
+    };
     let error = driver.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let status = RegistrationStatus { plugin_registered: driver.is_ok(), error };
     let method = "NotifyRegistrationStatus";
@@ -164,8 +180,8 @@ async fn register(layout: &Layout, socket: &Path) -> Result<Driver, DriverError>
 }
 
 async fn describe_driver(
-    layout: &Layout,
-    registrar: &Path,
+    socket: PathBuf,
+    endpoint: &Path,
     plugin: &PluginInfo,
 ) -> Result<Driver, DriverError> {
     let name = path_component(&plugin.name)?;
@@ -174,9 +190,6 @@ async fn describe_driver(
         return Err(DriverError::Unsupported { driver: name.into(), feature: "version 1 of CSI" });
     }
 
-    let endpoint = Path::new(plugin.endpoint.trim_start_matches("unix://"));
-    let socket =
-        if plugin.endpoint.is_empty() { registrar.to_owned() } else { layout.redirect(endpoint) };
     let method = "NodeGetInfo";
     let node: NodeGetInfoResponse =
         call(&socket, (NODE_SERVICE, method), NoFields {}, CSI_REGISTRATION_WAIT)
