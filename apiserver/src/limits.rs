@@ -211,7 +211,20 @@ pub const WORKER_THREADS_PER_QUEUE: usize = 2;
 /// Open requests of one member to one aggregated API server, shared fairly between clients. Each
 /// needs a stream of a node's session, which has 192.
 pub const AGGREGATED_REQUESTS_MAX: usize = 64;
-/// The same for watches and upgraded connections. Those of three members leave streams for calls.
+/// The same for watches.
+pub const AGGREGATED_WATCHES_MAX: usize = 2_048;
+/// The watches on one HTTP/2 connection (RFC 9113, section 6.5.2), and the unread bytes of each.
+pub const WATCHES_A_CONNECTION: u32 = 100;
+pub const WATCH_WINDOW_BYTES: u32 = 64 << 10;
+/// The pause between two searches for garbage among aggregated objects, the objects on one page,
+/// and the objects of one resource.
+pub const AGGREGATED_GARBAGE_PAUSE: Duration = Duration::from_secs(10);
+pub const AGGREGATED_PAGE_ITEMS: usize = 100;
+pub const AGGREGATED_OBJECTS_MAX: usize = 100_000;
+/// The last changes of a deleted owner that are searched for the finalizer `orphan`.
+pub const OWNER_CHANGES_MAX: usize = 64;
+/// The upgraded connections to one server, and its watches over HTTP/1.1 if it runs in pods. Those
+/// of three members leave streams for calls.
 pub const AGGREGATED_STREAMS_MAX: usize = 48;
 /// The same for the calls of autoscalers and of terminating namespaces. Further ones wait.
 pub const AGGREGATED_OWN_CALLS_MAX: usize = 16;

@@ -7,6 +7,7 @@ mod availability;
 mod calls;
 pub(crate) mod documents;
 pub(crate) mod forward;
+mod garbage;
 pub mod identity;
 mod namespaces;
 pub(crate) mod routes;
@@ -22,8 +23,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Checks the aggregated API servers. The leader also writes their conditions, and deletes their
-/// objects in terminating namespaces. It never returns.
+/// objects that have lost their owners or their namespace. It never returns.
 pub async fn run(server: ApiServer) {
+    let server = &server;
     let state = &**server.state();
     let mut running = BTreeSet::new();
     let mut tasks = FuturesUnordered::new();
@@ -31,12 +33,17 @@ pub async fn run(server: ApiServer) {
         let revision = state.member().view().revision();
         let routes = state.routes();
         let checks = routes.all().map(|api| Task::Check(api.name.clone()));
-        let deletions = routes.with_content().next().map(|_| Task::DeleteContent);
+        let deletions = routes
+            .with_content()
+            .next()
+            .into_iter()
+            .flat_map(|_| [Task::DeleteContent, Task::CollectGarbage]);
         for task in checks.chain(deletions).filter(|task| running.insert(task.clone())) {
             tasks.push(Box::pin(async move {
                 match &task {
                     Task::Check(name) => availability::run(state, name).await,
                     Task::DeleteContent => namespaces::run(state).await,
+                    Task::CollectGarbage => garbage::run(server).await,
                 }
                 task
             }));
@@ -88,4 +95,5 @@ pub async fn read_metrics(
 enum Task {
     Check(Arc<str>),
     DeleteContent,
+    CollectGarbage,
 }

@@ -70,6 +70,8 @@ pub struct ExtensionRequest {
     pub body: Bytes,
     /// The server may receive the request twice. It is then sent again if a kept connection fails.
     pub repeatable: bool,
+    /// The response has no end, so it should share its connection.
+    pub is_watch: bool,
 }
 
 pub struct ExtensionResponse {

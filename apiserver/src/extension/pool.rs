@@ -16,6 +16,8 @@ type Servers = Mutex<BTreeMap<Server, Arc<KnownServer>>>;
 
 pub(super) struct KnownServer {
     pub tls: Tls,
+    /// The connections of open watches. Each watch holds its connection.
+    pub watched: tokio::sync::Mutex<Vec<Weak<WatchConnection>>>,
     state: Mutex<ServerUse>,
 }
 
@@ -33,6 +35,12 @@ pub(super) struct ServerConnection {
     pub sender: https::Sender,
 }
 
+pub(super) struct WatchConnection {
+    pub endpoint: Endpoint,
+    /// `None` with HTTP/1.1.
+    pub sender: Option<https::Sender>,
+}
+
 impl ServerPool {
     pub(super) fn server(&self, server: &Server) -> Result<Arc<KnownServer>, CallError> {
         if let Some(known) = self.0.lock().get(server) {
@@ -44,7 +52,11 @@ impl ServerPool {
             endpoints: Arc::default(),
             idle: Vec::new(),
         };
-        let known = Arc::new(KnownServer { tls: tls(server)?, state: Mutex::new(state) });
+        let known = Arc::new(KnownServer {
+            tls: tls(server)?,
+            watched: Default::default(),
+            state: Mutex::new(state),
+        });
 
         let mut servers = self.0.lock();
         if servers.is_empty() {
@@ -96,7 +108,7 @@ async fn expire(servers: Weak<Servers>) {
         servers.retain(|_, known| {
             let mut state = known.state.lock();
             state.idle.retain(|(since, _)| recent(*since));
-            recent(state.used)
+            recent(state.used) || Arc::strong_count(known) > 1
         });
         if servers.is_empty() {
             return;

@@ -86,8 +86,14 @@ impl WebhookClient {
             (USER_AGENT, HeaderValue::from_static("kube-apiserver-admission")),
         ]);
         let method = Method::POST;
-        let mut request =
-            ExtensionRequest { method, path: path(), headers, body: review, repeatable: true };
+        let mut request = ExtensionRequest {
+            method,
+            path: path(),
+            headers,
+            body: review,
+            repeatable: true,
+            is_watch: false,
+        };
         let exchange = async {
             let mut response = client.send(&self.server, request.clone()).await?;
             for _ in 0..WEBHOOK_REDIRECTS_MAX {

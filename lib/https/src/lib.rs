@@ -4,6 +4,7 @@
 mod bundle;
 mod client;
 mod connection;
+mod ecdsa;
 mod machine;
 mod proxy;
 pub mod spdy;

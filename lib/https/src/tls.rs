@@ -66,7 +66,7 @@ impl Tls {
         identity: Option<Identity<'_>>,
         bundles: impl FnOnce() -> Vec<PathBuf>,
     ) -> Result<Self, TlsError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::ecdsa::PROVIDER.clone();
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?;
@@ -108,10 +108,10 @@ impl Tls {
         SHARED.clone()
     }
 
-    /// Offers this application protocol (ALPN), such as `h2`.
+    /// Offers this application protocol (ALPN), such as `h2`, before those that it offers already.
     #[must_use]
     pub fn with_protocol(mut self, protocol: &str) -> Self {
-        Arc::make_mut(&mut self.0).alpn_protocols = vec![protocol.into()];
+        Arc::make_mut(&mut self.0).alpn_protocols.insert(0, protocol.into());
         self
     }
 
@@ -136,8 +136,9 @@ fn verifier(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Arc<BundleVerif
     let authorities = certificates(pem)?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());
+    let roots = Arc::new(roots);
     // Without revocation lists, this fails only if there are no roots.
-    let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let chains = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build();
     let chains = chains.map_err(|_| TlsError::NoAuthority)?;
-    Ok(Arc::new(BundleVerifier { chains, authorities }))
+    Ok(Arc::new(BundleVerifier { chains, roots, authorities }))
 }

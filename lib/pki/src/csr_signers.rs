@@ -97,7 +97,7 @@ impl CertificateRequest {
     /// # Errors
     /// If `pem` is not a certificate request.
     pub fn read(pem: &[u8]) -> Result<Self, PkiError> {
-        let bad = |why: String| PkiError::Certificate(format!("the request cannot be read: {why}"));
+        let bad = |why: String| PkiError::Request(format!("read: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
         let (_, request) = X509CertificationRequest::from_der(&block.contents)
             .map_err(|why| bad(why.to_string()))?;
@@ -142,12 +142,12 @@ impl Authority {
         seconds: Option<u64>,
         now: Millis,
     ) -> Result<String, PkiError> {
-        let bad =
-            |why: String| PkiError::Certificate(format!("the request cannot be signed: {why}"));
+        let bad = |why: String| PkiError::Request(format!("signed: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
         let (_, request) = X509CertificationRequest::from_der(&block.contents)
             .map_err(|why| bad(why.to_string()))?;
-        request.verify_signature().map_err(|why| bad(why.to_string()))?;
+        let supported = "use RSA, Ed25519, or ECDSA with P-256 or P-384 and SHA-256 or SHA-384";
+        request.verify_signature().map_err(|why| bad(format!("{why}; {supported}")))?;
         let asked = &request.certification_request_info;
         if model::reserved_names::in_subject(asked.subject.as_raw()) {
             return Err(bad(

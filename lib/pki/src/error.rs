@@ -5,6 +5,9 @@ pub enum PkiError {
     /// A local certificate or key cannot be used.
     #[error("the certificate cannot be used: {0}; join again with a new token")]
     Certificate(String),
+    /// A certificate request that cannot be read or signed.
+    #[error("the request cannot be {0}")]
+    Request(String),
     /// The name of a member or node is invalid.
     #[error("{0}")]
     Name(String),

@@ -118,6 +118,42 @@ def register(home, rutter, peer):
         eventually("OpenAPI", lambda: GROUP in str(send(rutter, "GET", "/openapi/v3")), 120)
 
 
+def connections(peer):
+    """The established TCP connections to the peer."""
+    return Path("/proc/net/tcp").read_text().count(f":{peer.connection.port:04X} 01 ")
+
+
+def collect_garbage(rutter):
+    """Deletes owners with each policy. Only orphans and the dependents of live owners stay."""
+    maps = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+
+    def create(path, name, **metadata):
+        body = (boat(name) if path == BOATS else {}) | {"metadata": {"name": name} | metadata}
+        return send(rutter, "POST", path, body)
+
+    wanted = {}
+    for at, (owners, dependents) in enumerate([(maps, BOATS), (BOATS, maps), (BOATS, BOATS)]):
+        for policy in ("Background", "Foreground", "Orphan", "Live"):
+            name = f"gc{at}-{policy.lower()}"
+            owner = create(owners, name)
+            reference = {"name": name, "uid": owner["metadata"]["uid"], "blockOwnerDeletion": True}
+            reference |= {field: owner[field] for field in ("apiVersion", "kind")}
+            create(dependents, f"{name}-child", ownerReferences=[reference])
+            if policy == "Live":
+                wanted |= {name: 0, f"{name}-child": 1}
+            else:
+                send(rutter, "DELETE", f"{owners}/{name}", {"propagationPolicy": policy})
+                wanted |= {f"{name}-child": 0} if policy == "Orphan" else {}
+
+    def is_collected():
+        found = [one for path in (maps, BOATS) for one in send(rutter, "GET", path)["items"]]
+        ours = [one["metadata"] for one in found if one["metadata"]["name"].startswith("gc")]
+        equal({one["name"]: len(one.get("ownerReferences", [])) for one in ours}, wanted)
+        return True
+
+    eventually("the collection", is_collected, 120, 1, AssertionError)
+
+
 def use(home, rutter, peer):
     """The steps of clients."""
     with step("kubectl finds the kind, and creates and lists objects"):
@@ -157,6 +193,19 @@ def use(home, rutter, peer):
         equal(response.status, 101)
         assert b'"type":"ADDED"' in response.fp.read(32)
         watcher.close()
+
+    with step("120 watches share two connections"):
+        watchers = [servers.cluster(os.environ["KUBECONFIG"]).connection for _ in range(120)]
+        before = connections(peer)
+        for watcher in watchers:
+            watcher.request("GET", f"{BOATS}?watch=1")
+            equal(json.loads(watcher.getresponse().readline())["type"], "ADDED")
+        # The member's own calls may have opened some too.
+        assert connections(peer) - before < 6
+        for watcher in watchers:
+            watcher.close()
+    with step("dependents follow their owners across both servers"):
+        collect_garbage(rutter)
 
     with step("a namespace goes after its objects on the server"):
         path = f"/api/v1/namespaces/{NAMESPACE}"

@@ -62,19 +62,33 @@ pub(super) async fn as_controller(
     method: Method,
     path: &str,
 ) -> Result<Bytes, Status> {
+    let path = format!("{}/{path}", api.root());
+    send_as(state, api, controller, ExtensionRequest { method, path, ..Default::default() }).await
+}
+
+pub(super) fn account(controller: &str) -> UserInfo {
+    UserInfo::new(
+        &format!("system:serviceaccount:kube-system:{controller}"),
+        &["system:serviceaccounts", "system:serviceaccounts:kube-system"],
+    )
+}
+
+/// As `as_controller`, for a whole request.
+pub(super) async fn send_as(
+    state: &ServerState,
+    api: &RemoteApi,
+    controller: &str,
+    request: ExtensionRequest,
+) -> Result<Bytes, Status> {
     #[derive(Default, Deserialize)]
     struct Failure {
         message: String,
     }
 
     api.check_available()?;
-    let user = UserInfo::new(
-        &format!("system:serviceaccount:kube-system:{controller}"),
-        &["system:serviceaccounts", "system:serviceaccounts:kube-system"],
-    );
-    let path = format!("{}/{path}", api.root());
+    let user = account(controller);
     let _permit = api.shared.own_calls.acquire().await.expect("the semaphore is never closed");
-    let sending = send(state, api, &user, ExtensionRequest { method, path, ..Default::default() });
+    let sending = send(state, api, &user, request);
     let reply = rt::timeout(AGGREGATED_CALL_TIMEOUT, sending).await;
     let Reply { code, body, .. } =
         reply.unwrap_or(Err(CallError::Timeout)).map_err(|error| api.failure(&error))?;
@@ -96,7 +110,7 @@ async fn send(
     mut request: ExtensionRequest,
 ) -> Result<Reply, CallError> {
     identity::add(&mut request.headers, user).expect("the cluster's own users have plain names");
-    request.headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+    request.headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json"));
     request.repeatable = true;
 
     let mut response = state.config.extensions.send(&api.server, request).await?;

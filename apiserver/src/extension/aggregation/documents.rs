@@ -36,7 +36,7 @@ pub(crate) struct Resource {
     pub namespaced: bool,
     group: String,
     version: String,
-    kind: String,
+    pub kind: String,
     verbs: Option<Vec<String>>,
     short_names: Option<Vec<String>>,
     categories: Option<Vec<String>>,

@@ -60,7 +60,13 @@ pub(crate) async fn forward(
     api.check_available()?;
     let upgrades = http.headers.contains_key(UPGRADE);
     let is_stream = upgrades || context.long_running();
-    let slots = if is_stream { &api.shared.streams } else { &api.shared.requests };
+    let slots = if is_watch(&http, context) {
+        &api.shared.watches
+    } else if is_stream {
+        &api.shared.streams
+    } else {
+        &api.shared.requests
+    };
     let slot = slots.acquire_busy(context.holder()).ok_or_else(|| {
         let message = format!("APIService {} has too many open requests", api.name);
         let mut status = Status::new(429, "TooManyRequests", message);
@@ -116,12 +122,17 @@ fn request(
         headers.insert(AUDIT_ID, id);
     }
     Ok(ExtensionRequest {
+        is_watch: is_watch(&http, context),
         repeatable: matches!(http.method, Method::GET | Method::HEAD),
         method: http.method,
         path: without_semicolons(context.uri()),
         headers,
         body: http.body,
     })
+}
+
+fn is_watch(http: &Request, context: &RequestContext) -> bool {
+    context.verb == "watch" && !http.headers.contains_key(UPGRADE)
 }
 
 /// Go ignores a query parameter with a semicolon, such as the selector that was authorized.

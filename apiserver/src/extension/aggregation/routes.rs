@@ -3,7 +3,10 @@ use super::documents::Documents;
 use crate::authentication::cluster_keys::SharedKeys;
 use crate::extension::client::{Address, ClientCertificate, Server, Trust};
 use crate::filters::holder::Holder;
-use crate::limits::{AGGREGATED_OWN_CALLS_MAX, AGGREGATED_REQUESTS_MAX, AGGREGATED_STREAMS_MAX};
+use crate::limits::{
+    AGGREGATED_OWN_CALLS_MAX, AGGREGATED_REQUESTS_MAX, AGGREGATED_STREAMS_MAX,
+    AGGREGATED_WATCHES_MAX,
+};
 use api::kinds::apiregistration::api_service::{self, AVAILABLE};
 use api::kinds::conditions;
 use api::parts;
@@ -52,7 +55,8 @@ pub(crate) struct RemoteApi {
 /// The member's state for an APIService. It lasts until the APIService is deleted.
 pub(crate) struct Shared {
     pub requests: Slots<Holder>,
-    /// Watches and upgraded connections.
+    pub watches: Slots<Holder>,
+    /// Upgraded connections, and other requests without an end.
     pub streams: Slots<Holder>,
     /// The calls for autoscalers and for terminating namespaces.
     pub own_calls: Semaphore,
@@ -179,6 +183,7 @@ impl Shared {
     fn new() -> Self {
         Self {
             requests: Slots::new(AGGREGATED_REQUESTS_MAX),
+            watches: Slots::new(AGGREGATED_WATCHES_MAX),
             streams: Slots::new(AGGREGATED_STREAMS_MAX),
             own_calls: Semaphore::new(AGGREGATED_OWN_CALLS_MAX),
             documents: Mutex::default(),
