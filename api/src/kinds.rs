@@ -310,7 +310,12 @@ pub fn facet(resource: &str, object: &Value) -> Facet {
 /// # Errors
 /// If the object lacks apiVersion, kind or name, or is too large or too deeply nested.
 pub fn body(resource: &str, object: &Value) -> Result<Body, BodyError> {
-    check_size(Body::new(object, facet(resource, object))?)
+    check_size(body_of_any_size(resource, object)?)
+}
+
+/// As `body`, for a write that accompanies a request. The limit then depends on the user.
+pub(crate) fn body_of_any_size(resource: &str, object: &Value) -> Result<Body, BodyError> {
+    Body::new(object, facet(resource, object))
 }
 
 /// As `body`, for a new version of `old`. If an administrator's change has taken `old` beyond the

@@ -233,7 +233,7 @@ pub fn charge(
         // would keep its revision, and a concurrent recount at that revision could undo the charge.
         let used = quota.check_limits(&quota.used(list), &increase)?;
         set_status(&mut value, &used);
-        if let Ok(body) = crate::kinds::body(RESOURCE, &value) {
+        if let Ok(body) = crate::kinds::body_of_any_size(RESOURCE, &value) {
             let condition = Condition::Revision(object.revision);
             writes.push(Write { key: object.key.clone(), condition, change: Change::Put(body) });
         }
@@ -249,7 +249,7 @@ pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
         let mut value = object.value();
         let counted = Quota::read(&value).compute_usage(list);
         set_status(&mut value, &counted);
-        let body = crate::kinds::body(RESOURCE, &value).ok()?;
+        let body = crate::kinds::replacement(object, &value).ok()?;
         let condition = Condition::Revision(object.revision);
         let same = body.text == object.body().text;
         (!same).then(|| Write { key: object.key.clone(), condition, change: Change::Put(body) })

@@ -17,7 +17,6 @@ pub mod kubeconfig;
 mod leader;
 pub mod limits;
 pub mod link_server;
-mod log_rate;
 pub mod member;
 pub mod member_protocol;
 mod metrics;

@@ -1,11 +1,12 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
+mod log_rate;
+
 use crate::authority::CurrentAuthority;
 use crate::encryption::Encryption;
 use crate::format;
 use crate::join_tokens;
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
-use crate::log_rate::LogRate;
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
@@ -24,6 +25,7 @@ use link::join::{JoinRequest, JoinResponse};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
+use log_rate::LogRate;
 use messages::frame::FrameError;
 use model::cluster::Format;
 use pki::authority::{Authority, CertificateSubject};

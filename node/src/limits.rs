@@ -23,7 +23,7 @@ pub const ATTEMPTS_KEPT: usize = 2;
 /// `MEASURE_EVERY` apart.
 pub const SLOW_MOUNT_CHECKS: u32 = 4;
 /// Bytes of a config map or secret file tree in one volume.
-pub const VOLUME_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const VOLUME_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Each such volume also has at most an equal share of this.
 pub const POD_VOLUMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of a container's variables, and of its expanded command. Linux usually accepts 2 MiB.
@@ -232,3 +232,6 @@ pub const PLUGIN_MESSAGE_MAX: usize = 1_000;
 pub(crate) const GENERATION_SAVE_MAX: Duration = Duration::from_secs(2);
 /// How far a node's clock may be behind the time of its join.
 pub(crate) const JOIN_CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);
+
+/// The lowest priority of a pod that the system needs (`system-cluster-critical`).
+pub(crate) const CRITICAL_PRIORITY: i64 = 2_000_000_000;

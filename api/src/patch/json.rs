@@ -49,12 +49,12 @@ pub(crate) fn apply_with<E: From<Status>>(
         if let PatchOperation::Copy(copy) = &operation {
             copied += new.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
             if copied > OBJECT_BYTES_MAX {
-                return Err(refused().into());
+                return Err(over_limit("copy", OBJECT_BYTES_MAX, "bytes").into());
             }
         }
         brought += check_depth(&new, &operation)?;
         if brought > PATCH_VALUES_MAX {
-            return Err(refused().into());
+            return Err(over_limit("insert", PATCH_VALUES_MAX, "values").into());
         }
         json_patch::patch_unsafe(&mut new, std::slice::from_ref(&operation))
             .map_err(|_| explain(&new, &operation))?;
@@ -134,9 +134,13 @@ fn check_depth(document: &Value, operation: &PatchOperation) -> Result<usize, St
     };
     let (levels, count) = value.map_or((0, 0), depth::measure);
     if path.count() + levels > depth::LEVELS_MAX {
-        return Err(refused());
+        return Err(over_limit("nest", depth::LEVELS_MAX, "levels"));
     }
     Ok(count)
+}
+
+fn over_limit(verb: &str, limit: usize, unit: &str) -> Status {
+    Status::new(422, "Invalid", format!("a JSON patch may {verb} at most {limit} {unit}"))
 }
 
 /// Kubernetes gives no reason.
@@ -217,8 +221,10 @@ mod tests {
         let patch: Vec<_> = (0..30)
             .map(|at| json!({"op": "copy", "from": "", "path": format!("/c{at}")}))
             .collect();
-        assert_eq!(apply(&old, &json!(patch)).expect_err("too large").code, 422);
+        let refusal = apply(&old, &json!(patch)).expect_err("too large");
+        assert_eq!(refusal.message, "a JSON patch may copy at most 1572864 bytes");
     }
+
     #[test]
     fn a_patch_cannot_nest_without_bound() {
         let copies: Vec<_> = (0..20)

@@ -5,7 +5,7 @@ use crate::format::base64;
 use crate::quantity;
 use crate::schema::structure::{Message, MessageField, Shape, Type, message};
 use model::field_path;
-use model::limits::STRICT_ERRORS_MAX;
+use model::limits::{EMPTY_ITEMS_MAX, STRICT_ERRORS_MAX};
 use serde_json::{Map, Value};
 
 /// The state of one traversal.
@@ -14,6 +14,7 @@ struct FieldChecker {
     /// The struct field names from the root, without list indices and map keys, as Go's decoder
     /// reports them.
     stack: Vec<&'static str>,
+    empty_items: usize,
 }
 
 /// Where a value is. It becomes a text only for an unknown field.
@@ -36,9 +37,9 @@ impl Path<'_> {
 /// Checks `value` against `message`. Removes unknown fields and returns their paths.
 ///
 /// # Errors
-/// The message of Go's decoder for the first value of a wrong type.
+/// The message of Go's decoder for the first value of a wrong type, or `EMPTY_ITEMS_MAX`.
 pub fn check(message: &'static Message, value: &mut Value) -> Result<Vec<String>, String> {
-    let mut walk = FieldChecker { unknown: Vec::new(), stack: Vec::new() };
+    let mut walk = FieldChecker { unknown: Vec::new(), stack: Vec::new(), empty_items: 0 };
     walk.object(message, value, &Path::Root)?;
     Ok(walk.unknown)
 }
@@ -122,6 +123,12 @@ impl FieldChecker {
                 };
                 for (at, item) in items.iter_mut().enumerate() {
                     self.element(owner, field, item, &Path::Item(path, at))?;
+                    self.empty_items += usize::from(item.as_object().is_some_and(Map::is_empty));
+                }
+                if self.empty_items > EMPTY_ITEMS_MAX {
+                    return Err(format!(
+                        "its lists may have at most {EMPTY_ITEMS_MAX} empty items"
+                    ));
                 }
                 Ok(!items.is_empty())
             }

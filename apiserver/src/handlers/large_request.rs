@@ -1,7 +1,7 @@
 //! Runs a request with large objects on a worker thread, and charges their memory to its client.
 use super::dispatch::dispatch;
 use crate::http::request::Response;
-use crate::limits::INLINE_DECODED_BYTES_MAX;
+use crate::limits::{DECODED_BYTES_PER_QUEUE, INLINE_DECODED_BYTES_MAX};
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use futures::FutureExt as _;
@@ -19,6 +19,7 @@ const SMALL_BODY_BYTES: usize = 4 * 1024;
 pub(crate) fn decoded_bytes(request: &ResourceRequest, verb: &str) -> Option<usize> {
     let stored = match (verb, &*request.target.name) {
         ("get" | "list", _) => return None,
+        ("patch", _) if may_copy(&request.http.body) => return Some(DECODED_BYTES_PER_QUEUE),
         // These do not name their objects.
         ("deletecollection", _) => OBJECT_BYTES_MAX,
         _ if &*request.kind.group == api::history::GROUP => OBJECT_BYTES_MAX,
@@ -36,6 +37,12 @@ pub(crate) fn decoded_bytes(request: &ResourceRequest, verb: &str) -> Option<usi
         bytes = bytes.max(count(b'{') * MAP_BYTES + count(b',') * VALUE_BYTES);
     }
     (bytes > INLINE_DECODED_BYTES_MAX).then_some(bytes)
+}
+
+/// Whether `patch` may have the operation `copy` of JSON Patch, which can double the object.
+fn may_copy(patch: &[u8]) -> bool {
+    let is_sign = |text: &[u8]| matches!(text, b"copy\"" | br"\u006" | br"\u007");
+    patch.trim_ascii_start().starts_with(b"[") && patch.windows(5).any(is_sign)
 }
 
 /// Waits for `bytes` of memory, and runs the handler.
@@ -56,4 +63,18 @@ pub(crate) async fn serve(
         dispatch(request, verb).await
     };
     state.workers.drive(&holder, serving.in_current_span().boxed()).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_recognised_in_each_spelling() {
+        for (operation, copies) in
+            [("copy", true), (r"\u0063opy", true), (r"cop\u0079", true), ("add", false)]
+        {
+            assert_eq!(may_copy(format!(r#" [{{"op": "{operation}"}}]"#).as_bytes()), copies);
+        }
+    }
 }

@@ -259,6 +259,7 @@ fn describe_left_out(later: &LeftOut) -> Vec<String> {
     for (names, text) in [
         (&later.nodes, "These nodes must join again"),
         (&corrections.access, "Access that was revoked may return with these objects"),
+        (&corrections.bound_tokens, "Tokens that were revoked by deleting these are valid again"),
         (&corrections.shut_out_nodes, "These nodes were deleted since then, and stay shut out"),
         (
             &corrections.newer_secrets,

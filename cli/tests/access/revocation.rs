@@ -6,10 +6,12 @@ use serde_json::{Value, json};
 
 /// The credential, the object that revokes it, and kubectl's verb and flags for that. `NAME` is
 /// the name of the case, and `join` lets a machine join.
-const CASES: [(&str, &str, &str); 14] = [
+const CASES: [(&str, &str, &str); 16] = [
     ("token in a Secret", "secret/NAME", "delete"),
     ("token in a Secret", "secret/NAME", r#"patch -p {"data":{"token":null}}"#),
     ("token in a Secret", "serviceaccount/NAME", "delete"),
+    ("token bound to a Secret", "secret/NAME", "delete"),
+    ("token bound to a Pod", "pod/NAME", "delete"),
     ("requested token", "serviceaccount/NAME", "delete"),
     ("bootstrap token", "secret/bootstrap-token-NAME -n kube-system", "delete"),
     (
@@ -55,6 +57,13 @@ async fn issue(member: &Member, kind: &str, name: &str) -> Credential {
             member.create(&format!("{CORE}/secrets"), secret).await;
             let template = "--template={{.data.token|base64decode}}";
             Identity::Token(member.kubectl(&format!("get secret {name} {template}")))
+        }
+        "token bound to a Secret" | "token bound to a Pod" => {
+            let kind = kind.trim_start_matches("token bound to a ");
+            let create = if kind == "Pod" { "run --image=a" } else { "create secret generic" };
+            member.kubectl(&format!("{create} {name}"));
+            let flags = format!("--bound-object-kind={kind} --bound-object-name={name}");
+            Identity::Token(member.kubectl(&format!("create token default {flags}")).trim().into())
         }
         "bootstrap token" => {
             member.kubectl(&format!(

@@ -2,7 +2,9 @@
 //! the use of a join token, the loss of a Secret's key, and the deletion of a volume's directory.
 use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::persistent_volume::RESTORED;
-use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Secret, ServiceAccount};
+use api::typed::core_v1::{
+    Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, ServiceAccount,
+};
 use api::volume_binding::local_path;
 use apiserver::authentication::agent::AgentCertificate;
 use apiserver::encryption::key::is_exempt;
@@ -28,6 +30,8 @@ pub struct Corrections {
     pub claims: Vec<String>,
     /// The roles, bindings, accounts and tokens that go back, and may give revoked access again.
     pub access: Vec<String>,
+    /// The deleted pods and Secrets that come back. A token that is bound to one is valid again.
+    pub bound_tokens: Vec<String>,
     #[serde(skip)]
     pub(super) writes: Vec<Write>,
 }
@@ -71,12 +75,16 @@ impl Corrections {
             let change = new.map_or(Change::Delete, |new| Change::Put(new.body()));
             return self.writes.push(Write { key, condition, change });
         }
-        let is_deleted_account = &*key.resource == ServiceAccount::RESOURCE
-            && new.is_none_or(|new| new.uid != object.uid || new.facet.deleting.is_some());
-        if old.is_some()
-            && (is_deleted_account || debugger::undo::gives_access(&key, &object.value()))
-        {
+        if old.is_none() {
+            return;
+        }
+        let is_deleted =
+            new.is_none_or(|new| new.uid != object.uid || new.facet.deleting.is_some());
+        let is_deleted_account = is_deleted && &*key.resource == ServiceAccount::RESOURCE;
+        if is_deleted_account || debugger::undo::gives_access(&key, &object.value()) {
             self.access.push(key.to_string());
+        } else if is_deleted && [Pod::RESOURCE, Secret::RESOURCE].contains(&&*key.resource) {
+            self.bound_tokens.push(key.to_string());
         }
     }
 

@@ -50,6 +50,8 @@ pub const FIELD_PATH_BYTES_MAX: usize = 4_096;
 pub const NAME_BYTES_MAX: usize = 253;
 /// Values decoded from one protobuf body. Two bytes of input can create an object.
 pub const PROTOBUF_VALUES_MAX: usize = 500_000;
+/// Items `{}` in the lists of a built-in object. With its defaults, each may need 2 KiB of memory.
+pub const EMPTY_ITEMS_MAX: usize = 10_000;
 /// Nodes of one YAML body.
 pub const YAML_NODES_MAX: usize = 250_000;
 /// Parser events from alias expansion in one YAML body. Nested aliases expand exponentially.

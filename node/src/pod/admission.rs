@@ -3,13 +3,11 @@
 //! pods that were bound by `spec.nodeName` or by another scheduler.
 use super::sysctl::{self, SysctlPattern};
 use super::unsupported::{NO_APP_ARMOR, needs_app_armor};
+use crate::limits::CRITICAL_PRIORITY;
 use api::kinds::core::pod::qos::qos_class;
 use api::scheduling::{self, HostPort, host_ports};
 use api::typed::core_v1::{Node, Pod};
 use model::object::facet;
-
-/// The lowest priority of a pod that the system needs (`system-cluster-critical`).
-pub(super) const CRITICAL_PRIORITY: i64 = 2_000_000_000;
 
 /// The reason and message in the status of a rejected pod.
 #[derive(Clone, Debug, PartialEq, Eq)]

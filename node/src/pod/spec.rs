@@ -670,7 +670,7 @@ impl Pod {
     /// Whether the system needs the pod, so that it is never evicted and stops last.
     #[must_use]
     pub fn is_critical(&self) -> bool {
-        self.spec.priority >= super::admission::CRITICAL_PRIORITY
+        self.spec.priority >= crate::limits::CRITICAL_PRIORITY
     }
 
     /// The termination grace period.

@@ -11,6 +11,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The kernel's memory for a file or directory in a tmpfs, with its link, and the unit of content.
+const INODE_BYTES: usize = 2048;
+const PAGE_BYTES: usize = 4096;
+
 /// Relative path to content.
 pub type Files = BTreeMap<String, File>;
 
@@ -198,7 +202,8 @@ fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
     if !fine || path.starts_with("..") || path.contains('\0') {
         return Err(format!("{path:?} is not a path inside the volume"));
     }
-    files.budget.charge(size_of::<File>() + path.len() + file.bytes.len())?;
+    let inodes = path.split('/').count() * INODE_BYTES;
+    files.budget.charge(inodes + path.len() + file.bytes.len().next_multiple_of(PAGE_BYTES))?;
     files.files.insert(path.into(), file);
     Ok(())
 }
@@ -322,5 +327,15 @@ mod tests {
             files(json!({"name": "v", "configMap": {"name": "none", "optional": true}})),
             Ok(Some(Files::new()))
         );
+    }
+
+    #[test]
+    fn small_files_and_their_directories_are_charged_what_they_cost_the_kernel() {
+        for (count, depth, fits) in [(5_000, 0, true), (6_000, 0, false), (100, 200, false)] {
+            let item = |at| json!({"key": "a", "path": format!("{at}{}", "/a".repeat(depth))});
+            let items: Vec<Value> = (0..count).map(item).collect();
+            let volume = json!({"name": "v", "configMap": {"name": "m", "items": items}});
+            assert_eq!(files(volume).is_ok(), fits, "{count}");
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! `GROWTH_ITEMS=2000` sets the smaller size, and also prints the steps whose time grows too fast.
 //! `GROWTH_FIELD=spec.volumes` selects fields.
 use crate::allocator::{Cost, measure};
-use crate::server::{Server, TENANT, collection, key};
+use crate::server::{PODS, Server, TENANT, collection, key};
 use api::kind::Kind;
 use inputs::{BYTES_AN_ITEM, Field, Sample, samples};
 use model::command::{Change, Condition, Write};
@@ -314,4 +314,14 @@ async fn each_shape_of_a_custom_object_costs_linear_work() {
         assert!(is_stored || chosen_items().is_some(), "{field}");
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[tokio::test]
+async fn many_empty_items_are_refused_before_they_get_defaults() {
+    let server = Server::new().await;
+    let pod = json!({"metadata": {"name": "a"}, "spec": {"containers": vec![json!({}); 20_000]}});
+    for (method, path) in [("POST", PODS), ("PATCH", &format!("{PODS}/a"))] {
+        let reply = server.send(TENANT, method, path, &pod).await;
+        assert!(String::from_utf8_lossy(&reply.body).contains("at most 10000 empty items"));
+    }
 }

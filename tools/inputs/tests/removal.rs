@@ -144,3 +144,18 @@ async fn the_deepest_object_of_each_kind_can_be_read_and_removed() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
+
+#[tokio::test]
+async fn the_largest_disruption_budget_does_not_prevent_an_eviction() {
+    let server = Server::new().await;
+    let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
+    let budget = json!({"metadata": {"name": "a"}, "spec": {"minAvailable": 0, "selector": {}}});
+    assert!(server.send(TENANT, "POST", budgets, &budget).await.is_ok());
+    let status = json!({"observedGeneration": 1, "disruptionsAllowed": 1, "currentHealthy": 1});
+    let path = format!("{budgets}/a/status");
+    assert!(server.send(ADMIN, "PATCH", &path, &json!({"status": status})).await.is_ok());
+    pad(&server, TENANT, &format!("{budgets}/a")).await;
+
+    let reply = server.send(ADMIN, "POST", &format!("{PODS}/a/eviction"), &json!({})).await;
+    assert!(reply.is_ok(), "{}", reply.message());
+}

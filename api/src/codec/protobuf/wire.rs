@@ -25,7 +25,10 @@ impl DecodeError {
             Self::Time => "a time is out of range",
             Self::Json => "an embedded object is not JSON",
             Self::Depth => "it nests too deeply",
-            Self::TooMany => "it has too many values",
+            Self::TooMany => {
+                const { assert!(model::limits::PROTOBUF_VALUES_MAX == 500_000) };
+                "it has too many values; the limit is 500000"
+            }
         }
     }
 }

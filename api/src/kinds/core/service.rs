@@ -107,8 +107,8 @@ fn default(value: &mut Value) {
         set(port, "protocol", json!("TCP"));
         let unset =
             is_missing(port, "targetPort") || port["targetPort"] == 0 || port["targetPort"] == "";
-        if unset && port["port"].is_number() {
-            port["targetPort"] = port["port"].clone();
+        if unset && port.is_object() {
+            port["targetPort"] = port["port"].as_i64().unwrap_or(0).into();
         }
     }
 }

@@ -77,7 +77,7 @@ pub fn consume_budget(
         return Err(budget_violation(reason, 0));
     }
     record_eviction(&mut value, allowed - 1, &pod.key.name, now);
-    let body = crate::kinds::body(BUDGETS, &value)
+    let body = crate::kinds::body_of_any_size(BUDGETS, &value)
         .map_err(|reason| Status::internal(reason.to_string()))?;
     let condition = Condition::Revision(budget.revision);
     Ok(Some(Write { key: budget.key.clone(), condition, change: Change::Put(body) }))
