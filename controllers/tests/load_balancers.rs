@@ -263,3 +263,23 @@ fn the_deletion_of_a_namespace_releases_ports_and_addresses() {
     assert_eq!(claims(&mut cluster), "");
     assert!(cluster.view().get_key(&address).is_none());
 }
+
+#[test]
+fn a_writer_that_keeps_clearing_the_addresses_is_answered_with_growing_pauses() {
+    let mut cluster = cluster();
+    create(&mut cluster, "web", &[(80, "TCP")]);
+    let mut rounds = Vec::new();
+    for seconds in (0..250).step_by(10) {
+        if !addresses(&mut cluster, "web").is_empty() {
+            rounds.push(seconds);
+            cluster.update("services", "default", "web", |service| {
+                service["status"]["loadBalancer"] = json!({});
+            });
+            cluster.settle();
+        }
+        cluster.advance(10);
+    }
+    assert_eq!(rounds, [0, 30, 60, 120, 240]);
+    let events = cluster.list("events", "default");
+    assert!(events.iter().any(|event| text(event, "/message").contains("load-balancer to off")));
+}

@@ -136,3 +136,25 @@ fn many_endpoints_fill_slices_of_a_hundred_and_one_change_touches_one_slice() {
         before.iter().zip(revisions(&cluster)).filter(|(before, after)| *before != after).count();
     assert_eq!(changed, 1);
 }
+
+#[test]
+fn hints_follow_the_traffic_distribution() {
+    let mut cluster = Cluster::new(0);
+    let mut node = crate::cluster::node("a");
+    node["metadata"]["labels"]["topology.kubernetes.io/zone"] = "x".into();
+    cluster.create("nodes", node);
+    cluster.create("services", service("web", json!([{"port": 80, "targetPort": 80}])));
+    cluster.create(SETS, replica_set("web", 1));
+    let zones = json!([{"name": "x"}]);
+    for (distribution, hints) in [
+        ("PreferSameZone", json!({"forZones": zones})),
+        ("PreferSameNode", json!({"forZones": zones, "forNodes": [{"name": "a"}]})),
+        ("", Value::Null),
+    ] {
+        cluster.update("services", "default", "web", |service| {
+            service["spec"]["trafficDistribution"] = distribution.into();
+        });
+        cluster.settle();
+        assert_eq!(endpoints(&cluster)[0]["hints"], hints);
+    }
+}

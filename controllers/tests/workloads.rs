@@ -451,3 +451,15 @@ fn a_rollout_does_not_count_surplus_pods_as_available() {
     let kept = decided(&cluster, "deployment", DEPLOYMENTS, "web", &old);
     assert_eq!(kept["spec"]["replicas"], 2, "both available pods are kept");
 }
+
+#[test]
+fn a_deployment_counts_its_terminating_pods() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(DEPLOYMENTS, deployment("web", 3));
+    cluster.settle();
+    cluster.update(DEPLOYMENTS, "default", "web", |value| value["spec"]["replicas"] = 1.into());
+    cluster.run_controllers();
+    assert_eq!(web(&cluster)["status"]["terminatingReplicas"], 2);
+    cluster.settle();
+    assert_eq!(web(&cluster)["status"]["terminatingReplicas"], 0);
+}

@@ -53,7 +53,10 @@ fn installer(hosts: &Hosts) -> Value {
         {"name": "busybox", "hostPath": {"path": BUSYBOX}},
     ]);
     let labels = json!({"app": "installer"});
-    let pod = json!({"hostNetwork": true, "containers": [container], "volumes": volumes});
+    let pod = json!({
+        "hostNetwork": true, "containers": [container], "volumes": volumes,
+        "tolerations": [{"key": "node.kubernetes.io/not-ready", "operator": "Exists"}],
+    });
     json!({
         "metadata": {"name": "installer"},
         "spec": {

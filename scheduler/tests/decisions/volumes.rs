@@ -207,3 +207,24 @@ fn an_unschedulable_pod_visits_no_node_until_its_volumes_change() {
     world.add(VOLUMES, [volume("v", "ReadWriteOnce")]);
     assert_eq!(world.node_of("a"), "small");
 }
+
+#[test]
+fn a_new_volume_goes_where_its_driver_has_space() {
+    let mut world = cluster("d");
+    let driver = object("CSIDriver", "", "d", json!({"storageCapacity": true}));
+    world.put("csidrivers.storage.k8s.io", driver);
+    let capacity = |node: &str, size: &str| {
+        json!({
+            "apiVersion": "storage.k8s.io/v1", "kind": "CSIStorageCapacity",
+            "metadata": {"namespace": "default", "name": node},
+            "storageClassName": "late", "capacity": size,
+            "nodeTopology": {"matchLabels": {HOST: node}},
+        })
+    };
+    world.add("csistoragecapacities.storage.k8s.io", [capacity("large", "1023Mi")]);
+    world.add(CLAIMS, [claim("x", "ReadWriteOnce")]);
+    world.add("pods", [user("a", "x")]);
+    assert!(world.refusal("a").contains("2 node(s) did not have enough free storage"));
+    world.add("csistoragecapacities.storage.k8s.io", [capacity("small", "1Gi")]);
+    assert_eq!(world.nomination("a"), "small");
+}

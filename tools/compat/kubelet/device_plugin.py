@@ -22,7 +22,7 @@ def first_fields(message):
 
 
 class Plugin:
-    """Offers the devices a, b and c as example.com/NAME, and prefers the last free ones. A container
+    """Offers the devices a, b and c as example.com/NAME, preferring the last free ones. A container
     gets their ids in IDS, and the device 1:5 as /dev/NAME."""
 
     def __init__(self, kubelet, name, more=b""):
@@ -61,7 +61,9 @@ class Plugin:
         socket = f"{self.kubelet}/device-plugins/kubelet.sock"
         request = field(1, "v1beta1") + field(2, f"{self.name}.sock")
         request += field(3, resource or f"example.com/{self.name}")
-        with grpc.insecure_channel(f"unix:{socket}", [("grpc.default_authority", socket)]) as channel:
+        with grpc.insecure_channel(
+            f"unix:{socket}", [("grpc.default_authority", socket)]
+        ) as channel:
             register = channel.unary_unary("/v1beta1.Registration/Register")
             register(request, timeout=60, wait_for_ready=True)
 

@@ -85,15 +85,13 @@ def archive(files, links=()):
     return buffer.getvalue()
 
 
-def load_busybox(cluster):
-    """Makes an image of this machine's static busybox."""
-    program = Path(shutil.which("busybox")).read_bytes()
-    layer = archive({"busybox": program}, run("busybox", "--list").split())
+def load(cluster, name, layer):
+    """Imports an image of one layer."""
     root = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     config = {"os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": root}
-    manifest = [{"Config": "config", "RepoTags": ["busybox:latest"], "Layers": ["layer"]}]
+    manifest = [{"Config": "config", "RepoTags": [name], "Layers": ["layer"]}]
     texts = {"config": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
-    file = Path(cluster.directory).parent / "busybox.tar"
+    file = Path(cluster.directory).parent / "image.tar"
     file.write_bytes(archive(texts | {"layer": layer}))
     run(*cluster.rutter, "image", "load", file, "--dir", cluster.directory)
 
@@ -167,6 +165,8 @@ def a_plugin_that_hangs_does_not_delay_a_cdi_device(node):
     wait("pod/slow", ".status.phase", "Pending")
     slow.answers.set()
     equal(inside("slow", "echo $IDS"), "c")
+    for plugin in slow, card:
+        plugin.server.stop(0)
 
 
 def mounting(**source):
@@ -203,7 +203,7 @@ def a_variable_comes_from_a_file_inside_its_volume(_):
     readers = [reading("plain", "main"), reading("link", "x"), reading("pipe", "y")]
     pod("files", *readers, initContainers=[container(script, "init", **mounts)], **volumes)
     equal(inside("files", "echo $B"), "1")
-    wait("pod/files", ".status.containerStatuses[*].state", "outside.*must be a regular file")
+    wait("pod/files", ".status.containerStatuses[*].state", "not within.*a regular file")
 
 
 def claim(name, **spec):
@@ -235,7 +235,10 @@ def an_empty_disk_is_formatted_once(node):
     try:
         term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
         spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Mi"}}
-        spec |= {"local": {"path": disk}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
+        spec |= {
+            "local": {"path": disk},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        }
         create("PersistentVolume", "disk", spec)
         claim("disk", volumeName="disk", storageClassName="")
         kubectl("delete", "pod", "disk")
@@ -279,6 +282,16 @@ def all_pods_together_have_a_memory_limit_and_an_exec_may_start_late(node):
         equal(inside("allowed", "echo late"), "late")
 
 
+def follow_the_gateway_guide(cluster):
+    """Uses conda-forge's Traefik in place of its image."""
+    program = Path(run("tools/scripts/conda-package", "traefik=3.7"), "traefik").read_bytes()
+    loaders = {str(file)[1:]: file.read_bytes() for file in Path("/").glob("lib*/ld-linux*")}
+    load(cluster, "traefik:v3.7", archive({"bin/traefik": program} | loaders))
+    blocks = re.findall(r"(?s)```sh(.*?)```", Path("docs/guides/parts/gateway.md").read_text())
+    script = "".join(blocks).replace("kubectl", KUBECTL)
+    equal(run("bash", "-ec", script).splitlines()[-1], "hello")
+
+
 CHECKS = [
     no_device_goes_to_two_pods_after_the_agent_is_killed,
     a_plugin_that_hangs_does_not_delay_a_cdi_device,
@@ -297,7 +310,15 @@ def main():
     run("mount", "-t", "tmpfs", "run", "/run")
     with clusters.up([os.environ["RUTTER"]], "--disable", "ingress", members=1) as cluster:
         os.environ["KUBECONFIG"] = cluster.kubeconfig
-        load_busybox(cluster)
+        program = Path(shutil.which("busybox")).read_bytes()
+        load(
+            cluster,
+            "busybox:latest",
+            archive({"busybox": program}, run("busybox", "--list").split()),
+        )
+        if "GATEWAY_API" in os.environ:
+            with tap.step("the commands of the guide to Gateway API"):
+                follow_the_gateway_guide(cluster)
         for check in CHECKS:
             if all(word in check.__name__ for word in sys.argv[1:]):
                 with tap.step(check.__name__.replace("_", " ")):

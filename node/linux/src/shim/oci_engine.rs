@@ -137,7 +137,7 @@ impl OciEngine {
             limited: limited && !self.handler.gvisor,
         };
         let scratch = Scratch::create(&self.dir)?;
-        let streams = ProcessIo::open(&scratch, spec.stdin, spec.tty)?;
+        let streams = ProcessIo::open(&self.sandbox, &scratch, spec.stdin, spec.tty)?;
         self.create(scratch, streams, container)
     }
 
@@ -162,7 +162,7 @@ impl OciEngine {
         let scratch = Scratch::create(&self.dir)?;
         let file = scratch.0.join("process.json");
         protocol::write_argument(&file, &process).cannot_on("write", &file)?;
-        let streams = ProcessIo::open(&scratch, exec.stdin, exec.tty)?;
+        let streams = ProcessIo::open(&self.sandbox, &scratch, exec.stdin, exec.tty)?;
         let mut command = self.command(&scratch, "exec");
         command.args(["--detach", "--process"]).arg(file);
         if self.handler.gvisor {
@@ -339,9 +339,18 @@ impl OciEngine {
 }
 
 impl ProcessIo {
-    fn open(scratch: &Scratch, stdin: bool, tty: bool) -> Result<Self, ShimError> {
+    fn open(
+        sandbox: &SandboxRecord,
+        scratch: &Scratch,
+        stdin: bool,
+        tty: bool,
+    ) -> Result<Self, ShimError> {
         let console = tty.then(|| ConsoleSocket::open(&scratch.0)).transpose()?;
-        Ok(Self { pipes: Pipes::open(stdin, &scratch.0.join("null"))?, console })
+        let pipes = Pipes::open(stdin, &scratch.0.join("null"))?;
+        if let Some(root) = sandbox.spec.first_host_id {
+            pipes.set_owner(root)?;
+        }
+        Ok(Self { pipes, console })
     }
 
     /// Adds the streams and the flags that `create` and `exec` have in common.

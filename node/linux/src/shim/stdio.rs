@@ -37,6 +37,12 @@ impl Pipes {
         Ok(Self { ours, theirs: [their_stdin, their_stdout, their_stderr] })
     }
 
+    /// Lets the root of a user namespace open `/dev/stdout`, or pass it on to the container's user.
+    pub(super) fn set_owner(&self, id: u32) -> Result<(), SystemError> {
+        let change = |end| std::os::unix::fs::fchown(end, Some(id), Some(id));
+        self.theirs.iter().try_for_each(change).cannot("change the owner of a pipe")
+    }
+
     /// Gives the process's ends to a call of the runtime, which passes them on.
     pub(super) fn connect(&self, command: &mut Command) -> Result<(), SystemError> {
         let copy = |stream: usize| self.theirs[stream].try_clone().cannot("share a pipe");

@@ -10,6 +10,7 @@ use crate::user_namespace::{IDS, NamespaceHolder};
 use crate::volume::mount::directory;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::os::fd::{AsRawFd as _, FromRawFd as _};
@@ -18,6 +19,14 @@ use std::path::{Path, PathBuf};
 /// The pod's root user may not enter the agent's directories, so the runtime finds its mounts here.
 /// They exist only in the shim's mount namespace.
 const STAGE: &str = "/run/rutter-users";
+
+/// In a user namespace, a remount must repeat these flags of its source.
+const LOCKED_FLAGS: [(FsFlags, &str); 4] = [
+    (FsFlags::ST_RDONLY, "ro"),
+    (FsFlags::ST_NOSUID, "nosuid"),
+    (FsFlags::ST_NODEV, "nodev"),
+    (FsFlags::ST_NOEXEC, "noexec"),
+];
 
 nix::ioctl_none!(owner_of_namespace, 0xb7, 1);
 
@@ -79,8 +88,17 @@ impl PodUsers {
             let source = Path::new(mount["source"].as_str().unwrap_or_default());
             let is_of_kernel =
                 ["/sys", "/proc", "/dev"].iter().any(|tree| source.starts_with(tree));
-            if mount["type"] == "bind" && !is_of_kernel {
+            if mount["type"] != "bind" {
+                continue;
+            }
+            // The container's cgroups do not exist yet.
+            let flags = statvfs(source).map_or(FsFlags::empty(), |found| found.flags());
+            if !is_of_kernel {
                 mount["source"] = json!(self.attach_mapped(source, stage.join(at.to_string()))?);
+            }
+            if let Some(options) = mount["options"].as_array_mut() {
+                let kept = LOCKED_FLAGS.iter().filter(|(flag, _)| flags.contains(*flag));
+                options.extend(kept.map(|(_, option)| json!(option)));
             }
         }
 

@@ -381,3 +381,31 @@ pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime)
     }
     assert!(seen && log.ends_with(" stdout F private\n"), "{seen} {log}");
 }
+
+#[tokio::test]
+#[ignore = "needs a kernel with AppArmor: tools/scripts/cgroup2 runs it"]
+async fn app_armor_confines_a_container_that_may_mount() {
+    let Some(fixture) = RuntimeFixture::oci() else { return };
+    let runtime = fixture.open().await.expect("opens");
+    let script = "cat /proc/self/attr/current; mount -t tmpfs a /tmp 2> /dev/null || echo refused";
+    let free = run_script(&fixture, &*runtime, "free", script, |spec| spec.privileged = true);
+    assert_eq!(free.await, ["unconfined"]);
+    let confined = ["rutter-default (enforce)", "refused"];
+    let default = run_script(&fixture, &*runtime, "default", script, |spec| {
+        spec.app_armor = Some(Confinement::RuntimeDefault);
+    });
+    assert_eq!(default.await, confined);
+    let named = run_script(&fixture, &*runtime, "named", script, |spec| {
+        spec.privileged = true;
+        spec.app_armor = Some(Confinement::Localhost("rutter-default".into()));
+    });
+    assert_eq!(named.await, confined);
+
+    let id = runtime.run_sandbox(sandbox(&fixture, "missing")).await.expect("a sandbox");
+    let mut spec = shell(&fixture, "missing", script);
+    spec.app_armor = Some(Confinement::Localhost("missing".into()));
+    let refusal = runtime.create(&id, spec).await.expect_err("no such profile");
+    assert!(refusal.to_string().contains("apparmor profile not found"), "{refusal}");
+    runtime.remove_sandbox(&id).await.expect("removes");
+    fixture.clean().await;
+}

@@ -443,3 +443,16 @@ fn a_rejected_pod_has_its_observed_generation() {
     let cause = Rejection { reason: "OutOfcpu".into(), message: String::new() };
     assert_eq!(rejected(&pod, &cause, None, Millis(0))["observedGeneration"], 3);
 }
+
+#[test]
+fn a_restart_counts_only_when_the_container_has_started() {
+    let pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
+    for (state, count) in [(ContainerState::Created, 0), (exited(1, 2), 1)] {
+        let mut observed = up();
+        observed
+            .containers
+            .insert("a".into(), vec![attempt(0, 0, exited(1, 1)), attempt(1, 1, state)]);
+        let status = generate(&pod, &observed, None, &host(), Millis(3));
+        assert_eq!(status["containerStatuses"][0]["restartCount"], count);
+    }
+}

@@ -375,3 +375,28 @@ fn a_namespace_has_a_limited_number_of_ports_and_affinity_sets() {
         assert_eq!(ports.iter().filter(|port| port.affinity.is_some()).count(), with_affinity);
     }
 }
+
+#[test]
+fn hints_prefer_the_node_and_then_the_zone_if_all_ready_endpoints_have_them() {
+    let hinted = |ip: &str, node: &str, zone: &str| {
+        let hints = json!({"forNodes": [{"name": node}], "forZones": [{"name": zone}]});
+        json!({"addresses": [ip], "hints": hints})
+    };
+    let count = |endpoints: &[Value], node, zone| {
+        let services = [service(json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}))];
+        let slices = [slice(json!([{"port": 8080}]), endpoints.into())];
+        let host =
+            Host { node, zone: Some(zone), address: None, neighbours: &[], dns_address: None };
+        service_ports(&services, &slices, host)[0].endpoints.len()
+    };
+    let mut all = vec![
+        hinted("10.1.0.1", "a", "x"),
+        hinted("10.1.0.2", "b", "x"),
+        hinted("10.1.0.3", "c", "y"),
+    ];
+    assert_eq!([count(&all, "a", "x"), count(&all, "d", "x"), count(&all, "d", "z")], [1, 2, 3]);
+    all.push(endpoint("10.1.0.4", "b", false, false, false));
+    assert_eq!(count(&all, "a", "x"), 1);
+    all.push(endpoint("10.1.0.5", "b", true, true, false));
+    assert_eq!(count(&all, "a", "x"), 4);
+}

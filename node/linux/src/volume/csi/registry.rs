@@ -135,7 +135,7 @@ async fn keep_trying(registry: Weak<CsiRegistry>, layout: Layout, socket: Socket
                 tracing::info!(driver = driver.info.name, "registered a CSI driver")
             }
             Err(error) => {
-                tracing::warn!(socket = %path, %error, "cannot register a CSI driver; will retry");
+                tracing::warn!(socket = %path, %error, "cannot register a plug-in; will retry");
             }
         }
         {
