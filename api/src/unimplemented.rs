@@ -3,7 +3,7 @@
 //! `data/unimplemented.tsv` has a line for each: storage resource, field and warning. The field is
 //! `spec.list[].field`, empty for the whole kind, or `spec.field=A,B` for certain values or, in an
 //! object, certain fields. After `spec.other&`, it counts only if that field is set too. Lines for
-//! `pods` also apply to pod templates, and lines for `containers` to `initContainers`. Remove a
+//! `pods` also apply to pod templates, and lines for `containers` to all containers. Remove a
 //! line when you implement its feature.
 use crate::kind::Kind;
 use crate::kinds;
@@ -68,9 +68,12 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
     if let Some(other) = row.only_with {
         find_use(object, other, "", path)?;
     }
-    let init = row.field.replace("spec.containers[]", "spec.initContainers[]");
-    let field_path =
-        [row.field, &init].into_iter().find_map(|field| find_use(object, field, row.values, path));
+    let field_path = find_use(object, row.field, row.values, path).or_else(|| {
+        let rest = row.field.strip_prefix("spec.containers")?;
+        ["init", "ephemeral"].iter().find_map(|kind| {
+            find_use(object, &format!("spec.{kind}Containers{rest}"), row.values, path)
+        })
+    });
     field_path.map(|field_path| format!("{field_path}: {}", row.warning))
 }
 
@@ -138,6 +141,9 @@ mod tests {
                 at = field
                     .unwrap_or_else(|| panic!("{} has no {}", row.resource, row.field))
                     .message();
+            }
+            for name in row.values.split_terminator(',') {
+                assert!(at.is_none_or(|message| message.field(name).is_some()), "{name}");
             }
         }
     }
