@@ -39,6 +39,8 @@ pub struct Kind {
     pub deprecated: Option<Box<str>>,
     /// The storage version of a custom kind, if that version is served.
     pub stored_in: Option<Box<str>>,
+    /// Set for a custom kind.
+    pub versions: Option<Arc<VersionSchemas>>,
     /// Set if a webhook converts between the versions of a custom kind.
     pub conversion: Option<Arc<ConversionWebhook>>,
     /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have
@@ -54,6 +56,12 @@ pub struct ConversionWebhook {
     pub client_config: Value,
     /// The API version of its ConversionReviews.
     pub review_version: &'static str,
+    pub versions: Arc<VersionSchemas>,
+}
+
+/// All versions of a custom kind.
+#[derive(Debug)]
+pub struct VersionSchemas {
     /// The API version in which objects are stored, such as `example.com/v1`.
     pub storage_version: String,
     /// By API version, including those that are not served.

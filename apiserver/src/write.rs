@@ -166,6 +166,7 @@ pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
     let conditional = metadata::has_resource_version(&object);
     let change = |current: &Object, _: &Value| {
         metadata::check_preconditions(request, current, &object)?;
+        metadata::require_resource_version(request, &object)?;
         Ok((object.clone(), Vec::new()))
     };
     match guaranteed_update(request, &options, conditional, Reads::StatusAndMetadata, change).await

@@ -11,15 +11,17 @@ use hyper::{HeaderMap, Method};
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1, \
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
-/// Replaces `$NAME` of a node or pod with its uid.
-async fn with_uids(server: &ApiServer, body: &str) -> String {
+/// Replaces `$NAME` of a node or pod with its uid, and `$version` with that of the target.
+async fn filled(server: &ApiServer, target: &str, body: &str) -> String {
     let mut text = body.to_owned();
-    for (mark, path) in [("$n1", "/api/v1/nodes/n1"), ("$p", "/api/v1/namespaces/default/pods/p")] {
+    for (mark, path, field) in [
+        ("$n1", "/api/v1/nodes/n1", "uid"),
+        ("$p", "/api/v1/namespaces/default/pods/p", "uid"),
+        ("$version", target, "resourceVersion"),
+    ] {
         if text.contains(&format!("\"{mark}\"")) {
             let object = serve::ask(server, "GET", path, &[], "").await.json();
-            let uid =
-                object.pointer("/metadata/uid").and_then(serde_json::Value::as_str).expect("a uid");
-            text = text.replace(mark, uid);
+            text = text.replace(mark, object["metadata"][field].as_str().expect(field));
         }
     }
     text
@@ -65,7 +67,7 @@ async fn requests_of_kubernetes_components_are_served() {
             method: Method::from_bytes(wire.as_bytes()).expect("a method"),
             uri: path.parse().expect("a path"),
             headers,
-            body: with_uids(&server, body).await.into(),
+            body: filled(&server, path, body).await.into(),
             user: user.clone(),
             from: None,
         };

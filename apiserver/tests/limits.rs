@@ -228,9 +228,9 @@ async fn deepest() {
     let path = "/a".repeat(levels);
     let json_patch = format!(r#"[{{"op":"replace","path":"/spec{path}","value":3}}]"#);
     for (method, header, body) in [
+        ("PUT", "Content-Type: application/json", made.body.replace("\"a\":1", "\"a\":4")),
         ("PATCH", "Content-Type: application/merge-patch+json", merge),
         ("PATCH", "Content-Type: application/json-patch+json", json_patch),
-        ("PUT", "Content-Type: application/json", body(levels, 4)),
     ] {
         let changed = ask(&server, method, object, &[header], body).await;
         assert_eq!(changed.code, 200, "{header} {}", &changed.body[..200.min(changed.body.len())]);
@@ -242,7 +242,7 @@ async fn deepest() {
         ask(&server, "PATCH", &format!("{object}?fieldManager=t"), &[header], applied).await;
     assert_eq!(applied.code, 200, "{}", &applied.body[..200.min(applied.body.len())]);
     let last = ask(&server, "GET", object, &[], "").await;
-    assert!(last.body.contains("{\"a\":4}"));
+    assert!(last.body.contains("{\"a\":3}"));
     assert_eq!(ask(&server, "DELETE", object, &[], "").await.code, 200);
 }
 

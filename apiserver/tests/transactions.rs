@@ -362,7 +362,8 @@ async fn the_values_of_a_secret_come_back_and_are_never_shown() {
     let rule = json!({
         "apiGroups": [""], "apiVersions": ["*"], "operations": ["*"], "resources": ["secrets"],
     });
-    let quotes = json!({"expression": "false", "messageExpression": "object.data.password"});
+    let quotes =
+        json!({"expression": "false", "messageExpression": "string(object.data.password)"});
     let policy =
         json!({"spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [quotes]}});
     let bound = json!({"spec": {"policyName": "p", "validationActions": ["Deny"]}});

@@ -14,9 +14,10 @@ const MERGE: &str = "Content-Type: application/merge-patch+json";
 fn definition(rules: &[&str], item_rules: &[&str]) -> Value {
     let listed = |rules: &[&str]| Value::from_iter(rules.iter().map(|rule| json!({"rule": rule})));
     let items = json!({"type": "integer", "x-kubernetes-validations": listed(item_rules)});
+    let most = if item_rules.is_empty() { 700 } else { 30 };
     let spec = json!({
         "type": "object", "x-kubernetes-validations": listed(rules),
-        "properties": {"numbers": {"type": "array", "items": items}},
+        "properties": {"numbers": {"type": "array", "maxItems": most, "items": items}},
     });
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
     json!({
@@ -64,15 +65,18 @@ async fn a_costly_rule_runs_to_its_end_or_to_its_limit() {
     );
     assert_eq!(create(&server, 299).await.code, 201);
 
-    let patch = json!({"spec": {"numbers": vec![0; 1_000]}}).to_string();
+    let patch = json!({"spec": {"numbers": vec![0; 700]}}).to_string();
     let patched = ask(&server, "PATCH", &format!("{WIDGETS}/w"), &[MERGE], patch).await;
     assert_refused(&patched, &format!("call cost exceeds limit for rule: {rule}"));
 }
 
 #[tokio::test]
 async fn the_rules_of_an_object_share_a_budget() {
-    let server =
-        serving(&definition(&[], &["lists.range(500000).size() > self", "self != 3"])).await;
+    let server = serving(&definition(
+        &[],
+        &["lists.range(250000).size() > self", "lists.range(250000).size() >= self", "self != 3"],
+    ))
+    .await;
     let refused = create(&server, 30).await;
     assert_refused(&refused, "spec.numbers[3]: Invalid value: 3: failed rule: self != 3");
     assert_refused(
@@ -124,7 +128,7 @@ async fn deepest() {
     let nested = |depth: usize| {
         [
             ("(", ")"),
-            ("dyn(", ")"),
+            ("bool(", ")"),
             ("[1].all(n, ", ")"),
             ("false ? false : ", ""),
             ("(true && true && true && true && true && ", ")"),

@@ -4,6 +4,7 @@ use crate::framework::admission::questions::{pods_max, reviews_pods};
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
+use crate::framework::objects::without_zeros;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -407,7 +408,8 @@ impl ReplicaSetSync<'_> {
         });
 
         let mut value = self.value.clone();
-        ReplicaSet::FIELD.status().set(&mut value, status);
+        let optional = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
+        ReplicaSet::FIELD.status().set(&mut value, without_zeros(status, &optional));
         if &*self.object.key.resource == ReplicaSet::RESOURCE {
             ReplicaSet::FIELD.status().terminating_replicas().set(&mut value, terminating);
         }

@@ -31,6 +31,7 @@ SUITES = {
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
     "coredns": [sys.executable, str(HERE / "coredns/run.py")],
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
+    "behaviour": [PYTHON, str(HERE / "kube-apiserver/behaviour.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],

@@ -3,6 +3,7 @@
 use crate::admission::request::AdmissionRequest;
 use crate::kind::{
     ConversionWebhook, DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource,
+    VersionSchemas,
 };
 use crate::kinds::apiextensions::custom_resource_definition::outline;
 use crate::kinds::conversion_review;
@@ -35,6 +36,7 @@ pub const STRATEGY: Strategy = Strategy {
     }],
     generation: true,
     prepare: |request, _| check_not_terminating(request),
+    unconditional_update: false,
     ..Strategy::NONE
 };
 
@@ -92,16 +94,17 @@ fn read_kinds<'a>(
     let names = if text(accepted, "plural").is_empty() { &spec["names"] } else { accepted };
     let schemas = (0..versions(spec).count()).map(|at| Arc::new(Structural::new(json.clone(), at)));
     let schemas: Vec<_> = schemas.collect();
-    let conversion = read_conversion(spec, &schemas);
+    let all = read_versions(spec, &schemas);
+    let conversion = all.clone().and_then(|all| read_conversion(spec, all));
     let served = versions(spec).zip(schemas).filter(|(version, _)| version["served"] == true);
     served.map(move |(version, schema)| Kind {
+        versions: all.clone(),
         conversion: conversion.clone(),
         ..read_kind(spec, names, version, schema)
     })
 }
 
-/// `schemas` has one schema for each version.
-fn read_conversion(spec: &Value, schemas: &[Arc<Structural>]) -> Option<Arc<ConversionWebhook>> {
+fn read_conversion(spec: &Value, versions: Arc<VersionSchemas>) -> Option<Arc<ConversionWebhook>> {
     if spec["conversion"]["strategy"] != "Webhook" {
         return None;
     }
@@ -112,11 +115,18 @@ fn read_conversion(spec: &Value, schemas: &[Arc<Structural>]) -> Option<Arc<Conv
         "v1beta1" => Some(conversion_review::V1BETA1),
         _ => None,
     });
-    let api_version =
-        |version: &Value| format!("{}/{}", text(spec, "group"), text(version, "name"));
     Some(Arc::new(ConversionWebhook {
         client_config: webhook["clientConfig"].clone(),
         review_version: review_version.unwrap_or(conversion_review::V1),
+        versions,
+    }))
+}
+
+/// `schemas` has one schema for each version.
+fn read_versions(spec: &Value, schemas: &[Arc<Structural>]) -> Option<Arc<VersionSchemas>> {
+    let api_version =
+        |version: &Value| format!("{}/{}", text(spec, "group"), text(version, "name"));
+    Some(Arc::new(VersionSchemas {
         storage_version: api_version(versions(spec).find(|version| version["storage"] == true)?),
         schemas: versions(spec).map(api_version).zip(schemas.iter().cloned()).collect(),
     }))
@@ -163,6 +173,7 @@ fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Arc<Structura
         stored_in: versions(spec)
             .find(|one| one["storage"] == true && one["served"] == true)
             .map(|one| text(one, "name").into()),
+        versions: None,
         conversion: None,
         defined: 0,
         generation: 0,

@@ -63,6 +63,7 @@ fn parse_row(line: &str) -> Option<Kind> {
         scale: None,
         deprecated,
         stored_in: None,
+        versions: None,
         conversion: None,
         defined: 0,
         generation: 0,

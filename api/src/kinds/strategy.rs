@@ -45,6 +45,8 @@ pub struct Strategy {
     pub status_on_create: bool,
     /// Whether a PUT creates an object that does not exist.
     pub create_on_update: bool,
+    /// Whether a PUT may omit the `resourceVersion`.
+    pub unconditional_update: bool,
     /// Whether `metadata.generation` counts the changes outside metadata and status.
     pub generation: bool,
     /// Overwrites fields that the client may not set. Runs before defaults, managed fields and
@@ -107,6 +109,7 @@ impl Strategy {
         default_status: |_| Value::Null,
         status_on_create: false,
         create_on_update: false,
+        unconditional_update: true,
         generation: false,
         reset_fields: |_, _| {},
         prepare: |_, _| Ok(()),

@@ -75,7 +75,7 @@ where
         let own = Manager::applier(writer);
         let mut translation = Translation::default();
         let Some((version, mut last)) = managers.remove(&own) else { return Ok(translation) };
-        if version != writer.api_version && self.webhook.schemas.contains_key(&version) {
+        if version != writer.api_version && self.webhook.versions.schemas.contains_key(&version) {
             last = self.equivalent_fields(live, (version, &last), writer).await?;
         }
 
@@ -121,11 +121,11 @@ where
         writer: FieldManager<'_>,
     ) -> Vec<String> {
         let is_other = |version: &&String| *version != writer.api_version && managers.uses(version);
-        self.webhook.schemas.keys().filter(is_other).cloned().collect()
+        self.webhook.versions.schemas.keys().filter(is_other).cloned().collect()
     }
 
     fn schema(&self, version: &str) -> SchemaPath<'_> {
-        let schema = self.webhook.schemas.get(version);
+        let schema = self.webhook.versions.schemas.get(version);
         schema.map_or(SchemaPath::Untyped, |schema| SchemaPath::Custom(schema.root(), true))
     }
 }

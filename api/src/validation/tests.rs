@@ -328,7 +328,11 @@ fn workloads_are_validated() {
     job["spec"]["selector"] = json!({"matchLabels": labels});
     assert_eq!(
         fields(created("Job", job.clone())),
-        ["spec.selector"],
+        [
+            "spec.template.metadata.labels[job-name]",
+            "spec.template.metadata.labels[batch.kubernetes.io/job-name]",
+            "spec.selector"
+        ],
         "it is not the client's to say"
     );
     job["spec"]["manualSelector"] = true.into();

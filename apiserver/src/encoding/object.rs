@@ -49,11 +49,14 @@ impl VersionEncoder {
             return value;
         }
         let mut value = api::kinds::from_storage(&self.kind, value);
-        value["apiVersion"] = self.kind.api_version().into();
-        if let Schema::Custom(schema) = &self.kind.schema {
-            schema.prune(&mut value);
-            schema.default(&mut value);
+        if let Schema::Custom(requested) = &self.kind.schema {
+            // The defaults are those of the version in which the object is stored.
+            let versions = self.kind.versions.as_ref();
+            let stored = versions.and_then(|all| all.schemas.get(value["apiVersion"].as_str()?));
+            stored.unwrap_or(requested).default(&mut value);
+            requested.prune(&mut value);
         }
+        value["apiVersion"] = self.kind.api_version().into();
         value
     }
 

@@ -61,14 +61,15 @@ pub async fn written(
 /// # Errors
 /// As `object`.
 pub async fn to_storage(request: &ResourceRequest, value: &Value) -> Result<Option<Value>, Status> {
-    let webhook = request.kind.conversion.as_ref();
-    let Some(webhook) = webhook.filter(|webhook| value["apiVersion"] != *webhook.storage_version)
-    else {
+    let versions = request.kind.versions.as_ref();
+    let Some(versions) = versions.filter(|all| value["apiVersion"] != *all.storage_version) else {
         return Ok(None);
     };
-    let version = &webhook.storage_version;
+    let version = &versions.storage_version;
     let mut value = Box::pin(self::value(request, value.clone(), version.clone())).await?;
-    if let Some(schema) = webhook.schemas.get(version) {
+    value["apiVersion"] = version.as_str().into();
+    if let Some(schema) = versions.schemas.get(version) {
+        schema.prune(&mut value);
         schema.default(&mut value);
     }
     Ok(Some(value))
@@ -172,7 +173,7 @@ impl Converter {
     pub fn stored_value(&self, object: &Object) -> Value {
         let mut value = object.value();
         let version = self.version_of(object);
-        if let Some(schema) = self.webhook.schemas.get(&version) {
+        if let Some(schema) = self.webhook.versions.schemas.get(&version) {
             schema.prune(&mut value);
             schema.default(&mut value);
         }
@@ -283,7 +284,7 @@ impl Converter {
             let mut object = review.accept(metadata, object).map_err(|reason| {
                 self.error(&from, &format!("returned invalid object at index {index}: {reason}"))
             })?;
-            if let Some(schema) = self.webhook.schemas.get(to) {
+            if let Some(schema) = self.webhook.versions.schemas.get(to) {
                 schema.prune(&mut object);
             }
             converted.push(object);
@@ -321,8 +322,10 @@ impl Converter {
     /// longer exists, they count as objects of the storage version, as they would in Kubernetes.
     fn version_of(&self, object: &Object) -> String {
         match object.value_at(&["apiVersion"]) {
-            Value::String(version) if self.webhook.schemas.contains_key(&version) => version,
-            _ => self.webhook.storage_version.clone(),
+            Value::String(version) if self.webhook.versions.schemas.contains_key(&version) => {
+                version
+            }
+            _ => self.webhook.versions.storage_version.clone(),
         }
     }
 

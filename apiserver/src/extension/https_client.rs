@@ -79,9 +79,9 @@ impl HttpsExtensionClient {
     ) -> Result<ExtensionResponse, CallError> {
         let mut watched = known.watched.lock().await;
         watched.retain(|connection| connection.strong_count() > 0);
-        let with_room =
+        let not_full =
             watched.iter().filter(|one| one.strong_count() < WATCHES_A_CONNECTION as usize);
-        let shared = with_room.filter_map(Weak::upgrade).find_map(|connection| {
+        let shared = not_full.filter_map(Weak::upgrade).find_map(|connection| {
             let sender = connection.sender.as_ref()?.share()?;
             (!sender.is_closed() && endpoints.contains(&connection.endpoint))
                 .then_some((sender, connection))

@@ -4,6 +4,7 @@ use crate::authentication::token_request;
 use crate::authorization;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
+use crate::limits::TOKEN_SECONDS;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
@@ -20,6 +21,14 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &request.query)?;
     let mut body = decode::untyped(&request.http)?.unwrap_or_else(|| json!({}));
     check_type_meta(&mut body)?;
+    for (part, field, default) in [
+        ("metadata", "name", json!(request.target.name)),
+        ("spec", "expirationSeconds", json!(TOKEN_SECONDS)),
+    ] {
+        if matches!(body[part], Value::Null | Value::Object(_)) && body[part][field].is_null() {
+            body[part][field] = default;
+        }
+    }
     admission::admit_body(request, options.dry_run, &mut body).await?;
     let ResourceRequest { target, state, .. } = request;
     let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;

@@ -138,7 +138,7 @@ pub fn require_name(request: &ResourceRequest, value: &Value) -> Result<(), Stat
 
 #[must_use]
 pub fn has_resource_version(value: &Value) -> bool {
-    !text(value, "resourceVersion").is_empty()
+    !matches!(text(value, "resourceVersion"), "" | "0")
 }
 
 /// Whether the server must choose the name of a new object.
@@ -191,7 +191,8 @@ pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
 }
 
 /// Metadata fields that an update cannot change.
-const SERVER_OWNED: [&str; 6] = [
+const SERVER_OWNED: [&str; 7] = [
+    "resourceVersion",
     "uid",
     "creationTimestamp",
     "deletionTimestamp",
@@ -329,7 +330,7 @@ pub fn check_preconditions(
         );
         return Err(request.conflict(&reason));
     }
-    check_resource_version(request, current, body)
+    check_update(request, current, body)
 }
 
 /// As `check_preconditions`, for a patch: a different `uid` is an attempt to change an immutable
@@ -344,21 +345,46 @@ pub fn check_uid_unchanged(
 ) -> Result<(), Status> {
     let uid = text(patched, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
-        let message = format!("Invalid value: {uid:?}: field is immutable");
-        let cause = Cause { reason: "FieldValueInvalid", message, field: "metadata.uid".into() };
-        return Err(invalid(&request.kind, &request.target.name, vec![cause]));
+        return Err(invalid_field(request, "uid", uid, IMMUTABLE));
     }
-    check_resource_version(request, current, patched)
+    check_update(request, current, patched)
 }
 
-fn check_resource_version(
-    request: &ResourceRequest,
-    current: &Object,
-    body: &Value,
-) -> Result<(), Status> {
+fn check_update(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let version = text(body, "resourceVersion");
-    if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
+    if has_resource_version(body) && crate::request::options::revision(version)? != current.revision
+    {
         return Err(request.conflict(crate::request::resource::MODIFIED));
     }
+    let deletion = text(body, "deletionTimestamp");
+    if !deletion.is_empty()
+        && current.facet.deleting.is_none()
+        && request.target.subresource.is_empty()
+        && request.draft.is_none()
+    {
+        return Err(invalid_field(request, "deletionTimestamp", deletion, IMMUTABLE));
+    }
     Ok(())
+}
+
+/// Refuses a PUT without a `resourceVersion`, for the kinds that need one.
+///
+/// # Errors
+/// 422.
+pub fn require_resource_version(request: &ResourceRequest, body: &Value) -> Result<(), Status> {
+    if has_resource_version(body)
+        || kinds::strategy(&request.kind).unconditional_update
+        || request.draft.is_some()
+    {
+        return Ok(());
+    }
+    Err(invalid_field(request, "resourceVersion", "", "must be specified for an update"))
+}
+
+const IMMUTABLE: &str = "field is immutable";
+
+fn invalid_field(request: &ResourceRequest, field: &str, value: &str, detail: &str) -> Status {
+    let message = format!("Invalid value: {value:?}: {detail}");
+    let cause = Cause { reason: "FieldValueInvalid", message, field: format!("metadata.{field}") };
+    invalid(&request.kind, &request.target.name, vec![cause])
 }

@@ -146,7 +146,7 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
 
 fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool, Status> {
     let mut requested = false;
-    for value in values.filter(|value| !value.is_empty()) {
+    for value in values {
         if value != "All" {
             let message =
                 format!("Unsupported value: []string{{{value:?}}}: supported values: \"All\"");
@@ -196,9 +196,9 @@ pub(crate) fn delete_options(
     }
     let (grace, policy, orphan) = match body {
         None => {
-            let grace = query.get("gracePeriodSeconds").map(parse_integer);
+            let grace = query.signed("gracePeriodSeconds")?;
             let orphan = query.has("orphanDependents").then(|| query.flag("orphanDependents"));
-            (grace.transpose()?, query.get("propagationPolicy").map(str::to_owned), orphan)
+            (grace, query.all("propagationPolicy").next().map(str::to_owned), orphan)
         }
         Some(body) => {
             let number = |value: &Value| {
@@ -222,8 +222,7 @@ pub(crate) fn delete_options(
             )
         }
     };
-    if let (Some(policy), Some(_)) = (policy.as_deref().filter(|policy| !policy.is_empty()), orphan)
-    {
+    if let (Some(policy), Some(_)) = (policy.as_deref(), orphan) {
         let message = format!(
             "Invalid value: {policy:?}: orphanDependents and deletionPropagation cannot be both set"
         );
@@ -233,7 +232,7 @@ pub(crate) fn delete_options(
         Some("Background") => Some(DeletionPropagation::Background),
         Some("Foreground") => Some(DeletionPropagation::Foreground),
         Some("Orphan") => Some(DeletionPropagation::Orphan),
-        Some(other) if !other.is_empty() => {
+        Some(other) => {
             let message = format!(
                 "Unsupported value: {other:?}: supported values: \"Foreground\", \"Background\", \
                  \"Orphan\", \"nil\""
@@ -244,8 +243,9 @@ pub(crate) fn delete_options(
             if orphan { DeletionPropagation::Orphan } else { DeletionPropagation::Background }
         }),
     };
-    let in_body = |name: &str| {
-        body.and_then(|body| body.get("preconditions")).and_then(|p| p.get(name)).and_then(text)
+    let precondition = |name: &str| match body {
+        Some(body) => text(&body["preconditions"][name]),
+        None => query.get(name).map(str::to_owned),
     };
     let dry_in_body = body.and_then(|body| body.get("dryRun")).and_then(Value::as_array);
     let dry_in_body = dry_in_body.into_iter().flatten().filter_map(Value::as_str);
@@ -253,8 +253,8 @@ pub(crate) fn delete_options(
         dry_run: dry_run(KIND, query.all("dryRun").chain(dry_in_body))?,
         grace_seconds: grace.map(|seconds| u64::try_from(seconds).unwrap_or(1)),
         propagation,
-        uid: in_body("uid"),
-        revision: in_body("resourceVersion"),
+        uid: precondition("uid"),
+        revision: precondition("resourceVersion"),
         accepts: orphan == Some(false),
     })
 }

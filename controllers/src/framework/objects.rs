@@ -105,3 +105,11 @@ pub(crate) fn refusal<'a>(
     context.answers.began?;
     context.answers.refusal(&Key::new(resource, namespace, name), Action::Create)
 }
+
+/// Removes those of the `optional` counts that are zero, as Kubernetes' encoder does.
+pub(crate) fn without_zeros(mut status: Value, optional: &[&str]) -> Value {
+    if let Some(fields) = status.as_object_mut() {
+        fields.retain(|name, count| *count != 0 || !optional.contains(&name.as_str()));
+    }
+    status
+}

@@ -73,7 +73,7 @@ fn indexed(template: &mut Value, job: &str, index: usize) -> String {
 fn add_index_variable(container: &mut Value) {
     const NAME: &str = "JOB_COMPLETION_INDEX";
     if Container::new(container).env().iter().all(|variable| variable.name() != NAME) {
-        let path = format!("metadata.annotations['{INDEX}']");
+        let path = format!("metadata.labels['{INDEX}']");
         let source = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": path}});
         Container::FIELD.env().push(container, json!({"name": NAME, "valueFrom": source}));
     }

@@ -1,6 +1,7 @@
 //! Computes a StatefulSet's status, which `kubectl rollout status` reads: replica counts and
 //! revisions.
 use crate::framework::controller_revisions::History;
+use crate::framework::objects::without_zeros;
 use api::typed::apps_v1::StatefulSet;
 use serde_json::{Value, json};
 
@@ -36,6 +37,7 @@ pub(super) fn put(value: &mut Value, counts: StatefulSetCounts, history: &Histor
         "collisionCount": set.status().collision_count().unwrap_or(0),
     });
     let conditions = set.status().conditions().as_slice().to_vec();
-    StatefulSet::FIELD.status().set(value, status);
+    let optional = ["readyReplicas", "currentReplicas", "updatedReplicas"];
+    StatefulSet::FIELD.status().set(value, without_zeros(status, &optional));
     StatefulSet::FIELD.status().conditions().set_items(value, conditions);
 }

@@ -22,7 +22,9 @@ pub fn translate_re2(pattern: &str) -> String {
     let mut rest = pattern.chars().peekable();
     // Inside a character class: the number of its characters read so far.
     let mut class: Option<usize> = None;
+    let mut in_range = false;
     while let Some(one) = rest.next() {
+        let ends_range = std::mem::take(&mut in_range);
         let first = class == Some(0);
         if let Some(seen) = &mut class {
             *seen += 1;
@@ -39,6 +41,22 @@ pub fn translate_re2(pattern: &str) -> String {
                     out.extend(["(?-u:\\", if boundary == 'b' { "b" } else { "B" }, ")"])
                 }
                 Some(bracket @ ('<' | '>')) => out.push(bracket),
+                Some('Q') if class.is_none() => {
+                    while let Some(quoted) = rest.next()
+                        && (quoted != '\\' || rest.next_if_eq(&'E').is_none())
+                    {
+                        out.extend(quoted.escape_unicode());
+                    }
+                }
+                Some(digit @ '0'..='7') if digit == '0' || rest.peek().is_some_and(is_octal) => {
+                    let digits = [Some(digit), rest.next_if(is_octal), rest.next_if(is_octal)];
+                    let code =
+                        digits.iter().flatten().fold(0, |sum, one| sum * 8 + *one as u32 % 8);
+                    out.push_str(&format!("\\u{{{code:x}}}"));
+                }
+                Some(name @ ('p' | 'P' | 'x')) if rest.next_if_eq(&'{').is_some() => {
+                    out.extend(['\\', name, '{']);
+                }
                 Some(other) => out.extend(['\\', other]),
                 None => out.push('\\'),
             },
@@ -65,11 +83,27 @@ pub fn translate_re2(pattern: &str) -> String {
                 class = None;
                 out.push(']');
             }
+            ('{', None) if !is_repetition(rest.clone()) => out.push_str("\\{"),
+            ('-', Some(_)) => {
+                in_range = !first && !ends_range;
+                out.push_str(if in_range { "-" } else { "\\-" });
+            }
             ('[' | ']' | '&' | '~', Some(_)) => out.extend(['\\', one]),
             _ => out.push(one),
         }
     }
     out
+}
+
+fn is_octal(digit: &char) -> bool {
+    digit.is_digit(8)
+}
+
+/// Whether the text after a brace is `n}`, `n,}` or `n,m}`. Any other brace is a literal in RE2.
+fn is_repetition(mut rest: impl Iterator<Item = char>) -> bool {
+    let has_minimum = rest.next().is_some_and(|one| one.is_ascii_digit());
+    let mut marks = rest.filter(|one| !one.is_ascii_digit());
+    has_minimum && matches!((marks.next(), marks.next()), (Some('}'), _) | (Some(','), Some('}')))
 }
 
 #[derive(Debug)]

@@ -158,7 +158,9 @@ def check_verdicts(rutter, judge, schemas):
         ours, theirs = verdict(rutter, schema), verdict(judge, schema)
         count, refused = count + 1, refused + bool(theirs)
         if ours != theirs:
-            only = [sorted(set(one) - set(other)) for one, other in [(ours, theirs), (theirs, ours)]]
+            only = [
+                sorted(set(one) - set(other)) for one, other in [(ours, theirs), (theirs, ours)]
+            ]
             wrong.append(f"{name}\n  rutter: {only[0][:3]}\n  judge: {only[1][:3]}")
     tap.report("types and estimated costs", "\n".join(wrong))
     print(f"# {count - len(wrong)} of {count} verdicts are equal; the judge refused {refused}")

@@ -65,12 +65,17 @@ def owned(fields, path, facts):
             facts[f"{path}.{name.removeprefix('f:')}"] = "owned"
 
 
-def facts_of(answer):
-    """What is compared of an answer, as {subject: value}."""
-    text = json.dumps(answer["body"])
+def without_choices(value):
+    """The JSON of a value, with placeholders for what each server chooses itself."""
+    text = json.dumps(value)
     for pattern, replacement in CHOSEN:
         text = pattern.sub(replacement, text)
-    body, facts = json.loads(text), {}
+    return text
+
+
+def facts_of(answer):
+    """What is compared of an answer, as {subject: value}."""
+    body, facts = json.loads(without_choices(answer["body"])), {}
     if answer["code"] >= 400:
         for cause in body.get("details", {}).get("causes", []):
             facts[f"cause {cause.get('field')} {cause.get('reason')}"] = "reported"

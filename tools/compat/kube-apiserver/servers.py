@@ -28,6 +28,7 @@ FEATURES = [
     "DRADeviceTaints",
     "DRAExtendedResource",
     "DRAPartitionableDevices",
+    "DeploymentReplicaSetTerminatingReplicas",
     "EnvFiles",
     "HPAConfigurableTolerance",
     "HostnameOverride",

@@ -36,6 +36,7 @@ pub const STRATEGY: Strategy = Strategy {
         Column::AGE,
     ],
     generation: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 
@@ -48,6 +49,7 @@ pub const BINDING_STRATEGY: Strategy = Strategy {
     },
     columns: COLUMNS,
     generation: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -35,6 +35,7 @@ pub const STRATEGY: Strategy = Strategy {
     ],
     generation: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

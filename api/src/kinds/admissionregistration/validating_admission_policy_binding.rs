@@ -28,6 +28,7 @@ pub const STRATEGY: Strategy = Strategy {
     },
     columns: COLUMNS,
     generation: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

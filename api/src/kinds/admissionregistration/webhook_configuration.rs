@@ -23,6 +23,7 @@ pub const MUTATING_STRATEGY: Strategy = Strategy {
     },
     columns: COLUMNS,
     generation: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -29,6 +29,7 @@ pub const STRATEGY: Strategy = Strategy {
     prepare: establish,
     internal_fields: &[outline::FIELD],
     delete: DeleteStrategy { mark_terminating: names::terminate, ..DeleteStrategy::NONE },
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

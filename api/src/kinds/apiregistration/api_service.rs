@@ -69,6 +69,7 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     status_on_create: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

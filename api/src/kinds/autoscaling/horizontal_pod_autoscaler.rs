@@ -23,6 +23,14 @@ pub const STRATEGY: Strategy = Strategy {
     resource: RESOURCE,
     default: |kind, object| default(kind, object_mut(object, "spec")),
     default_status,
+    // The conversion adds the default metric, which validating admission must see.
+    prepare: |request, object| {
+        if v1::CONVERSION.applies_to(request.kind) {
+            let stored = v1::CONVERSION.storage_form(request.kind, object).into_owned();
+            object["spec"] = (v1::CONVERSION.from_storage)(stored)["spec"].take();
+        }
+        Ok(())
+    },
     validate_create,
     validate_update,
     subresources: &[SubresourceStrategy {

@@ -11,6 +11,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(&object["spec"], errors),
     columns: COLUMNS,
     create_on_update: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -14,6 +14,8 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
+    unconditional_update: false,
+    create_on_update: true,
     ..Strategy::NONE
 };
 

@@ -24,6 +24,7 @@ pub const STRATEGY: Strategy = Strategy {
     internal_fields: &[SELECTOR],
     columns: COLUMNS,
     generation: true,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -9,6 +9,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "roles.rbac.authorization.k8s.io",
     validate_name: |_, name| names::path_segment(name),
     validate: |_, role, errors| validate_rules(role, true, errors),
+    create_on_update: true,
     ..Strategy::NONE
 };
 

@@ -17,6 +17,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, binding, errors| validate(binding, true, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
+    create_on_update: true,
     ..Strategy::NONE
 };
 

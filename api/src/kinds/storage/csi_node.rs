@@ -16,6 +16,7 @@ pub const STRATEGY: Strategy = Strategy {
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     columns: COLUMNS,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -11,6 +11,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "csistoragecapacities.storage.k8s.io",
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

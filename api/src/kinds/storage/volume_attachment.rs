@@ -30,6 +30,7 @@ pub const STRATEGY: Strategy = Strategy {
     }],
     internal_fields: &[SelectableField::at("spec.nodeName"), SelectableField::at(VOLUME_FIELD)],
     columns: COLUMNS,
+    unconditional_update: false,
     ..Strategy::NONE
 };
 

@@ -23,18 +23,19 @@ fn apply_defaults(node: &SchemaNode, value: &mut Value, added: &mut usize) {
     if *added > model::limits::STORED_OBJECT_BYTES_MAX {
         return;
     }
+    // Null counts as unset, unless the field is nullable.
+    if let Some(default) = node.default.as_ref().filter(|_| value.is_null() && !node.nullable) {
+        *value = default.clone();
+        *added += size(default);
+    }
     match value {
         Value::Object(fields) => {
             for (name, inner) in &node.properties {
-                let missing = match fields.get(&**name) {
-                    None => true,
-                    // Null counts as unset, unless the field is nullable.
-                    Some(Value::Null) => !inner.nullable,
-                    Some(_) => false,
-                };
-                if let (true, Some(default)) = (missing, &inner.default) {
-                    let replaced = fields.insert(name.to_string(), default.clone());
-                    *added += size(default) + if replaced.is_some() { 0 } else { name.len() + 3 };
+                if let Some(default) = &inner.default
+                    && !fields.contains_key(&**name)
+                {
+                    fields.insert(name.to_string(), default.clone());
+                    *added += size(default) + name.len() + 3;
                 }
                 if let Some(field) = fields.get_mut(&**name) {
                     apply_defaults(inner, field, added);

@@ -62,15 +62,23 @@ fn object(node: &SchemaNode, value: &mut Value, whole: bool, path: &str, pruned:
         }
         let here = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let Some(field) = fields.get_mut(&name) else { continue };
-        match (node.properties.get(name.as_str()), &node.additional) {
+        let declared: Option<&SchemaNode> =
+            match (node.properties.get(name.as_str()), &node.additional) {
+                (Some(inner), _) => Some(inner),
+                (None, AdditionalProperties::Of(inner)) => Some(inner),
+                _ => None,
+            };
+        match (declared, &node.additional) {
+            // Such a null means that the field is unset, and is not reported.
+            (Some(inner), _) if field.is_null() && !inner.nullable && inner.default.is_none() => {
+                fields.remove(&name);
+            }
             (Some(inner), _) => prune_value(inner, field, &here, pruned),
-            (None, AdditionalProperties::Of(inner)) => prune_value(inner, field, &here, pruned),
-            (None, AdditionalProperties::Any) => {}
-            (None, AdditionalProperties::None) if node.preserve => {}
-            (None, AdditionalProperties::None) => {
+            (None, AdditionalProperties::None) if !node.preserve => {
                 fields.remove(&name);
                 pruned.push(here);
             }
+            (None, _) => {}
         }
     }
 }

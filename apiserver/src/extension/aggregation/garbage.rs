@@ -162,7 +162,7 @@ impl Sweep<'_> {
         }
     }
 
-    /// A local owner does not wait for aggregated dependents, so only its history shows whether they
+    /// A local owner does not wait for aggregated dependents, so its history shows whether they
     /// must stay. Returns `None` if that does not show its whole deletion.
     async fn deleted_owner(&self, key: Key, uid: String) -> Option<OwnerState> {
         let reading = self.server.state().member().read_history(move |history| {

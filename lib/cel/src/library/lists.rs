@@ -39,22 +39,22 @@ pub(super) static LIBRARY: Library = Library {
             Value::list((0..end).map(Value::Int).collect(), meter)
         }),
         Function::global("sets.contains", 2, |both, meter| {
-            Ok(Value::Bool(!has_item(&both[1], Place::Outside, &both[0], meter)?))
+            Ok(Value::Bool(!has_item(&both[1], Position::Outside, &both[0], meter)?))
         }),
         Function::global("sets.equivalent", 2, |both, meter| {
-            let differ = has_item(&both[1], Place::Outside, &both[0], meter)?
-                || has_item(&both[0], Place::Outside, &both[1], meter)?;
+            let differ = has_item(&both[1], Position::Outside, &both[0], meter)?
+                || has_item(&both[0], Position::Outside, &both[1], meter)?;
             Ok(Value::Bool(!differ))
         }),
         Function::global("sets.intersects", 2, |both, meter| {
-            has_item(&both[0], Place::Inside, &both[1], meter).map(Value::Bool)
+            has_item(&both[0], Position::Inside, &both[1], meter).map(Value::Bool)
         }),
     ],
     methods: &[],
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Position {
     Inside,
     Outside,
 }
@@ -82,7 +82,7 @@ pub(crate) fn sort_by_keys<'a>(
 /// Whether an item of `list` is inside or outside `other`.
 fn has_item(
     list: &Value<'_>,
-    place: Place,
+    place: Position,
     other: &Value<'_>,
     meter: &mut Meter,
 ) -> Result<bool, Error> {
@@ -90,7 +90,7 @@ fn has_item(
     let other = other.as_list()?;
     for at in 0..list.len() {
         meter.charge(1)?;
-        if contains(other, &list.get(at, meter)?, meter)? == (place == Place::Inside) {
+        if contains(other, &list.get(at, meter)?, meter)? == (place == Position::Inside) {
             return Ok(true);
         }
     }
