@@ -24,7 +24,8 @@ pub const ATTEMPTS_KEPT: usize = 2;
 pub const SLOW_MOUNT_CHECKS: u32 = 4;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Each such volume also has at most an equal share of this.
+/// Each such volume also has at most an equal share of the pod's memory limit, within these bounds.
+pub const POD_VOLUMES_BYTES_MIN: usize = 16 * 1024 * 1024;
 pub const POD_VOLUMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of a container's variables, and of its expanded command. Linux usually accepts 2 MiB.
 pub const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -2,8 +2,9 @@
 //! Pure.
 use super::budget::Budget;
 use super::env::{self, Sources, TokenKey};
+use super::resources::memory_bytes;
 use super::spec::{Container, FileItem, FileSource, Pod, Projected, TokenSource, Volume};
-use crate::limits::{POD_VOLUMES_BYTES_MAX, VOLUME_BYTES_MAX};
+use crate::limits::{POD_VOLUMES_BYTES_MAX, POD_VOLUMES_BYTES_MIN, VOLUME_BYTES_MAX};
 use api::typed::core_v1::ConfigMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -42,7 +43,7 @@ struct Tree {
 /// # Errors
 /// If a required source is missing, an item's path leaves the volume, or the files are too large.
 pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Files>, String> {
-    let limit = VOLUME_BYTES_MAX.min(POD_VOLUMES_BYTES_MAX / pod.spec.volumes.len().max(1));
+    let limit = VOLUME_BYTES_MAX.min(bytes_of_pod(pod) / pod.spec.volumes.len().max(1));
     let mut files = Tree { files: Files::new(), budget: Budget::new("the volume's files", limit) };
     if let Some(source) = &volume.config_map {
         add_object(
@@ -71,6 +72,15 @@ pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Fi
         return Ok(None);
     }
     Ok(Some(files.files))
+}
+
+/// The kernel charges these files to the agent, so they may not take more than the pod itself.
+fn bytes_of_pod(pod: &Pod) -> usize {
+    let mut limits = pod.spec.containers.iter().map(|one| memory_bytes(&one.resources.limits));
+    let sum = || limits.try_fold(0_u64, |sum, limit| sum.checked_add(limit?));
+    let limit = memory_bytes(&pod.spec.resources.limits).or_else(sum);
+    let limit = limit.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+    limit.clamp(POD_VOLUMES_BYTES_MIN, POD_VOLUMES_BYTES_MAX)
 }
 
 fn mode(mode: Option<u32>) -> u32 {
@@ -336,6 +346,18 @@ mod tests {
             let items: Vec<Value> = (0..count).map(item).collect();
             let volume = json!({"name": "v", "configMap": {"name": "m", "items": items}});
             assert_eq!(files(volume).is_ok(), fits, "{count}");
+        }
+    }
+
+    #[test]
+    fn the_files_of_a_pod_stay_within_its_memory_limit() {
+        for (limit, mebibytes) in [("1Mi", 16), ("20Mi", 40), ("1Gi", 256)] {
+            let container =
+                |name| json!({"name": name, "resources": {"limits": {"memory": limit}}});
+            let containers = [container("a"), container("b")];
+            let metadata = json!({"name": "p", "namespace": "d", "uid": "u"});
+            let pod = json!({"metadata": metadata, "spec": {"containers": containers}});
+            assert_eq!(bytes_of_pod(&Pod::read(&pod).expect("a pod")), mebibytes << 20);
         }
     }
 }

@@ -229,18 +229,28 @@ def a_local_volume_is_in_the_directory_of_its_pod_and_has_metrics(node):
     equal([seen.parents[3].exists(), use("kept")], [False, "line\nline"])
 
 
+def local_volume(name, path):
+    """Creates a local volume, its claim and a pod."""
+    term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Mi"}}
+    spec |= {"local": {"path": path}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
+    create("PersistentVolume", name, spec)
+    claim(name, volumeName=name, storageClassName="")
+
+
+def a_mount_of_the_machine_within_a_volume_outlives_the_pod(_):
+    run("mount", "--mkdir", "--make-shared", "-t", "tmpfs", "outer", "/run/outer")
+    local_volume("outer", "/run/outer")
+    run("mount", "--mkdir", "-t", "tmpfs", "inner", "/run/outer/inner")
+    kubectl("delete", "pod", "outer")
+    equal(Path("/run/outer/inner").is_mount(), True)
+
+
 def an_empty_disk_is_formatted_once(node):
     (node / "disk").write_bytes(bytes(16 << 20))
     disk = run("losetup", "--find", "--show", node / "disk")
     try:
-        term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
-        spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Mi"}}
-        spec |= {
-            "local": {"path": disk},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
-        }
-        create("PersistentVolume", "disk", spec)
-        claim("disk", volumeName="disk", storageClassName="")
+        local_volume("disk", disk)
         kubectl("delete", "pod", "disk")
         equal(use("disk"), "line\nline")
         kubectl("delete", "pod", "disk")
@@ -298,6 +308,7 @@ CHECKS = [
     root_of_a_user_namespace_is_not_root_of_the_machine,
     a_variable_comes_from_a_file_inside_its_volume,
     a_local_volume_is_in_the_directory_of_its_pod_and_has_metrics,
+    a_mount_of_the_machine_within_a_volume_outlives_the_pod,
     an_empty_disk_is_formatted_once,
     a_log_has_the_id_of_its_container_and_a_time_for_each_line,
     an_egress_rule_sees_the_published_address_of_the_api,

@@ -42,18 +42,20 @@ struct Sweep<'a> {
 /// Runs while an aggregated API server may have content.
 pub(super) async fn run(server: &ApiServer) {
     let mut pause = AGGREGATED_GARBAGE_PAUSE;
+    let mut deleting = BTreeSet::new();
     while server.state().routes().with_content().next().is_some() {
         rt::sleep(pause).await;
         let began = rt::now();
         if server.state().member().leading().is_some() {
-            Box::pin(sweep(server)).await;
+            Box::pin(sweep(server, &mut deleting)).await;
         }
         // Large servers get longer pauses.
         pause = AGGREGATED_GARBAGE_PAUSE.max(rt::now().since(began) * 5);
     }
 }
 
-async fn sweep(server: &ApiServer) {
+/// `deleting` has the uids whose deletion the previous pass saw.
+async fn sweep(server: &ApiServer, deleting: &mut BTreeSet<String>) {
     let state = server.state();
     let (served, mut is_complete) = Collection::all(state);
     if served.is_empty() {
@@ -83,12 +85,16 @@ async fn sweep(server: &ApiServer) {
     let references = sweep.items.values().flat_map(|item| item.metadata().owner_references());
     let owning: BTreeSet<_> =
         references.map(|one| (one.uid(), one.block_owner_deletion() == Some(true))).collect();
+    let was_deleting = std::mem::take(deleting);
     for (uid, item) in &sweep.items {
+        if item.metadata().deletion_timestamp().as_str().is_some() {
+            deleting.insert(uid.clone());
+        }
         let is_blocked = owning.contains(&(uid, true));
         let has_dependents = is_blocked || owning.contains(&(uid, false));
         let is_done = |finalizer: &str| match finalizer {
-            // A server that did not answer may have further dependents.
-            ORPHAN => is_complete && !has_dependents,
+            // A list that has failed, or is older than the deletion, may lack dependents.
+            ORPHAN => is_complete && was_deleting.contains(uid) && !has_dependents,
             FOREGROUND => !is_blocked,
             _ => false,
         };

@@ -4,6 +4,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::system_error::SystemError;
 use node::volume::VolumeError;
+use std::collections::BTreeSet;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -121,8 +122,18 @@ pub(super) fn mounted(mount_point: &Path) -> Result<bool, SystemError> {
 /// # Errors
 /// If a mount remains.
 pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
+    let mounts = below(dir)?;
+    // A mount within a bind mount may be a copy of the machine's own, which must stay.
+    let above: BTreeSet<_> = mounts.iter().flat_map(|(path, _)| path.ancestors().skip(1)).collect();
+    for (outer, _) in mounts.iter().filter(|(path, _)| above.contains(path.as_path())) {
+        let none = None::<&str>;
+        match mount(none, outer, none, MsFlags::MS_SLAVE, none) {
+            Err(Errno::EINVAL | Errno::ENOENT) => {}
+            done => done.cannot_on("stop the propagation of", outer)?,
+        }
+    }
     // The table is in the order of mounting.
-    for (mount_point, _) in below(dir)?.iter().rev() {
+    for (mount_point, _) in mounts.iter().rev() {
         detach(mount_point)?;
     }
     match below(dir)?.first() {
