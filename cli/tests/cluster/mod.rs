@@ -153,6 +153,16 @@ impl Cluster {
             ours.then_some(pid)
         });
         let pids: Vec<i32> = of_this_cluster.collect();
+        // Between fork and exec, a child has the command line of its parent.
+        let read = |pid: i32, file| std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
+        let is_original = |pid: &&i32| {
+            let status = read(**pid, "status").unwrap_or_default();
+            let parent = pids.iter().find(|parent| status.contains(&format!("PPid:\t{parent}\n")));
+            let is_up =
+                |parent: &i32| read(*parent, "cmdline").is_some_and(|line| line.contains("\0up\0"));
+            !status.is_empty() && parent.is_none_or(is_up)
+        };
+        let count = pids.iter().filter(is_original).count();
         for pid in &pids {
             // The process may have exited already.
             let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), Signal::SIGKILL);
@@ -160,7 +170,7 @@ impl Cluster {
         if verbs.contains(&"up") {
             self.machines.kill(UP);
         }
-        pids.len()
+        count
     }
 
     pub(crate) fn dir(&self) -> &Path {
