@@ -9,7 +9,7 @@ import traceback
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "testing"))
-from clusters import eventually  # noqa: E402, F401 (the suites import it from here)
+from clusters import eventually, free_ports  # noqa: E402, F401 (for the suites)
 
 HERE = os.path.dirname(os.path.abspath(__file__)) + "/"
 FAILED = []

@@ -5,9 +5,12 @@ The argument `rutter` is the list of words that runs the program: its path, perh
 such as nsenter or valgrind."""
 
 import contextlib
+import itertools
 import json
 import os
+import random
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -18,6 +21,8 @@ START_SECONDS = 120
 START_PAUSE_SECONDS = 0.01
 # What each command prints when it is ready.
 READY = {"up": "The cluster is up", "control": "serves the API", "node": "runs pods"}
+# The kernel never chooses these for a socket, so they stay free until a server binds them.
+SERVER_PORTS = itertools.cycle(random.sample(range(12_000, 16_000), 4_000))
 
 
 def eventually(what, check, seconds=30, pause=0.2, retry_on=()):
@@ -33,6 +38,21 @@ def eventually(what, check, seconds=30, pause=0.2, retry_on=()):
         if time.monotonic() > deadline:
             raise AssertionError(f"{what}: not within {seconds:.0f} s; last result: {last!r}")
         time.sleep(pause)
+
+
+def free_ports(count):
+    """Ports for new servers, free for TCP and UDP."""
+
+    def is_free(port):
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            try:
+                tcp.bind(("", port))
+                udp.bind(("", port))
+            except OSError:
+                return False
+        return True
+
+    return list(itertools.islice(filter(is_free, SERVER_PORTS), count))
 
 
 class Process(subprocess.Popen):

@@ -21,7 +21,7 @@ from wire import Mode
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
-from tap import done, eventually, report  # noqa: E402 (the path must be set first)
+from tap import done, eventually, free_ports, report  # noqa: E402 (the path must be set first)
 
 KUBECTL = Path(os.environ["COMPAT_TOOLS"]) / "kubectl-1.35"
 PACKAGE = "coredns=1.8.4"
@@ -96,7 +96,7 @@ def create_objects(stack, forward_to):
 def start_coredns(stack, program, address, forward_to):
     """Starts CoreDNS, which `stack` stops. It listens on all addresses, and so finds itself behind
     the Service kube-dns, as it does in a pod. Returns its address and port."""
-    port = upstream.free_port()
+    (port,) = free_ports(1)
     corefile = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "Corefile"
     corefile.write_text(
         COREFILE.format(
@@ -180,7 +180,7 @@ def main():
 
     seen = set()
     with contextlib.ExitStack() as stack:
-        forward_to = upstream.start()
+        forward_to = upstream.start(*free_ports(1))
         names = create_objects(stack, forward_to)
         eventually("the node knows the objects", lambda: is_current((address, 53)), PATIENCE)
         program = Path(installed.stdout.strip()) / "coredns"

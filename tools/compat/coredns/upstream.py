@@ -1,6 +1,5 @@
 """The upstream server to which both servers forward. It has a few names below example.test."""
 
-import socket
 import socketserver
 import struct
 import threading
@@ -46,21 +45,9 @@ class Streams(socketserver.StreamRequestHandler):
             self.wfile.write(wire.framed(respond(message, tcp=True)))
 
 
-def free_port():
-    """A port that is free for TCP and UDP."""
-    while True:
-        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-            tcp.bind(("", 0))
-            try:
-                udp.bind(tcp.getsockname())
-            except OSError:
-                continue
-            return tcp.getsockname()[1]
-
-
-def start():
+def start(port):
     """Serves until the process exits. Returns `address:port`."""
-    address = ("127.0.0.1", free_port())
+    address = ("127.0.0.1", port)
     streams = socketserver.ThreadingTCPServer(address, Streams)
     streams.daemon_threads = True
     for server in (socketserver.UDPServer(address, Datagrams), streams):

@@ -5,7 +5,6 @@ import base64
 import contextlib
 import http.client
 import json
-import socket
 import ssl
 import subprocess
 import sys
@@ -16,7 +15,7 @@ from urllib.parse import urlsplit
 import yaml
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "testing"))
-from clusters import eventually  # noqa: E402
+from clusters import eventually, free_ports  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGES = ["kubernetes-server=1.34.3", "etcd=3.4.16"]
@@ -94,15 +93,6 @@ def install(package):
     if done.returncode:
         raise Unavailable(done.stderr.strip().splitlines()[-1])
     return Path(done.stdout.strip())
-
-
-def free_ports(count):
-    """Ports that nothing listens on."""
-    with contextlib.ExitStack() as stack:
-        sockets = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [listener.getsockname()[1] for listener in sockets]
 
 
 def command_lines(home, port, etcd_port):

@@ -11,7 +11,6 @@ import servers
 from run import without_choices
 from steps import created, facts, must
 
-NAMESPACE = "workloads"
 GROUPS = {
     "api": ["pods", "replicationcontrollers", "services", "endpoints", "persistentvolumeclaims"],
     "apis/apps": ["deployments", "replicasets", "statefulsets", "controllerrevisions"],
@@ -20,7 +19,7 @@ GROUPS = {
     "apis/policy": ["poddisruptionbudgets"],
 }
 PATHS = {
-    resource: f"/{root}/v1/namespaces/{NAMESPACE}/{resource}"
+    resource: f"/{root}/v1/namespaces/{{}}/{resource}"
     for root, resources in GROUPS.items()
     for resource in resources
 }
@@ -101,10 +100,10 @@ def controller_manager(server):
                 process.kill()
 
 
-def snapshot(server):
+def snapshot(server, paths):
     """The objects of the namespace, by their names without the generated parts."""
     found = {}
-    for resource, path in PATHS.items():
+    for resource, path in paths.items():
         text = GENERATED.sub("XXXXX", without_choices(must(server, "GET", path)["items"]))
         for item in json.loads(text):
             status = item.get("status", {})
@@ -115,28 +114,30 @@ def snapshot(server):
     return found
 
 
-def settled(server, pods):
+def settled(server, paths, pods):
     """The facts, when so many pods exist and nothing changes any more."""
 
     def quiet():
-        if len(must(server, "GET", PATHS["pods"])["items"]) != pods:
+        if len(must(server, "GET", paths["pods"])["items"]) != pods:
             return None
-        before = snapshot(server)
+        before = snapshot(server, paths)
         time.sleep(QUIET_SECONDS)
-        return before == snapshot(server) and facts(before)
+        return before == snapshot(server, paths) and facts(before)
 
     return servers.eventually(f"{pods} pods exist", quiet, 120)
 
 
-def controllers(server, _):
+def controllers(server, random):
     """Creates the workloads, and changes them."""
-    with controller_manager(server), created(server, "/api/v1/namespaces", NAMESPACE) as path:
+    namespace = f"workloads{random.getrandbits(32)}"
+    paths = {resource: path.format(namespace) for resource, path in PATHS.items()}
+    with controller_manager(server), created(server, "/api/v1/namespaces", namespace) as path:
         servers.eventually(
             "an account", lambda: must(server, "GET", f"{path}/serviceaccounts")["items"], 120
         )
         for resource, name, spec, _ in WORKLOADS:
-            must(server, "POST", PATHS[resource], {"metadata": {"name": name}, "spec": spec})
-        yield "created", settled(server, 7)
+            must(server, "POST", paths[resource], {"metadata": {"name": name}, "spec": spec})
+        yield "created", settled(server, paths, 7)
         for resource, name, _, change in WORKLOADS:
-            must(server, "PATCH", f"{PATHS[resource]}/{name}", {"spec": change})
-        yield "changed", settled(server, 9)
+            must(server, "PATCH", f"{paths[resource]}/{name}", {"spec": change})
+        yield "changed", settled(server, paths, 9)
