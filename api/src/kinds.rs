@@ -20,6 +20,7 @@ pub mod admissionregistration {
     mod compilation;
     pub mod mutating_admission_policy;
     mod param_access;
+    pub mod type_checking;
     pub mod validating_admission_policy;
     pub mod validating_admission_policy_binding;
     pub mod webhook_configuration;

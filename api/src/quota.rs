@@ -36,7 +36,7 @@ pub struct Quota {
     pub name: String,
     pub hard: Amounts,
     /// `status.used`, which may lack some names of `hard`.
-    recorded: Amounts,
+    pub recorded: Amounts,
     scopes: Vec<Scope>,
     /// The resources whose objects count under the names of `hard`.
     resources: BTreeSet<String>,

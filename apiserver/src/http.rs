@@ -181,7 +181,7 @@ fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
 /// turns. Every client has P-256 (RFC 8446, section 9.1), which the certificates use too.
 fn crypto_provider() -> CryptoProvider {
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }
+    CryptoProvider { kx_groups, ..CryptoProvider::clone(&https::PROVIDER) }
 }
 
 /// Runs hyper's tasks on `rt`.

@@ -274,7 +274,7 @@ async fn both_versions_of_an_autoscaler_are_one_object() {
     };
     let spec = json!({
         "maxReplicas": 3, "targetCPUUtilizationPercentage": 60,
-        "scaleTargetRef": {"kind": "Deployment", "name": "d"},
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"},
     });
     let old = made(&server, &at("v1"), json!({"metadata": {"name": "h"}, "spec": spec})).await;
     assert_eq!(

@@ -16,6 +16,7 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
+use api::typed::apiregistration_v1::APIService;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 pub use metrics_api::MetricsRequest;
 use model::decision::Decision;
@@ -64,6 +65,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let of_group = autoscalers.filter(|one| one.mentions(&version, outline::group(object)));
             of_group.map(|autoscaler| autoscaler.key.clone()).collect()
         }
+        APIService::RESOURCE => all(view),
         _ if api::parts::is_key(key) => all(view),
         resource if spec_changed && target::may_have_scale(view, resource) => {
             naming(&key.name).collect()

@@ -2,6 +2,7 @@
 //!
 //! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
 //! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
+mod admission_policy_status;
 mod api_service;
 mod attach_detach;
 mod bootstrap;
@@ -55,6 +56,7 @@ pub fn all() -> &'static [Controller] {
         namespace::CONTROLLER,
         custom_resource_definition::CONTROLLER,
         api_service::CONTROLLER,
+        admission_policy_status::CONTROLLER,
         flow_schema::CONTROLLER,
         garbage_collector::CONTROLLER,
         node_ipam::CONTROLLER,

@@ -6,7 +6,10 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
+use api::kinds::apiregistration::api_service;
 use api::quota::{Quota, RESOURCE, is_exempt, may_change_usage, set_status};
+use api::typed::apiregistration_v1::APIService;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -23,6 +26,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         let others =
             if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
+    }
+    if &*key.resource == APIService::RESOURCE
+        && [event.before.as_ref(), Some(&event.object)]
+            .into_iter()
+            .flatten()
+            .any(|one| api_service::has_service(one))
+    {
+        return all(view);
     }
     let keeps_usage = |before: &Arc<Object>| !may_change_usage(before, &event.object);
     if view.count(RESOURCE, Some(&key.namespace)) == 0
@@ -52,7 +63,27 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut value = object.value();
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();
-    let used = Quota::read(&value).compute_usage(&list);
+    let quota = Quota::read(&value);
+    let mut used = quota.compute_usage(&list);
+    for name in quota.hard.keys().filter(|name| is_aggregated(view, name)) {
+        match quota.recorded.get(name) {
+            Some(count) => used.insert(name.clone(), *count),
+            None => used.remove(name),
+        };
+    }
     set_status(&mut value, &used);
     Ok(Decision::one(replace(object, &value)?.into_iter().collect(), "recount the usage"))
+}
+
+/// Whether a name of `spec.hard` counts the objects of an aggregated API server. That server
+/// charges them, and the leader recounts them.
+fn is_aggregated(view: &View, name: &str) -> bool {
+    let resource = name.strip_prefix("count/").unwrap_or_default();
+    let Some((_, group)) = resource.split_once('.') else { return false };
+    !api_service::is_builtin_group(group)
+        && view.get(DEFINITIONS, "", resource).is_none()
+        && view.list(APIService::RESOURCE, None).any(|service| {
+            service.key.name.split_once('.').is_some_and(|(_, served)| served == group)
+                && api_service::has_service(service)
+        })
 }

@@ -1,11 +1,11 @@
-//! Removes the protection finalizer from deleted claims and volumes that are no longer in use
-//! (upstream: `pvcprotection`, `pvprotection`).
+//! Removes the protection finalizer from deleted claims, volumes and VolumeAttributesClasses that
+//! are no longer in use (upstream: `pvcprotection`, `pvprotection`, `vacprotection`).
 //!
 //! A claim is in use while a bound pod refers to it, and a volume while it is bound. The admission
 //! plug-in `StorageObjectInUseProtection` adds the finalizers.
 use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
-use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
+use api::admission::storage_object_in_use_protection::{CLAIM, CLASS, VOLUME};
 use api::kinds::core::pod::references::volume_claims;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use api::typed::{AnyObject, VolumePhase};
@@ -16,13 +16,16 @@ use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 
-/// Keys are claims and volumes that are being deleted.
+/// Keys are the objects that are being deleted.
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "storage_protection",
     keys,
     all,
     decide: |context, key| Ok(decide(context, key)),
 };
+
+const CLASSES: &str = api::kinds::storage::volume_attributes_class::STRATEGY.resource;
+const PROTECTED: [&str; 3] = [PersistentVolumeClaim::RESOURCE, PersistentVolume::RESOURCE, CLASSES];
 
 fn is_finalizing(object: &Object) -> bool {
     object.facet.deleting.is_some() && object.facet.finalizers
@@ -32,10 +35,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let ending = event.event_type == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
-        PersistentVolumeClaim::RESOURCE | PersistentVolume::RESOURCE
-            if event.event_type != EventType::Deleted && is_finalizing(object) =>
-        {
-            vec![object.key.clone()]
+        resource if PROTECTED.contains(&resource) => {
+            let own = view.get_key(&object.key).filter(|_| resource != CLASSES);
+            let affected = view.list(CLASSES, None).chain(own);
+            affected.filter(|one| is_finalizing(one)).map(|one| one.key.clone()).collect()
         }
         // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut
         // down.
@@ -56,10 +59,19 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let objects = view
-        .list(PersistentVolumeClaim::RESOURCE, None)
-        .chain(view.list(PersistentVolume::RESOURCE, None));
+    let objects = PROTECTED.iter().flat_map(|resource| view.list(resource, None));
     objects.filter(|object| is_finalizing(object)).map(|object| object.key.clone()).collect()
+}
+
+fn is_class_used(view: &View, name: &str) -> bool {
+    // A volume's spec has the same field.
+    let spec = PersistentVolumeClaim::FIELD.spec().volume_attributes_class_name();
+    let status = PersistentVolumeClaim::FIELD.status();
+    let current = status.current_volume_attributes_class_name();
+    let target = status.modify_volume_status().target_volume_attributes_class_name();
+    let volumes = view.list(PersistentVolume::RESOURCE, None);
+    let mut users = volumes.chain(view.list(PersistentVolumeClaim::RESOURCE, None));
+    users.any(|user| [&spec, &current, &target].iter().any(|field| field.decode(user) == name))
 }
 
 fn used(view: &View, claim: &Object) -> bool {
@@ -95,6 +107,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let value = object.value();
     let (finalizer, used) = match &*key.resource {
         PersistentVolumeClaim::RESOURCE => (CLAIM, used(view, object)),
+        CLASSES => (CLASS, is_class_used(view, &key.name)),
         _ => (VOLUME, PersistentVolume::new(&value).status().phase() == VolumePhase::Bound),
     };
     if used || !AnyObject::new(&value).metadata().finalizers().contains(finalizer) {

@@ -1,8 +1,10 @@
 //! All integration tests of this crate, in one executable to save link time.
 mod accounts;
 mod admission;
+mod admission_policies;
 mod api_services;
 mod attachments;
+mod attributes_classes;
 mod autoscalers;
 mod binds;
 mod cluster;

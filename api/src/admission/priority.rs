@@ -59,8 +59,9 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
         .map(|class| text(class, "preemptionPolicy"))
         .filter(|policy| !policy.is_empty());
     let policy = policy.unwrap_or("PreemptLowerPriority");
-    let requested = text(&pod["spec"], "preemptionPolicy");
-    if !requested.is_empty() && requested != policy {
+    if let Some(requested) = pod["spec"]["preemptionPolicy"].as_str()
+        && requested != policy
+    {
         let detail = format!(
             "the string value of PreemptionPolicy ({requested}) must not be provided in pod spec; \
              priority admission controller computed {policy} from the given PriorityClass name"

@@ -1,5 +1,5 @@
-//! StorageObjectInUseProtection: adds a finalizer to new claims and volumes. A controller removes
-//! it when the object is deleted and no longer in use.
+//! StorageObjectInUseProtection: adds a finalizer to new claims, volumes and
+//! VolumeAttributesClasses. A controller removes it when a deleted object is no longer in use.
 use super::request::{AdmissionRequest, Operation, Plugin};
 use crate::status::Status;
 use crate::unstructured::items;
@@ -12,11 +12,14 @@ pub const PLUGIN: Plugin =
 pub const CLAIM: &str = "kubernetes.io/pvc-protection";
 /// Blocks deletion of a volume that is bound to a claim.
 pub const VOLUME: &str = "kubernetes.io/pv-protection";
+/// Blocks deletion of a VolumeAttributesClass that a claim or a volume names.
+pub const CLASS: &str = "kubernetes.io/vac-protection";
 
 fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
     let finalizer = match &*request.kind.resource {
         "persistentvolumeclaims" => CLAIM,
         "persistentvolumes" => VOLUME,
+        "volumeattributesclasses.storage.k8s.io" => CLASS,
         _ => return Ok(()),
     };
     if request.operation != Operation::Create || !request.subresource.is_empty() {

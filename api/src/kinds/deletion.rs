@@ -9,10 +9,9 @@ use serde_json::Value;
 /// false if the object has neither a grace period nor finalizers, and must be removed at once.
 #[must_use]
 pub fn mark_deleted(object: &Object, value: &mut Value, now: Millis) -> bool {
-    let grace = crate::kinds::strategy_of(&object.key.resource)
-        .delete
-        .grace_seconds
-        .map_or(0, |seconds| seconds(value, None));
+    let strategy = &crate::kinds::strategy_of(&object.key.resource).delete;
+    let grace = strategy.grace_seconds.map_or(0, |seconds| seconds(value, None));
+    strategy.add_finalizer(value);
     if grace == 0 && items(value, "/metadata/finalizers").is_empty() {
         return false;
     }

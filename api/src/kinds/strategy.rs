@@ -8,6 +8,7 @@ use crate::quantity::Amounts;
 use crate::quota::scope::Scope;
 use crate::status::{Cause, Status};
 use crate::table::column::Column;
+use crate::typed::AnyObject;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::facet::Facet;
@@ -192,6 +193,8 @@ pub struct DeleteStrategy {
     pub orphans_by_default: bool,
     /// The warning for a client that names no propagation policy.
     pub propagation_warning: Option<&'static str>,
+    /// A finalizer that the object gets when its deletion begins.
+    pub finalizer: Option<&'static str>,
     /// Whether a finalizer outside `metadata.finalizers` blocks the removal.
     pub is_blocked: fn(&Value) -> bool,
     /// Runs after the deletion timestamp is set, with the current time.
@@ -204,9 +207,21 @@ impl DeleteStrategy {
         grace_seconds: None,
         orphans_by_default: false,
         propagation_warning: None,
+        finalizer: None,
         is_blocked: |_| false,
         mark_terminating: |_, _| {},
     };
+
+    /// Adds the kind's finalizer, unless the object has it or its deletion has begun.
+    pub fn add_finalizer(&self, object: &mut Value) {
+        let metadata = AnyObject::new(object).metadata();
+        if let Some(finalizer) = self.finalizer
+            && !metadata.deletion_timestamp().is_set()
+            && !metadata.finalizers().contains(finalizer)
+        {
+            AnyObject::FIELD.metadata().finalizers().push(object, finalizer);
+        }
+    }
 }
 
 /// A value that only one object may have, such as a cluster IP. The owner's command creates

@@ -265,7 +265,7 @@ impl FieldChecker {
 }
 
 /// The value that Go gives an unset field of this type.
-pub(super) fn zero(kind: Type) -> Value {
+pub(crate) fn zero(kind: Type) -> Value {
     match kind {
         Type::Bool => Value::Bool(false),
         Type::Int32 | Type::Int64 | Type::Double | Type::IntOrString => Value::from(0),

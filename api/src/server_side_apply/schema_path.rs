@@ -119,10 +119,14 @@ impl<'s> SchemaPath<'s> {
         let mut found = Map::new();
         for &key in keys {
             let default = || match self {
-                Self::List(field) if field.kind == Type::Message(LOCAL_REFERENCE) => {
+                Self::List(field) if REFERENCES.map(Type::Message).contains(&field.kind) => {
                     Some("".into())
                 }
                 Self::List(_) if key == "protocol" => Some(Value::from("TCP")),
+                Self::List(field) => {
+                    let required = field.message()?.field(key).filter(|key| key.always)?;
+                    Some(crate::schema::fields::zero(required.kind))
+                }
                 Self::Custom(node, _) => {
                     node.items.as_deref()?.properties.get(key)?.default.clone()
                 }
@@ -137,5 +141,5 @@ impl<'s> SchemaPath<'s> {
 
 /// The key of an item that has none of its key fields.
 pub(crate) const NO_KEY: &str = "{}";
-/// Its key, the name, defaults to the empty string.
-const LOCAL_REFERENCE: &str = "api.core.v1.LocalObjectReference";
+/// Their key, the name, defaults to the empty string.
+const REFERENCES: [&str; 2] = ["api.core.v1.LocalObjectReference", "api.core.v1.ObjectReference"];

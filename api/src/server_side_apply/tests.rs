@@ -182,14 +182,9 @@ fn items_of_lists_are_owned_one_by_one() {
     assert_eq!(apply(schema, Some(&none), &ports(json!([])), later).expect("applies"), none);
     // This item has no port, but its defaulted protocol is a key.
     assert_eq!(check(schema, &ports(json!([{"name": "x"}]))), Ok(()));
-    let refused =
-        check(SchemaPath::of(kind("pods")), &json!({"spec": {"containers": [{"image": "i"}]}}));
-    assert_eq!(
-        refused.expect_err("no key"),
-        ".spec.containers: element 0: associative list with keys has an element that omits all key \
-         fields [\"name\"] (and doesn't \
-         have default values for any key fields)"
-    );
+    // A required key defaults to its zero, which validation refuses.
+    let nameless = json!({"spec": {"containers": [{"image": "i"}]}});
+    assert_eq!(check(SchemaPath::of(kind("pods")), &nameless), Ok(()));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 use crate::kind::Kind;
 use crate::kinds::strategy::Strategy;
 use crate::unstructured::{items, text};
-use crate::validation::checks::{immutable, invalid_each};
+use crate::validation::checks::{immutable, invalid_each, optional_name};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::Value;
@@ -46,6 +46,9 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
         immutable(&old[field], &new[field], &format!("metadata.{field}"), errors);
     }
     // Unchanged values were validated when they were written.
+    if old["generateName"] != new["generateName"] {
+        optional_name(new, "generateName", "metadata", names::path_segment, errors);
+    }
     if old["labels"] != new["labels"] {
         labels::validate(new, "labels", "metadata.labels", errors);
     }

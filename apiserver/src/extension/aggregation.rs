@@ -10,7 +10,10 @@ pub(crate) mod forward;
 mod garbage;
 pub mod identity;
 mod namespaces;
+mod objects;
+mod quotas;
 pub(crate) mod routes;
+mod scales;
 
 use crate::server::ApiServer;
 use api::status::Status;

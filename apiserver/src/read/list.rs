@@ -29,6 +29,19 @@ pub(crate) struct ListPage {
     remaining: Option<usize>,
 }
 
+impl ListPage {
+    pub(crate) fn metadata(&self) -> Value {
+        let mut meta = json!({"resourceVersion": self.view.revision().to_string()});
+        if let Some(token) = &self.continuing {
+            meta["continue"] = token.as_str().into();
+        }
+        if let Some(remaining) = self.remaining {
+            meta["remainingItemCount"] = remaining.into();
+        }
+        meta
+    }
+}
+
 /// Serves a list, or one page of it.
 ///
 /// # Errors
@@ -37,13 +50,7 @@ pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Re
     let selection = Selection::new(request, options)?;
     let mut pace = request.pace();
     let page = page(request, options, &selection, &mut pace).await?;
-    let mut meta = json!({"resourceVersion": page.view.revision().to_string()});
-    if let Some(token) = page.continuing {
-        meta["continue"] = token.into();
-    }
-    if let Some(remaining) = page.remaining {
-        meta["remainingItemCount"] = remaining.into();
-    }
+    let meta = page.metadata();
     Box::pin(encoder::respond(request, meta, page.objects, pace)).await
 }
 

@@ -191,14 +191,13 @@ pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
 }
 
 /// Metadata fields that an update cannot change.
-const SERVER_OWNED: [&str; 7] = [
+const SERVER_OWNED: [&str; 6] = [
     "resourceVersion",
     "uid",
     "creationTimestamp",
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
     "generation",
-    "generateName",
 ];
 
 /// Copies the server-owned fields, and the status if it is a subresource, from the stored object.

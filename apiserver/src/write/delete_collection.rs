@@ -27,7 +27,8 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     // If only the response needs the conversion webhook, its failure must not prevent the deletion.
     let converter = if selection.has_custom_fields() { None } else { selection.converter.take() };
     // With a limit, only the page that a list would return is deleted.
-    let mut objects = page(request, &list, &selection, &mut request.pace()).await?.objects;
+    let listed = page(request, &list, &selection, &mut request.pace()).await;
+    let (mut meta, mut objects) = listed.map(|page| (page.metadata(), page.objects))?;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
     let view = request.state.member().view();
     // A conflict in a batch would make webhooks see all of its objects again.
@@ -48,7 +49,7 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
         let warning = format!("the deleted objects cannot be shown: {}", status.message);
         return Ok(Response::value(200, &success).warn(&[warning]));
     }
-    let meta = json!({"resourceVersion": request.state.member().view().revision().to_string()});
+    meta["resourceVersion"] = request.state.member().view().revision().to_string().into();
     respond(request, meta, objects).await
 }
 

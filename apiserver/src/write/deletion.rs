@@ -139,6 +139,7 @@ pub async fn plan(
     }
 
     let mut new = old.clone();
+    strategy.add_finalizer(&mut new);
     let meta = metadata::fields_mut(&request.kind, &mut new)?;
     let orphans = strategy.orphans_by_default && !has_propagation_finalizer(meta);
     set_propagation_finalizer(

@@ -107,7 +107,13 @@ impl CsrSigner {
             None => self
                 .authority
                 .get()
-                .grant(&pem, &usages, seconds, now)
+                .grant(
+                    &pem,
+                    &usages,
+                    seconds,
+                    now,
+                    https::PROVIDER.signature_verification_algorithms.all,
+                )
                 .map_err(|error| error.to_string()),
         };
         let note = match signed {

@@ -71,36 +71,16 @@ impl ReportWriter {
             if work.recv_many(&mut reports, REPORTS_AT_ONCE).await == 0 || outbox.is_closed() {
                 return LinkError::Closed("the node closed its stream".into());
             }
+            let outbox = &outbox;
+            let write = |report| async move {
+                let answer = self.handle(report).await;
+                let frame = answer.and_then(|answer| serde_json::to_vec(&answer).ok());
+                let Some(frame) = frame else { return true };
+                outbox.send(frame.into()).await.is_ok()
+            };
             // Boxed, because most sessions have no report at a given time.
-            Box::pin(self.write_batch(reports, &outbox)).await;
+            Box::pin(write_batch(reports, &write)).await;
         }
-    }
-
-    /// Reports about different pods and Events share their commits. Any other waits for all before
-    /// it.
-    async fn write_batch(&self, reports: Vec<QueuedReport>, outbox: &mpsc::Sender<Bytes>) {
-        let write_in_order = |(_, reports): (_, Vec<QueuedReport>)| async move {
-            for (report, _bytes) in reports {
-                if let Some(answer) = self.handle(*report).await
-                    && let Ok(frame) = serde_json::to_vec(&answer)
-                    && outbox.send(frame.into()).await.is_err()
-                {
-                    break;
-                }
-            }
-        };
-        let mut subjects: Vec<(Option<String>, Vec<QueuedReport>)> = Vec::new();
-        for report in reports {
-            let subject = subject(&report.0);
-            if subjects.last().is_some_and(|(last, _)| last.is_some() != subject.is_some()) {
-                join_all(subjects.drain(..).map(write_in_order)).await;
-            }
-            match subjects.iter_mut().find(|(known, _)| *known == subject) {
-                Some((_, reports)) => reports.push(report),
-                None => subjects.push((subject, vec![report])),
-            }
-        }
-        join_all(subjects.into_iter().map(write_in_order)).await;
     }
 
     async fn handle(&self, report: FromNode) -> Option<ToNode> {
@@ -278,6 +258,33 @@ impl ReportWriter {
     }
 }
 
+/// Reports about different pods and Events share their commits. Any other waits for all before it.
+/// `write` returns false when the session has ended.
+async fn write_batch<F: Future<Output = bool>>(
+    reports: Vec<QueuedReport>,
+    write: &impl Fn(FromNode) -> F,
+) {
+    let write_in_order = |(_, reports): (_, Vec<QueuedReport>)| async move {
+        for (report, _bytes) in reports {
+            if !write(*report).await {
+                break;
+            }
+        }
+    };
+    let mut subjects: Vec<(Option<String>, Vec<QueuedReport>)> = Vec::new();
+    for report in reports {
+        let subject = subject(&report.0);
+        if subjects.last().is_some_and(|(last, _)| last.is_some() != subject.is_some()) {
+            join_all(subjects.drain(..).map(write_in_order)).await;
+        }
+        match subjects.iter_mut().find(|(known, _)| *known == subject) {
+            Some((_, reports)) => reports.push(report),
+            None => subjects.push((subject, vec![report])),
+        }
+    }
+    join_all(subjects.into_iter().map(write_in_order)).await;
+}
+
 /// Reports with different subjects do not depend on each other. `None` for one about the node.
 fn subject(report: &FromNode) -> Option<String> {
     match report {
@@ -305,4 +312,42 @@ fn parsed(raw: &RawValue) -> Result<Value, Rejection> {
 fn reported(id: u64, done: Result<Revision, Rejection>) -> ToNode {
     let revision = done.as_ref().map_or(0, |revision| revision.0);
     ToNode::Reported { id, revision, result: done.map(drop) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_report_waits_only_for_those_of_its_own_pod_and_of_the_node() {
+        let pod = |name: &str| FromNode::Removed {
+            id: 0,
+            namespace: "a".into(),
+            name: name.into(),
+            uid: String::new(),
+        };
+        let event = |name: u32| {
+            let event = serde_json::json!({"metadata": {"name": name.to_string()}});
+            FromNode::Event { object: serde_json::value::to_raw_value(&event).expect("JSON") }
+        };
+        let node = FromNode::CsiDrivers { drivers: Vec::new() };
+        let reports = (0..90).map(event).chain([pod("a"), pod("a"), pod("b"), node, pod("c")]);
+        let bytes = Arc::new(tokio::sync::Semaphore::new(100));
+        let queued = |report| (Box::new(report), bytes.clone().try_acquire_owned().expect("free"));
+
+        let commits = &std::cell::Cell::new(0);
+        let written = &std::cell::RefCell::new(Vec::new());
+        let commit = |report| async move {
+            let number = commits.get() + 1;
+            tokio::task::yield_now().await;
+            commits.set(commits.get().max(number));
+            if let FromNode::Removed { name, .. } = report {
+                written.borrow_mut().push(format!("{number}: {name}"));
+            }
+            true
+        };
+        write_batch(reports.map(queued).collect(), &commit).await;
+        written.borrow_mut().sort();
+        assert_eq!(written.take(), ["1: a", "1: b", "2: a", "4: c"]);
+    }
 }

@@ -52,7 +52,7 @@ pub(crate) fn is_live_builtin(view: &View, namespace: &str, owner: &Owner) -> bo
 }
 
 /// Whether an aggregated API server has the owner's group version, in place of a definition.
-fn is_aggregated(view: &View, reference: OwnerReference<'_>) -> bool {
+pub(crate) fn is_aggregated(view: &View, reference: OwnerReference<'_>) -> bool {
     reference.api_version().split_once('/').is_some_and(|(group, version)| {
         !api_service::is_builtin_group(group)
             && view

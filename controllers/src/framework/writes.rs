@@ -151,7 +151,9 @@ pub(crate) fn begin_deletion(
     finalizer: &str,
     now: Millis,
 ) -> Result<Option<Write>, EncodeError> {
-    if grace_seconds(object).is_none() && !object.facet.finalizers && finalizer.is_empty() {
+    let strategy = &api::kinds::strategy_of(&object.key.resource).delete;
+    let waits = strategy.grace_seconds.is_some() || strategy.finalizer.is_some();
+    if !waits && !object.facet.finalizers && finalizer.is_empty() {
         return Ok(object.facet.deleting.is_none().then(|| remove(object)));
     }
     begin(object, object.value(), finalizer, now)

@@ -111,7 +111,7 @@ impl AutoscalerSync<'_> {
                 "the HPA controller was able to get the target's current scale",
             );
         }
-        let autoscalers = target.autoscalers(self.view);
+        let autoscalers = super::target::autoscalers(self.view, self.old);
         if autoscalers.len() > 1 {
             let message = format!(
                 "the autoscalers {} have the same target; delete all but one",
@@ -262,8 +262,8 @@ impl AutoscalerSync<'_> {
     }
 
     fn rescale(&mut self, target: &Target<'_>, replicas: u32, reason: &str, time: Millis) {
-        match target.scale(replicas, self.now) {
-            Ok(write) => self.writes.push(write),
+        match target.scale(replicas, self.now, &mut self.new) {
+            Ok(write) => self.writes.extend(write),
             Err(error) => {
                 let message =
                     format!("the HPA controller was unable to update the target scale: {error}");

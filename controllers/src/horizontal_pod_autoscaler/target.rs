@@ -1,10 +1,11 @@
-//! Reads and writes the scale of an autoscaler's target: an object of any built-in or custom kind
-//! with a scale subresource.
+//! Reads and writes the scale of an autoscaler's target: an object of any kind with
+//! a scale subresource.
 use crate::framework::writes::replace;
 use crate::framework::{owner_lookup, selectors};
 use api::kind::Kind;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
+use api::kinds::autoscaling::horizontal_pod_autoscaler::remote_scale::RemoteScale;
 use api::selector::LabelSelector;
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{FieldManager, record_update};
@@ -26,11 +27,20 @@ use store::view::View;
 const FIELD_MANAGER: &str = "kube-controller-manager";
 
 pub(super) struct Target<'a> {
+    place: Place<'a>,
+    /// The replicas in the spec.
+    pub(super) replicas: u32,
+}
+
+enum Place<'a> {
+    Log(Box<Stored<'a>>),
+    AggregatedServer(RemoteScale),
+}
+
+struct Stored<'a> {
     object: &'a Object,
     value: Value,
     kind: Kind,
-    /// The replicas in the spec.
-    pub(super) replicas: u32,
 }
 
 impl<'a> Target<'a> {
@@ -43,6 +53,13 @@ impl<'a> Target<'a> {
         autoscaler: HorizontalPodAutoscaler<'_>,
     ) -> Result<Self, String> {
         let reference = autoscaler.spec().scale_target_ref();
+        if owner_lookup::is_aggregated(view, OwnerReference::new(reference.json())) {
+            let unread = "its aggregated API server has not reported a scale for it yet";
+            let mut scale = RemoteScale::read(autoscaler).ok_or(unread)?;
+            scale.error.take().map_or(Ok(()), Err)?;
+            let replicas = scale.wanted.unwrap_or(scale.replicas);
+            return Ok(Self { place: Place::AggregatedServer(scale), replicas });
+        }
         let api_version = reference.api_version();
         let key = resolve(view, autoscaler.metadata().namespace(), reference).ok_or_else(|| {
             let kind = Value::from(reference.kind());
@@ -60,11 +77,39 @@ impl<'a> Target<'a> {
             .and_then(|replicas| u32::try_from(replicas).ok());
         let replicas =
             replicas.ok_or_else(|| format!("the spec replicas field {path:?} does not exist"))?;
-        Ok(Self { object, value, kind, replicas })
+        Ok(Self { place: Place::Log(Box::new(Stored { object, value, kind })), replicas })
     }
 
     /// Returns the selector of the target's pods, unless it is missing, empty or malformed.
     pub(super) fn selector(&self) -> Option<LabelSelector> {
+        match &self.place {
+            Place::Log(stored) => stored.selector(),
+            Place::AggregatedServer(scale) => parse_selector(&scale.selector),
+        }
+    }
+
+    /// Returns the write of the target, or records the number in `autoscaler`.
+    ///
+    /// # Errors
+    /// The schema of a custom kind rejects the number, or the object becomes too large.
+    pub(super) fn scale(
+        &self,
+        replicas: u32,
+        now: Millis,
+        autoscaler: &mut Value,
+    ) -> Result<Option<Write>, String> {
+        match &self.place {
+            Place::Log(stored) => stored.scale(replicas, now).map(Some),
+            Place::AggregatedServer(scale) => {
+                RemoteScale { wanted: Some(replicas), ..scale.clone() }.write(autoscaler);
+                Ok(None)
+            }
+        }
+    }
+}
+
+impl Stored<'_> {
+    fn selector(&self) -> Option<LabelSelector> {
         let Some(paths) = &self.kind.scale else {
             // A ReplicationController has a plain map of labels, the other kinds a label selector.
             let labels = ReplicationController::new(&self.value).spec().selector();
@@ -72,28 +117,11 @@ impl<'a> Target<'a> {
                 .or_else(|| selectors::of_labels(labels));
         };
         let selector = text(&self.value, &paths.label_selector.as_ref()?.replace('.', "/"));
-        LabelSelector::parse(selector).ok().filter(LabelSelector::has_requirements)
-    }
-
-    /// Returns the names of the first two autoscalers of this target. Naming all of them would be
-    /// quadratic work.
-    pub(super) fn autoscalers<'v>(&self, view: &'v View) -> Vec<&'v str> {
-        let key = &self.object.key;
-        let scales_it = |autoscaler: &&Arc<Object>| {
-            let value = autoscaler.value();
-            let reference = HorizontalPodAutoscaler::new(&value).spec().scale_target_ref();
-            let target = resolve(view, &key.namespace, reference);
-            autoscaler.facet.deleting.is_none() && target.as_ref() == Some(key)
-        };
-        let found = autoscalers_naming(view, &key.namespace, &key.name).filter(scales_it);
-        found.take(2).map(|found| &*found.key.name).collect()
+        parse_selector(selector)
     }
 
     /// Returns the write that an update of the scale subresource would make.
-    ///
-    /// # Errors
-    /// The schema of a custom kind rejects the number, or the object becomes too large.
-    pub(super) fn scale(&self, replicas: u32, now: Millis) -> Result<Write, String> {
+    fn scale(&self, replicas: u32, now: Millis) -> Result<Write, String> {
         let mut new = self.value.clone();
         set(&mut new, &replicas_path(&self.kind).split('.').skip(1).collect::<Vec<_>>(), replicas);
         if self.kind.custom() {
@@ -114,6 +142,27 @@ impl<'a> Target<'a> {
         let write = replace(self.object, &new).map_err(|error| error.to_string())?;
         Ok(write.expect("a new generation changes the object"))
     }
+}
+
+fn parse_selector(text: &str) -> Option<LabelSelector> {
+    LabelSelector::parse(text).ok().filter(LabelSelector::has_requirements)
+}
+
+/// Returns the names of the first two autoscalers with the target of `own`. Naming all of them
+/// would be quadratic work.
+pub(super) fn autoscalers<'v>(view: &'v View, own: HorizontalPodAutoscaler<'_>) -> Vec<&'v str> {
+    fn identity(autoscaler: HorizontalPodAutoscaler<'_>) -> [&str; 3] {
+        let target = autoscaler.spec().scale_target_ref();
+        [target.api_version().split_once('/').unwrap_or_default().0, target.kind(), target.name()]
+    }
+
+    let scales_it = |other: &&Arc<Object>| {
+        other.facet.deleting.is_none()
+            && identity(HorizontalPodAutoscaler::new(&other.value())) == identity(own)
+    };
+    let name = own.spec().scale_target_ref().name();
+    let found = autoscalers_naming(view, own.metadata().namespace(), name).filter(scales_it);
+    found.take(2).map(|found| &*found.key.name).collect()
 }
 
 /// Returns the target's key. An owner reference has the same fields, and some more.

@@ -55,11 +55,14 @@ pub(super) fn pod(
     let name = name(owner, ordinal);
     let prefix = format!("{}-", owner.key.name);
     let reference = owner_reference(owner);
+    // Admission reads the labels.
+    let mut template = template.json().clone();
+    for (label, value) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
+        PodTemplateSpec::FIELD.metadata().labels().insert(&mut template, label, value);
+    }
+    let template = PodTemplateSpec::new(&template);
     let mut pod =
         from_template(context, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
-    for (label, value) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
-        Pod::FIELD.metadata().labels().insert(&mut pod, label, value);
-    }
     Pod::FIELD.spec().hostname().set(&mut pod, name);
     let service = set.spec().service_name();
     if !service.is_empty() {

@@ -15,5 +15,6 @@ mod unverified;
 
 pub use client::Client;
 pub use connection::{Protocol, Sender, Stream, connect, dial, root_cause};
+pub use ecdsa::PROVIDER;
 pub use proxy::Proxy;
 pub use tls::{Identity, Tls, TlsError, Trust};

@@ -6,10 +6,8 @@ use crate::subject::{NODE_GROUP, NODE_PREFIX};
 use crate::x509_name;
 use model::reserved_names::{MEMBER_SERVER_NAME, is_member_host};
 use model::revision::Millis;
-use rcgen::{
-    CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType,
-    SubjectPublicKeyInfo,
-};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType};
+use rustls_pki_types::SignatureVerificationAlgorithm;
 use std::net::IpAddr;
 use std::time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
@@ -131,7 +129,7 @@ impl CertificateRequest {
 
 impl Authority {
     /// Signs a request (PEM) and returns the certificate (PEM), valid for `seconds` but at most one
-    /// year.
+    /// year. `more` are the algorithms that the caller can verify besides those of ring.
     ///
     /// # Errors
     /// If the request is malformed, is not signed by its own key, or contains a reserved name.
@@ -141,14 +139,26 @@ impl Authority {
         usages: &[&str],
         seconds: Option<u64>,
         now: Millis,
+        more: &[&dyn SignatureVerificationAlgorithm],
     ) -> Result<String, PkiError> {
         let bad = |why: String| PkiError::Request(format!("signed: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
         let (_, request) = X509CertificationRequest::from_der(&block.contents)
             .map_err(|why| bad(why.to_string()))?;
-        let supported = "use RSA, Ed25519, or ECDSA with P-256 or P-384 and SHA-256 or SHA-384";
-        request.verify_signature().map_err(|why| bad(format!("{why}; {supported}")))?;
         let asked = &request.certification_request_info;
+        let key = &asked.subject_pki;
+        let verifies = |algorithm: &&dyn SignatureVerificationAlgorithm| {
+            let signature = &request.signature_value.data;
+            x509_name::key_algorithm(key.raw) == Some(&*algorithm.public_key_alg_id())
+                && algorithm
+                    .verify_signature(&key.subject_public_key.data, asked.raw, signature)
+                    .is_ok()
+        };
+        if let Err(why) = request.verify_signature()
+            && !more.iter().any(verifies)
+        {
+            return Err(bad(format!("{why}; use RSA, Ed25519, or ECDSA with a NIST curve")));
+        }
         if model::reserved_names::in_subject(asked.subject.as_raw()) {
             return Err(bad(
                 "names that begin with system:rutter: are reserved for members of the cluster"
@@ -166,8 +176,6 @@ impl Authority {
                 "the DNS name {MEMBER_SERVER_NAME} is reserved for members of the cluster"
             )));
         }
-        let public = SubjectPublicKeyInfo::from_der(asked.subject_pki.raw)
-            .map_err(|why| bad(why.to_string()))?;
         let mut params = CertificateParams::default();
         params.subject_alt_names = hosts;
         params.is_ca = IsCa::NoCa;
@@ -179,10 +187,18 @@ impl Authority {
         params.not_after = today
             + seconds
                 .map_or(LIFETIME_MAX, |seconds| Duration::from_secs(seconds).min(LIFETIME_MAX));
-        let plain = params.signed_by(&public, self.issuer()).map_err(|why| bad(why.to_string()))?;
-        // Use the requested subject, with all its groups.
-        x509_name::replace_subject(plain.der(), asked.subject.as_raw(), self.issuer().key())
-            .ok_or_else(|| bad("its subject cannot be read".to_owned()))
+        let serial = blake3::Hasher::new().update(pem).update(&now.0.to_be_bytes()).finalize();
+        params.serial_number = Some(serial.as_bytes()[..16].to_vec().into());
+        let plain = params
+            .signed_by(self.issuer().key(), self.issuer())
+            .map_err(|why| bad(why.to_string()))?;
+        // rcgen can write neither several groups nor each kind of key.
+        x509_name::replace_subject(
+            plain.der(),
+            &[asked.subject.as_raw(), key.raw].concat(),
+            self.issuer().key(),
+        )
+        .ok_or_else(|| bad("its subject cannot be read".to_owned()))
     }
 }
 
@@ -326,6 +342,7 @@ mod tests {
                 usages,
                 None,
                 Millis(1_800_000_000_000),
+                &[],
             )
         };
         let client = ["digital signature", "client auth"];
@@ -375,7 +392,8 @@ mod tests {
         for groups in [&[][..], &["devs"], &["devs", "ops", "system:masters"], &many] {
             let pem = of_groups("bob", groups);
             assert_eq!(CertificateRequest::read(pem.as_bytes()).expect("a request").groups, groups);
-            let granted = authority.grant(pem.as_bytes(), &usages, None, now).expect("granted");
+            let granted =
+                authority.grant(pem.as_bytes(), &usages, None, now, &[]).expect("granted");
             assert_eq!(
                 read(&granted),
                 ("bob".to_owned(), groups.iter().map(|group| (*group).to_owned()).collect())
@@ -399,7 +417,7 @@ mod tests {
         let usages = ["client auth", "digital signature"];
         let now = Millis(1_800_000_000_000);
         let certificate =
-            authority.grant(pem.as_bytes(), &usages, Some(3_600), now).expect("granted");
+            authority.grant(pem.as_bytes(), &usages, Some(3_600), now, &[]).expect("granted");
         let (_, block) = parse_x509_pem(certificate.as_bytes()).expect("PEM");
         let (_, read) = parse_x509_certificate(&block.contents).expect("a certificate");
         let validity = read.validity();
@@ -408,13 +426,13 @@ mod tests {
         let purposes = read.extended_key_usage().expect("read").expect("there").value;
         assert!(purposes.client_auth && !purposes.server_auth);
         let long = authority
-            .grant(pem.as_bytes(), &usages, Some(u64::from(u32::MAX)), now)
+            .grant(pem.as_bytes(), &usages, Some(u64::from(u32::MAX)), now, &[])
             .expect("granted");
         assert!(long.starts_with("-----BEGIN CERTIFICATE-----"));
         let mut forged = pem.clone();
         forged.replace_range(100..104, "AAAA");
         for bad in [b"".as_slice(), b"x", forged.as_bytes(), &[0xff, 0xfe]] {
-            assert!(authority.grant(bad, &usages, None, now).is_err());
+            assert!(authority.grant(bad, &usages, None, now, &[]).is_err());
         }
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn encode(user: &str, groups: &[String]) -> Vec<u8> {
 }
 
 /// Replaces the subject of a certificate (both DER), signs it again and returns PEM. Returns `None`
-/// if parsing or signing fails.
+/// if parsing or signing fails. A public key after the subject replaces that too.
 pub(crate) fn replace_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
     // Version, serial number, algorithm, issuer, validity, subject.
     let subject_index = |fields: &[Element<'_>]| {
@@ -64,10 +64,17 @@ fn replace_and_sign(
     let [thing, algorithm, _] = elements(elements(der)?.first()?.content)?[..] else { return None };
     let fields = elements(thing.content)?;
     let mut parts: Vec<&[u8]> = fields.iter().map(|field| field.whole).collect();
-    *parts.get_mut(subject_index(&fields))? = subject;
+    for (index, new) in (subject_index(&fields)..).zip(elements(subject)?) {
+        *parts.get_mut(index)? = new.whole;
+    }
     let thing = encode_element(SEQUENCE, &parts.concat());
     let signature = encode_element(BIT_STRING, &[&[0][..], &key.sign(&thing).ok()?].concat());
     Some(encode_element(SEQUENCE, &[&thing, algorithm.whole, &signature].concat()))
+}
+
+/// The content of the algorithm of a SubjectPublicKeyInfo.
+pub(crate) fn key_algorithm(key: &[u8]) -> Option<&[u8]> {
+    Some(elements(elements(key)?.first()?.content)?.first()?.content)
 }
 
 /// Splits consecutive DER elements.

@@ -34,7 +34,7 @@ pub enum CertificateError {
     Expired(Millis),
     #[error("tls.key is not an unencrypted PEM key")]
     KeyNotPem,
-    #[error("tls.key is not an RSA key of 2048 to 4096 bits, or a P-256, P-384 or Ed25519 key")]
+    #[error("tls.key is not an RSA key of 2048 to 4096 bits, or P-256, P-384, P-521 or Ed25519")]
     UnsupportedKey,
     #[error("tls.key does not match the first certificate in tls.crt")]
     KeyMismatch,
@@ -100,7 +100,9 @@ impl TlsCertificate {
             chain.ok().filter(|chain| !chain.is_empty()).ok_or(CertificateError::ChainNotPem)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
             .or(Err(CertificateError::KeyNotPem))?;
-        let key = rustls::crypto::ring::sign::any_supported_type(&key)
+        let key = https::PROVIDER
+            .key_provider
+            .load_private_key(key)
             .or(Err(CertificateError::UnsupportedKey))?;
         let (_, leaf) = x509_parser::parse_x509_certificate(&chain[0])
             .or(Err(CertificateError::Malformed { number: 1 }))?;

@@ -265,6 +265,14 @@ impl Devices for DeviceManager {
                         .push(self.assign(pod, container, resource, count).await.map_err(failed)?);
                 }
             }
+            // As containerd does. The runtime reports a path that is still missing.
+            for mount in grants.iter().flat_map(|grant| &grant.mounts) {
+                if !mount.source.exists()
+                    && let Err(error) = std::fs::create_dir_all(&mount.source)
+                {
+                    tracing::debug!(%error, "cannot create the host path of a device's mount");
+                }
+            }
             Ok(grants)
         })
     }

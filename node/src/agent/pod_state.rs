@@ -88,7 +88,7 @@ impl PodState {
     pub(crate) fn new(object: core_v1::Pod<'_>) -> Self {
         let metadata = object.metadata();
         let mut state = Self {
-            pod: Pod::read(object.json()).map(Arc::new),
+            pod: Pod::read(object.json()).map(Pod::with_unused_files_optional).map(Arc::new),
             uid: metadata.uid().to_owned(),
             namespace: metadata.namespace().to_owned(),
             name: metadata.name().to_owned(),
@@ -137,7 +137,7 @@ impl PodState {
             self.evict(eviction);
         }
         let was_waiting = self.pending_resize.take().is_some();
-        let mut pod = Pod::read(object.json()).map(Arc::new);
+        let mut pod = Pod::read(object.json()).map(Pod::with_unused_files_optional).map(Arc::new);
         let requests = Requests::of(object);
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
             && requests != self.requests

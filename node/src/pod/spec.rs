@@ -602,6 +602,20 @@ impl PodSpec {
 }
 
 impl Pod {
+    /// A kubelet skips a volume that no container mounts, so its objects need not exist.
+    pub(crate) fn with_unused_files_optional(mut self) -> Self {
+        let mounts = self.spec.all_containers().flat_map(|container| &container.volume_mounts);
+        let used: std::collections::BTreeSet<_> = mounts.map(|mount| mount.name.clone()).collect();
+        for volume in self.spec.volumes.iter_mut().filter(|volume| !used.contains(&volume.name)) {
+            let projected = volume.projected.iter_mut().flat_map(|all| &mut all.sources);
+            let projected = projected.flat_map(|one| [&mut one.config_map, &mut one.secret]);
+            for source in projected.chain([&mut volume.config_map, &mut volume.secret]).flatten() {
+                source.optional = true;
+            }
+        }
+        self
+    }
+
     /// Parses a Pod.
     ///
     /// # Errors

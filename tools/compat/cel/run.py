@@ -22,6 +22,8 @@ DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 GROUP = "cel.rutter.dev"
 # The rules of one definition. A server reports a limited number of errors.
 CHUNK = 40
+# Rutter stops after so many errors.
+ERRORS_MAX = 100
 MERGE = "application/merge-patch+json"
 RULE_INDEX = re.compile(r"x-kubernetes-validations\[(\d+)\]")
 # Kubernetes has another path for a schema that all versions share.
@@ -157,7 +159,7 @@ def check_verdicts(rutter, judge, schemas):
     for name, schema in schemas:
         ours, theirs = verdict(rutter, schema), verdict(judge, schema)
         count, refused = count + 1, refused + bool(theirs)
-        if ours != theirs:
+        if ours != theirs and not (len(ours) >= ERRORS_MAX and set(ours) < set(theirs)):
             only = [
                 sorted(set(one) - set(other)) for one, other in [(ours, theirs), (theirs, ours)]
             ]

@@ -21,13 +21,15 @@ BOATS = f"/apis/{GROUP}/v1/namespaces/{NAMESPACE}/boats"
 API_SERVICE = f"/apis/apiregistration.k8s.io/v1/apiservices/v1.{GROUP}"
 SPEC = {"type": "object", "properties": {"masts": {"type": "integer", "description": "Upright."}}}
 SCHEMA = {"openAPIV3Schema": {"type": "object", "properties": {"spec": SPEC}}}
+SCALE = {"specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts"}
+VERSION = {"name": "v1", "served": True, "storage": True, "subresources": {"scale": SCALE}}
 DEFINITION = {
     "metadata": {"name": f"boats.{GROUP}"},
     "spec": {
         "group": GROUP,
         "scope": "Namespaced",
         "names": {"plural": "boats", "kind": "Boat", "shortNames": ["bt"]},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": SCHEMA}],
+        "versions": [VERSION | {"schema": SCHEMA}],
     },
 }
 
@@ -204,8 +206,17 @@ def use(home, rutter, peer):
         assert connections(peer) - before < 6
         for watcher in watchers:
             watcher.close()
+    # These two work while the garbage is collected.
+    kubectl(home, "create", "quota", "boats", f"--hard=count/boats.{GROUP}=99")
+    kubectl(home, "autoscale", "boat/a", "--min=3", "--max=5")
     with step("dependents follow their owners across both servers"):
         collect_garbage(rutter)
+    with step("a quota counts the server's objects"):
+        path = f"/api/v1/namespaces/{NAMESPACE}/resourcequotas/boats"
+        used = {f"count/boats.{GROUP}": str(len(send(peer, "GET", BOATS)["items"]))}
+        eventually("the count", lambda: send(rutter, "GET", path)["status"]["used"] == used, 120)
+    with step("an autoscaler scales the server's object"):
+        eventually("3", lambda: send(peer, "GET", f"{BOATS}/a")["spec"] == {"masts": 3}, 120)
 
     with step("a namespace goes after its objects on the server"):
         path = f"/api/v1/namespaces/{NAMESPACE}"

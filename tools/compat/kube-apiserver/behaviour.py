@@ -14,6 +14,7 @@ import workloads
 from run import cases, rows, tap
 
 KNOWN = [re.compile(row[0]) for row in rows(cases.HERE / "behaviour.tsv")]
+DELETING = ".metadata.deletionTimestamp"
 SEEN = []
 # Each scenario, and its number of seeds. Those with one seed are not random.
 SCENARIOS = [
@@ -42,6 +43,8 @@ def compare(scenario, seed, pair):
             left, right = ours.get(subject, "-"), theirs.get(subject, "-")
             if left != right and subject != "message":
                 yield f"{label}: {subject}: rutter {left}, kubernetes {right}"
+        if ours.get(DELETING) != theirs.get(DELETING):
+            return
 
 
 def unlisted(scenario, seed, pair):

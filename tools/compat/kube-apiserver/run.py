@@ -22,6 +22,7 @@ import tap
 # Without --all, one field in this many is varied.
 SAMPLE = 16
 MANAGERS = ("first", "second")
+REQUIRED = "FieldValueRequired"
 # Values that each server chooses itself.
 CHOSEN = [
     (re.compile(r"kube-api-access-\w{5}"), "kube-api-access"),
@@ -44,6 +45,8 @@ KNOWN = [re.compile(row[0]) for row in rows(cases.HERE / "differences.tsv")]
 
 def flatten(value, path, facts):
     """Adds {path: value} for each scalar and empty value. Null is the same as absent."""
+    if isinstance(value, dict):
+        value = {name: inner for name, inner in value.items() if inner is not None}
     if value and isinstance(value, dict):
         for name, inner in value.items():
             flatten(inner, f"{path}.{name}", facts)
@@ -77,8 +80,12 @@ def facts_of(answer):
     """What is compared of an answer, as {subject: value}."""
     body, facts = json.loads(without_choices(answer["body"])), {}
     if answer["code"] >= 400:
-        for cause in body.get("details", {}).get("causes", []):
-            facts[f"cause {cause.get('field')} {cause.get('reason')}"] = "reported"
+        causes = body.get("details", {}).get("causes", [])
+        missing = {cause["field"] for cause in causes if cause.get("reason") == REQUIRED}
+        for cause in causes:
+            # Kubernetes may add that a missing value is invalid too.
+            reason = REQUIRED if cause.get("field") in missing else cause.get("reason")
+            facts[f"cause {cause.get('field')} {reason}"] = "reported"
         return facts
 
     for warning in answer["warnings"]:

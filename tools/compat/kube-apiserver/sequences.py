@@ -1,10 +1,12 @@
 """Random sequences of requests for a few objects, with each option and with odd values."""
 
+import http.client
+import json
 from urllib.parse import urlencode
 
 from definitions import OPEN, definition, version
 from servers import eventually
-from steps import DEFINITIONS, created, send, summary
+from steps import DEFINITIONS, created, facts, must, send, summary
 
 STEPS = 40
 VERSIONS = ["CURRENT", "FIRST", "0", "", "x", "-1"]
@@ -31,6 +33,17 @@ LIST = {
     "sendInitialEvents": FLAGS,
     "allowWatchBookmarks": FLAGS,
     "timeoutSeconds": ["30", "x", "-1", ""],
+}
+# Each selector matches the last object, which is named "z" and has the label k=1.
+WATCH = {
+    "labelSelector": ["k", "k=1", "k!=2", "k in (1,)"],
+    "fieldSelector": ["metadata.name!=a", "metadata.name=z"],
+    "resourceVersion": ["", "0", "x"],
+    "resourceVersionMatch": ["Exact", "NotOlderThan"],
+    "sendInitialEvents": ["true"],
+    "allowWatchBookmarks": FLAGS,
+    "limit": NUMBERS,
+    "watch": ["1", "yes"],
 }
 DELETE = {
     "dryRun": WRITE["dryRun"],
@@ -118,6 +131,20 @@ def step(server, random, collection, template, seen):
     return f"{method} {template['kind']}{suffix} {query} {odd}", summary(answer)
 
 
+def watch(server, collection, query):
+    """The facts of the events up to that of the last object."""
+    host, port = server.connection.host, server.connection.port
+    connection = http.client.HTTPSConnection(host, port, context=server.context, timeout=60)
+    connection.request("GET", f"{collection}?{urlencode(query)}", headers=server.headers)
+    response, events = connection.getresponse(), []
+    for event in map(json.loads, response if response.status == 200 else []):
+        events += [event] * (event["type"] != "BOOKMARK")
+        if event["object"]["metadata"].get("name") == "z":
+            break
+    connection.close()
+    return facts({"events": events}) | {"code": response.status}
+
+
 def requests(server, random):
     """One sequence for Secrets or for a custom kind. No controller changes these."""
     things = definition("sequences", [version("v1", OPEN, subresources={"status": {}})])
@@ -132,5 +159,12 @@ def requests(server, random):
     with created(server, "/api/v1/namespaces", namespace):
         first = send(server, "GET", collection)["body"]["metadata"]["resourceVersion"]
         seen = {name: {"FIRST": first, "CURRENT": first} for name in "ab"}
+        template = {"apiVersion": group, "kind": kind}
         for _ in range(STEPS):
-            yield step(server, random, collection, {"apiVersion": group, "kind": kind}, seen)
+            yield step(server, random, collection, template, seen)
+        must(
+            server, "POST", collection, template | {"metadata": {"name": "z", "labels": {"k": "1"}}}
+        )
+        for odd in [some(random, WATCH) for _ in range(3)]:
+            query = {"watch": "true", "resourceVersion": first} | odd
+            yield f"WATCH {kind} {odd}", watch(server, collection, query)

@@ -31,6 +31,13 @@ QUIET_SECONDS = 2
 def template(name, restart="Always"):
     """The template of a pod that stays pending."""
     spec = {"containers": [{"name": "c", "image": "i:1"}], "restartPolicy": restart}
+    keys = ["pod-template-hash", "controller-revision-hash", "job-name"]
+    term = {"topologyKey": "a", "labelSelector": {}, "matchLabelKeys": keys}
+    spec["topologySpreadConstraints"] = [
+        term | {"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+    ]
+    terms = [term | {"mismatchLabelKeys": ["app"]}]
+    spec["affinity"] = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
     return {"metadata": {"labels": {"app": name}}, "spec": spec | {"schedulerName": "none"}}
 
 

@@ -1,5 +1,6 @@
 """Checks what programs expect of a kubelet, with real containers on a cluster of its own."""
 
+import base64
 import hashlib
 import io
 import json
@@ -152,7 +153,7 @@ def a_plugin_that_hangs_does_not_delay_a_cdi_device(node):
     Path("/run/cdi/card.json").write_text(json.dumps(shared | devices))
     Path("/run/cdi/broken.yaml").write_text("{")
 
-    slow = Plugin(node / "kubelet", "slow")
+    slow = Plugin(node / "kubelet", "slow", field(2, field(1, "/new"), field(2, "/run/missing")))
     card = Plugin(node / "kubelet", "card", field(5, field(1, "example.com/card=0")))
     slow.answers.clear()
     for plugin in slow, card:
@@ -180,7 +181,9 @@ def root_of_a_user_namespace_is_not_root_of_the_machine(node):
     security = {"procMount": "Unmasked", "capabilities": {"add": ["NET_ADMIN"]}}
     script = "echo logged >/dev/stdout; sleep 999"
     pod("mapped", container(script, securityContext=security, **mounts), hostUsers=False, **volumes)
-    pod("mapped-too", container(securityContext={"runAsUser": 7}), hostUsers=False)
+    security = {"runAsUser": 7, "sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]}
+    unused = mounting(secret={"secretName": "absent"})[1]
+    pod("mapped-too", container(), hostUsers=False, securityContext=security, **unused)
     maps = [inside(name, "cat /proc/self/uid_map").split() for name in ("mapped", "mapped-too")]
     assert maps[0] != maps[1] and all(int(one[1]) > 65535 for one in maps), maps
 
@@ -292,6 +295,27 @@ def all_pods_together_have_a_memory_limit_and_an_exec_may_start_late(node):
         equal(inside("allowed", "echo late"), "late")
 
 
+def a_client_may_have_a_key_on_p521(node):
+    key, certificate, config = (node / name for name in ("ann.key", "ann.crt", "ann.yaml"))
+    line = "openssl req -nodes -sha512 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -subj /CN=ann"
+    request = base64.b64encode(run(*line.split(), "-keyout", key).encode()).decode()
+    spec = {"signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}
+    create(
+        "CertificateSigningRequest", "ann", spec | {"request": request}, "certificates.k8s.io/v1"
+    )
+    kubectl("certificate", "approve", "ann")
+    wait("csr/ann", ".status", '"certificate"')
+    signed = kubectl("get", "csr/ann", "-o=jsonpath={.status.certificate}")
+    certificate.write_bytes(base64.b64decode(signed))
+
+    settings = json.loads(kubectl("config", "view", "--raw", "--minify", "-o=json"))
+    settings["users"][0]["user"] = {"client-key": str(key), "client-certificate": str(certificate)}
+    config.write_text(json.dumps(settings))
+    kubectl("create", "clusterrolebinding", "ann", "--user=ann", "--clusterrole=cluster-admin")
+    assert "ann" in kubectl("auth", "whoami", "--kubeconfig", config)
+    run(os.environ["RUTTER"], "log", "csr/ann", "--kubeconfig", config)
+
+
 def follow_the_gateway_guide(cluster):
     """Uses conda-forge's Traefik in place of its image."""
     program = Path(run("tools/scripts/conda-package", "traefik=3.7"), "traefik").read_bytes()
@@ -313,6 +337,7 @@ CHECKS = [
     a_log_has_the_id_of_its_container_and_a_time_for_each_line,
     an_egress_rule_sees_the_published_address_of_the_api,
     all_pods_together_have_a_memory_limit_and_an_exec_may_start_late,
+    a_client_may_have_a_key_on_p521,
 ]
 
 

@@ -140,7 +140,7 @@ impl Compiler<'_> {
 }
 
 /// The variables whose types do not depend on the kind of the request.
-static DECLARATIONS: LazyLock<Declarations> = LazyLock::new(|| {
+pub(super) static DECLARATIONS: LazyLock<Declarations> = LazyLock::new(|| {
     let texts = || Type::list(Type::STRING);
     let user = object(&[
         ("username uid", Type::STRING),

@@ -9,9 +9,7 @@ use crate::table::cells;
 use crate::table::column::Column;
 use crate::typed::admissionregistration_v1::ValidatingAdmissionPolicy;
 use crate::unstructured::{items, text};
-use crate::validation::checks::{
-    child_path, invalid_each, one_of, optional_one_of, require_text, texts,
-};
+use crate::validation::checks::{child_path, invalid_each, optional_one_of, require_text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -73,10 +71,7 @@ pub(crate) fn default_match_resources(matched: &mut Value) {
 /// Validates the fields that validating and mutating policies share.
 pub(crate) fn validate_shared(spec: &Value, errors: &mut FieldErrors) {
     let path = "spec";
-    let failure = require_text(spec, "failurePolicy", path, errors);
-    if !failure.is_empty() {
-        one_of("spec.failurePolicy", failure, &FAILURE_POLICIES, errors);
-    }
+    optional_one_of(spec, "failurePolicy", path, &FAILURE_POLICIES, errors);
     if spec["paramKind"].is_object() {
         validate_param_kind(&spec["paramKind"], errors);
     }
@@ -209,10 +204,7 @@ fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
 
 /// Validates the MatchResources of a policy or binding.
 pub(crate) fn validate_match_resources(matched: &Value, path: &str, errors: &mut FieldErrors) {
-    let policy = require_text(matched, "matchPolicy", path, errors);
-    if !policy.is_empty() {
-        one_of(&child_path(path, "matchPolicy"), policy, &MATCH_POLICIES, errors);
-    }
+    optional_one_of(matched, "matchPolicy", path, &MATCH_POLICIES, errors);
     validate_selectors(matched, path, errors);
     for list in ["resourceRules", "excludeResourceRules"] {
         for (index, rule) in items(matched, list).iter().enumerate() {

@@ -90,7 +90,7 @@ fn validate_webhook(hook: &Value, mutating: bool, path: &str, errors: &mut Field
     optional_one_of(hook, "failurePolicy", path, &FAILURE_POLICIES, errors);
     optional_one_of(hook, "matchPolicy", path, &MATCH_POLICIES, errors);
     match text(hook, "sideEffects") {
-        "" => errors.required(
+        "" if hook["sideEffects"].is_null() => errors.required(
             child_path(path, "sideEffects"),
             &format!("must specify one of {}", SIDE_EFFECTS.join(", ")),
         ),

@@ -28,7 +28,11 @@ pub const STRATEGY: Strategy = Strategy {
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     prepare: establish,
     internal_fields: &[outline::FIELD],
-    delete: DeleteStrategy { mark_terminating: names::terminate, ..DeleteStrategy::NONE },
+    delete: DeleteStrategy {
+        finalizer: Some(FINALIZER),
+        mark_terminating: names::terminate,
+        ..DeleteStrategy::NONE
+    },
     unconditional_update: false,
     ..Strategy::NONE
 };
@@ -38,7 +42,7 @@ pub const STRATEGY: Strategy = Strategy {
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 fn default(spec: &mut Value) {
-    set(object_mut(spec, "conversion"), "strategy", json!("None"));
+    set(spec, "conversion", json!({"strategy": "None"}));
     if let Some(service) = spec.pointer_mut("/conversion/webhook/clientConfig/service") {
         set(service, "port", json!(443));
     }
@@ -53,21 +57,8 @@ fn default(spec: &mut Value) {
 /// Accepts the names and sets the Established condition in the same write, so the kind is served as
 /// soon as the write is applied.
 fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(), Status> {
-    add_finalizer(definition);
     copy_field(request.old.unwrap_or(&Value::Null), definition, "status");
     let taken = names::AcceptedNames::of_others(request.cluster, definition);
     names::update_status(definition, &taken, request.now);
     Ok(())
-}
-
-fn add_finalizer(value: &mut Value) {
-    let meta = &mut value["metadata"];
-    if !meta["deletionTimestamp"].is_null() {
-        return;
-    }
-    match meta["finalizers"].as_array_mut() {
-        Some(list) if list.iter().any(|finalizer| finalizer == FINALIZER) => {}
-        Some(list) => list.push(FINALIZER.into()),
-        None => meta["finalizers"] = json!([FINALIZER]),
-    }
 }

@@ -1,5 +1,6 @@
 //! HorizontalPodAutoscaler: scales a workload by metrics. It is stored as autoscaling/v2 and also
 //! served as v1.
+pub mod remote_scale;
 mod v1;
 
 use crate::kind::Kind;
@@ -31,6 +32,7 @@ pub const STRATEGY: Strategy = Strategy {
         }
         Ok(())
     },
+    validate: |_, object, errors| validate_target_group(&object["spec"]["scaleTargetRef"], errors),
     validate_create,
     validate_update,
     subresources: &[SubresourceStrategy {
@@ -156,6 +158,17 @@ fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
         if rules.is_object() {
             validate_scaling_rules(rules, &format!("spec.behavior.{entry}"), errors);
         }
+    }
+}
+
+/// Only one kind of the core group has a scale.
+fn validate_target_group(target: &Value, errors: &mut FieldErrors) {
+    let version = text(target, "apiVersion");
+    if !version.contains('/')
+        && target["kind"] != crate::typed::core_v1::ReplicationController::KIND
+    {
+        let detail = "apiVersion must specify API group";
+        errors.invalid_text("spec.scaleTargetRef.apiVersion", version, detail);
     }
 }
 

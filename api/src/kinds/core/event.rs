@@ -104,10 +104,12 @@ fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
             mismatch(errors);
         }
         let reporter = text(&event, "reportingComponent");
+        let field =
+            if kind.group.is_empty() { "reportingComponent" } else { "reportingController" };
         if reporter.is_empty() {
-            errors.required("reportingController", "");
+            errors.required(field, "");
         }
-        invalid_each("reportingController", reporter, names::qualified(reporter), errors);
+        invalid_each(field, reporter, names::qualified(reporter), errors);
         for field in ["reportingInstance", "action", "reason"] {
             require_text(&event, field, "", errors);
             validate_length(&event, field, SHORT_MAX, errors);

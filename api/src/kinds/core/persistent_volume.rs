@@ -10,7 +10,9 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::unstructured::text;
-use crate::validation::checks::{IMMUTABLE, entries, immutable, optional_name, optional_one_of};
+use crate::validation::checks::{
+    IMMUTABLE, entries, immutable, optional_name, optional_one_of, require_name,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::key::Key;
@@ -56,6 +58,7 @@ pub const RESTORED: &str = "rutter.dev/restored-on";
 /// How long a node keeps the directory of a deleted volume, unless its disk is short.
 pub const DELETED_DATA_KEPT: Duration = Duration::from_hours(24);
 
+const ATTRIBUTES_CLASS: &str = "volumeAttributesClassName";
 const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::text("Capacity", "The size of the volume.", |object, _| {
@@ -201,6 +204,12 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     pod::volumes::validate_persistent_source(spec, "spec", errors);
     optional_name(spec, "storageClassName", "spec", names::subdomain, errors);
     validate_volume_mode(spec, errors);
+    if spec[ATTRIBUTES_CLASS].is_string() {
+        require_name(spec, ATTRIBUTES_CLASS, "spec", names::subdomain, errors);
+        if spec["csi"].is_null() {
+            errors.required("spec.csi", "has to be specified when using volumeAttributesClassName");
+        }
+    }
 }
 
 /// The volume source is immutable.
@@ -209,9 +218,12 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         let mut spec = spec.clone();
         if let Some(fields) = spec.as_object_mut() {
             fields.retain(|name, value| value.is_object() && pod::volumes::is_source(name));
-            if let Some(csi) = fields.get_mut("csi").and_then(Value::as_object_mut) {
-                // Secret references may change.
-                csi.retain(|name, _| !name.ends_with("SecretRef"));
+            // Only this reference may be added later.
+            let added = "controllerExpandSecretRef";
+            if let Some(Value::Object(csi)) = fields.get_mut("csi")
+                && old["csi"][added].is_null()
+            {
+                csi.remove(added);
             }
         }
         spec
@@ -222,7 +234,11 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
     immutable(&old["volumeMode"], &new["volumeMode"], "volumeMode", errors);
     if !old["nodeAffinity"].is_null() && old["nodeAffinity"] != new["nodeAffinity"] {
-        errors.invalid("spec.nodeAffinity", &new["nodeAffinity"], IMMUTABLE);
+        errors.invalid("nodeAffinity", &new["nodeAffinity"], IMMUTABLE);
+    }
+    if old[ATTRIBUTES_CLASS].is_string() && new[ATTRIBUTES_CLASS].is_null() {
+        let detail = "update from non-nil value to nil is forbidden";
+        errors.forbidden(format!("spec.{ATTRIBUTES_CLASS}"), detail);
     }
 }
 

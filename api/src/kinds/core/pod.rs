@@ -112,6 +112,7 @@ fn reset_fields(_: &AdmissionRequest<'_>, pod: &mut Value) {
 fn prepare(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if request.old.is_none() {
         pod["status"] = qos::initial_status(&pod["spec"]);
+        affinity::merge_label_keys(pod);
         conditions::mark_if_gated(pod, request.now);
     }
     Ok(())

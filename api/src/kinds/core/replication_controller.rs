@@ -58,7 +58,9 @@ fn default(value: &mut Value) {
     }
     let spec = object_mut(value, "spec");
     set(spec, "replicas", json!(1));
-    pod::defaults::default_template(object_mut(spec, "template"));
+    if let Some(template) = spec.get_mut("template") {
+        pod::defaults::default_template(template);
+    }
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {

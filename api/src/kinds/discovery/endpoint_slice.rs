@@ -20,6 +20,13 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
+    // Only v1beta1 could write it.
+    prepare: |_, slice| {
+        for endpoint in items_mut(slice, "endpoints").filter_map(Value::as_object_mut) {
+            endpoint.remove("deprecatedTopology");
+        }
+        Ok(())
+    },
     columns: COLUMNS,
     generation: true,
     ..Strategy::NONE
@@ -158,10 +165,8 @@ fn validate_ports(value: &Value, errors: &mut FieldErrors) {
         if !seen.insert(name) {
             errors.duplicate(format!("{path}.name"), &name.into());
         }
-        let protocol = require_text(port, "protocol", &path, errors);
-        if !protocol.is_empty() {
-            one_of(&format!("{path}.protocol"), protocol, &endpoints::PROTOCOLS, errors);
-        }
+        let protocol = text(port, "protocol");
+        one_of(&format!("{path}.protocol"), protocol, &endpoints::PROTOCOLS, errors);
         if number(port, "port") != 0 {
             validate_port_number(&port["port"], format!("{path}.port"), errors);
         }

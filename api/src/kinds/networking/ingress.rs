@@ -101,7 +101,7 @@ fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
     let http_path = text(entry, "path");
     let field = format!("{path}.path");
     match text(entry, "pathType") {
-        "" => {
+        "" if entry["pathType"].is_null() => {
             errors.required(format!("{path}.pathType"), "pathType must be specified");
             return;
         }

@@ -55,7 +55,6 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     let path = "spec.parameters";
     ingress::validate_reference(parameters, path, errors);
     match text(parameters, "scope") {
-        "" => errors.required("spec.parameters.scope", ""),
         "Namespace" if parameters["namespace"].is_null() => {
             errors
                 .required("spec.parameters.namespace", "`parameters.scope` is set to 'Namespace'");

@@ -13,7 +13,6 @@ pub const STRATEGY: Strategy = Strategy {
     validate_create: |_, object, errors| validate_create(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     columns: COLUMNS,
-    generation: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     ..Strategy::NONE
 };

@@ -184,9 +184,6 @@ fn validate_toleration(toleration: &Value, path: &str, errors: &mut FieldErrors)
         "" => errors.required(child_path(path, "operator"), ""),
         other => one_of(&child_path(path, "operator"), other, &["Equal", "Exists"], errors),
     }
-    if text(toleration, "key").is_empty() && text(toleration, "operator") != "Exists" {
-        errors.required(child_path(path, "key"), "");
-    }
 }
 
 /// The spec is immutable.

@@ -4,7 +4,7 @@ use crate::kinds::strategy::{DeleteStrategy, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::unstructured::text;
-use crate::validation::checks::{immutable, number, one_of};
+use crate::validation::checks::{immutable, number, one_of, require_text};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
@@ -16,7 +16,11 @@ pub const STRATEGY: Strategy = Strategy {
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     columns: COLUMNS,
     delete: DeleteStrategy { protection, ..DeleteStrategy::NONE },
-    generation: true,
+    // Kubernetes never counts further.
+    prepare: |_, class| {
+        set(&mut class["metadata"], "generation", json!(1));
+        Ok(())
+    },
     ..Strategy::NONE
 };
 
@@ -44,7 +48,7 @@ fn default(value: &mut Value) {
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
-    let policy = text(value, "preemptionPolicy");
+    let policy = require_text(value, "preemptionPolicy", "", errors);
     if !policy.is_empty() {
         one_of("preemptionPolicy", policy, &["Never", "PreemptLowerPriority"], errors);
     }

@@ -4,7 +4,7 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::unstructured::{items, text};
-use crate::validation::checks::{child_path, immutable, one_of, optional_one_of, texts};
+use crate::validation::checks::{child_path, immutable, number, one_of, optional_one_of, texts};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -14,6 +14,13 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    // A new driver has no generation.
+    prepare: |request, driver| {
+        if let Some(old) = request.old.filter(|old| old["spec"] != driver["spec"]) {
+            driver["metadata"]["generation"] = json!(number(&old["metadata"], "generation") + 1);
+        }
+        Ok(())
+    },
     columns: COLUMNS,
     unconditional_update: false,
     ..Strategy::NONE
@@ -83,6 +90,12 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             }
             _ => {}
         }
+    }
+    if let Some(flag) = spec.get("serviceAccountTokenInSecrets")
+        && seen.is_empty()
+    {
+        let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
+        errors.invalid("spec.serviceAccountTokenInSecrets", flag, detail);
     }
     for mode in texts(spec, "volumeLifecycleModes") {
         one_of("spec.volumeLifecycleModes", mode, &["Persistent", "Ephemeral"], errors);

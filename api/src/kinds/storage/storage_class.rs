@@ -10,7 +10,7 @@ use crate::validation::checks::{
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "storageclasses.storage.k8s.io",
@@ -101,7 +101,16 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_parameters(value, true, errors);
     optional_one_of(value, "reclaimPolicy", "", &["Delete", "Retain"], errors);
     optional_one_of(value, "volumeBindingMode", "", &["Immediate", "WaitForFirstConsumer"], errors);
+    // As in Kubernetes, an empty term counts as a repeated one.
+    let mut terms = BTreeSet::from([BTreeMap::new()]);
     for (index, term) in items(value, "allowedTopologies").iter().enumerate() {
+        let labels = items(term, "matchLabelExpressions")
+            .iter()
+            .map(|one| (text(one, "key"), BTreeSet::from_iter(texts(one, "values"))));
+        if !terms.insert(labels.collect()) {
+            let path = format!("allowedTopologies[{index}].matchLabelExpressions");
+            errors.duplicate(path, &"".into());
+        }
         let mut seen = BTreeSet::new();
         for (inner, expression) in items(term, "matchLabelExpressions").iter().enumerate() {
             let path = format!("allowedTopologies[{index}].matchLabelExpressions[{inner}]");

@@ -133,11 +133,17 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             );
         }
         (false, true) => {}
-        (true, false) => pod::volumes::validate_persistent_source(
-            inline,
-            &child_path(path, "inlineVolumeSpec"),
-            errors,
-        ),
+        (true, false) => {
+            for field in ["accessModes", "csi"].into_iter().filter(|field| inline[field].is_null())
+            {
+                errors.required(format!("{path}.inlineVolumeSpec.{field}"), "");
+            }
+            pod::volumes::validate_persistent_source(
+                inline,
+                &child_path(path, "inlineVolumeSpec"),
+                errors,
+            );
+        }
     }
     let node = text(spec, "nodeName");
     invalid_each("spec.nodeName", node, names::subdomain(node), errors);

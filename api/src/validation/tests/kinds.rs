@@ -616,7 +616,7 @@ fn autoscalers_and_disruption_budgets_are_validated() {
                 "metadata": {"name": "h"},
                 "spec": {
                     "maxReplicas": 3,
-                    "scaleTargetRef": {"kind": "Deployment", "name": "d"},
+                    "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"},
                     "metrics": [{
                         "type": "Resource",
                         "resource": {

@@ -1,15 +1,14 @@
 //! Collects garbage where an owner or a dependent is on an aggregated API server. The controller
 //! `garbage` sees only the log. The leader lists these objects from time to time, and each of its
-//! writes has the listed revision as a precondition.
-mod objects;
-
+//! writes has the listed revision as a precondition. The same pass serves quotas and autoscalers.
+use super::objects::{Collection, Item};
+use super::{quotas, scales};
 use crate::limits::{AGGREGATED_GARBAGE_PAUSE, OWNER_CHANGES_MAX};
 use crate::server::ApiServer;
 use api::status::Status;
 use api::typed::AnyObject;
 use api::typed::meta_v1::OwnerReference;
 use model::object::key::Key;
-use objects::{Collection, Item};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use store::history::query::{ChangeQuery, Scope};
@@ -65,8 +64,10 @@ async fn sweep(server: &ApiServer, deleting: &mut BTreeSet<String>) {
     // A server that is starting may answer 404 for everything, so only a listed resource counts.
     let mut collections = Vec::new();
     for collection in served {
+        let before = state.member().view();
         match collection.list(state).await {
             Ok(listed) => {
+                quotas::recount(server, &before, &collection, &listed).await;
                 items.extend(listed.into_iter().map(Item::with_uid));
                 collections.push(collection);
             }
@@ -102,6 +103,7 @@ async fn sweep(server: &ApiServer, deleting: &mut BTreeSet<String>) {
             tracing::debug!(error = status.message, "cannot collect an object; will retry");
         }
     }
+    scales::sync(server, &state.member().view(), &collections).await;
 }
 
 impl Sweep<'_> {

@@ -19,11 +19,12 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// The finalizers that Rutter's controllers remove.
-const BUILT_IN: [&str; 6] = [
+const BUILT_IN: [&str; 7] = [
     "foregroundDeletion",
     "orphan",
     "kubernetes.io/pvc-protection",
     "kubernetes.io/pv-protection",
+    "kubernetes.io/vac-protection",
     "batch.kubernetes.io/job-tracking",
     "customresourcecleanup.apiextensions.k8s.io",
 ];

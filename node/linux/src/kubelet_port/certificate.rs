@@ -14,7 +14,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
+use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 pub(super) struct ServingCertificate {
     state: Mutex<Issued>,
@@ -86,7 +86,7 @@ impl ServingCertificate {
             return Err("the leader's answer is no certificate".into());
         };
 
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = https::PROVIDER.clone();
         let mut roots = RootCertStore::empty();
         for root in CertificateDer::pem_slice_iter(authority.as_bytes()) {
             roots.add(root?)?;

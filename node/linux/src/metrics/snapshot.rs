@@ -219,8 +219,23 @@ fn measure_pod(
 /// `None` for a block volume.
 fn claim_usage(link: &Path) -> Option<ClaimUsage> {
     let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
-    let disk = link.is_dir().then(|| file_system(link))??;
+    let disk = if link.is_dir() { file_system(link)? } else { block_device(link)? };
     Some(ClaimUsage { claim: name(link)?, volume: name(&link.read_link().ok()?)?, disk })
+}
+
+/// A disk without a file system has only a size.
+fn block_device(path: &Path) -> Option<FileSystem> {
+    let device = path.metadata().ok()?.rdev();
+    let number = format!("{}:{}", major(device), minor(device));
+    let sectors = std::fs::read_to_string(format!("/sys/dev/block/{number}/size")).ok()?;
+    Some(FileSystem {
+        device: kernel::device_name(&number),
+        capacity_bytes: sectors.trim().parse::<u64>().ok()?.saturating_mul(512),
+        available_bytes: 0,
+        used_bytes: 0,
+        inodes: 0,
+        inodes_free: 0,
+    })
 }
 
 fn file_system(dir: &Path) -> Option<FileSystem> {

@@ -88,9 +88,18 @@ fn set_sysctls(record: &SandboxRecord) -> Result<(), String> {
             ));
         }
         std::fs::write(&path, value)
+            .or_else(|error| write_as(record.spec.first_host_id.ok_or(error)?, &path, value))
             .map_err(|error| format!("cannot set sysctl {name}: {error}"))?;
     }
     Ok(())
+}
+
+/// Only root of a pod's user namespace may write the sysctls of its IPC namespace.
+fn write_as(user: u32, path: &Path, value: &str) -> std::io::Result<()> {
+    nix::unistd::seteuid(user.into())?;
+    let written = std::fs::write(path, value);
+    nix::unistd::seteuid(0.into())?;
+    written
 }
 
 pub(super) fn discard(dir: &Path) {

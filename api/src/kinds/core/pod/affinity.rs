@@ -1,10 +1,11 @@
 //! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
+use crate::kinds::field_setters::items_mut;
 use crate::unstructured::{items, text};
 use crate::validation::checks::{child_path, invalid_each, number, one_of, optional_one_of, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use model::limits::POD_TOPOLOGY_RULES_MAX;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -287,12 +288,15 @@ pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
     }
     for (path, rule) in rules {
         let selector = &rule["labelSelector"];
-        let in_expressions: BTreeSet<_> =
-            items(selector, "matchExpressions").iter().map(|entry| text(entry, "key")).collect();
+        let labels = &pod["metadata"]["labels"];
+        let is_own =
+            |entry: &&Value| requirement(labels, text(entry, "key"), "In").as_ref() != Some(entry);
+        let own = items(selector, "matchExpressions").iter().filter(is_own);
+        let in_expressions: BTreeSet<_> = own.map(|entry| text(entry, "key")).collect();
         for (index, key) in texts(rule, "matchLabelKeys").into_iter().enumerate() {
             let selected = in_expressions.contains(key) || selector["matchLabels"][key].is_string();
             // A key that is not among the pod's labels has no effect.
-            if selected && pod["metadata"]["labels"][key].is_string() {
+            if selected && labels[key].is_string() {
                 errors.invalid_text(
                     format!("{path}[{index}]"),
                     key,
@@ -301,4 +305,46 @@ pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
             }
         }
     }
+}
+
+/// Adds a new pod's values of `matchLabelKeys` and `mismatchLabelKeys` to the selectors beside them
+/// (KEP-3633). kube-scheduler reads only the selectors. A copy of a pod gets none twice.
+pub(super) fn merge_label_keys(pod: &mut Value) {
+    if pod["spec"]["affinity"].is_null() && pod["spec"]["topologySpreadConstraints"].is_null() {
+        return;
+    }
+    let labels = pod["metadata"]["labels"].clone();
+    let mut rules_left = 0..POD_TOPOLOGY_RULES_MAX;
+    let mut merge = |rule: &mut Value| {
+        if rules_left.next().is_some() && rule["labelSelector"].is_object() {
+            merge_into_selector(rule, &labels);
+        }
+    };
+    items_mut(&mut pod["spec"], "topologySpreadConstraints").for_each(&mut merge);
+    for pointer in ["/spec/affinity/podAffinity", "/spec/affinity/podAntiAffinity"] {
+        let Some(terms) = pod.pointer_mut(pointer) else { continue };
+        items_mut(terms, REQUIRED).for_each(&mut merge);
+        items_mut(terms, PREFERRED)
+            .filter_map(|one| one.get_mut("podAffinityTerm"))
+            .for_each(&mut merge);
+    }
+}
+
+fn merge_into_selector(rule: &mut Value, labels: &Value) {
+    let mut expressions = items(&rule["labelSelector"], "matchExpressions").to_vec();
+    let mut known: BTreeSet<_> = expressions.iter().map(Value::to_string).collect();
+    for (field, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
+        let keys = texts(rule, field).into_iter();
+        let added = keys.filter_map(|key| requirement(labels, key, operator));
+        expressions.extend(added.filter(|one| known.insert(one.to_string())));
+    }
+    if !expressions.is_empty() {
+        rule["labelSelector"]["matchExpressions"] = expressions.into();
+    }
+}
+
+/// The labels are not validated yet, so a long value is left out.
+fn requirement(labels: &Value, key: &str, operator: &str) -> Option<Value> {
+    let value = labels[key].as_str().filter(|value| value.len() <= 63)?;
+    Some(json!({"key": key, "operator": operator, "values": [value]}))
 }

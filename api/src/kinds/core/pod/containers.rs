@@ -8,14 +8,16 @@ use crate::validation::checks::{
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of restart rules of a container, and of exit codes in a rule.
 const RESTART_RULES_MAX: u64 = 20;
 const EXIT_CODES_MAX: u64 = 255;
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 /// Fields that are forbidden in an ephemeral container.
-const FORBIDDEN_IN_EPHEMERAL: [&str; 7] = [
+const FORBIDDEN_IN_EPHEMERAL: [&str; 9] = [
+    "restartPolicy",
+    "restartPolicyRules",
     "ports",
     "resources",
     "resizePolicy",
@@ -27,7 +29,7 @@ const FORBIDDEN_IN_EPHEMERAL: [&str; 7] = [
 
 /// The names in a pod spec that its containers may refer to.
 pub(crate) struct PodScope<'a> {
-    pub volumes: BTreeSet<&'a str>,
+    pub volumes: BTreeMap<&'a str, &'a Value>,
     /// The names in `spec.resourceClaims`.
     pub claims: BTreeSet<&'a str>,
 }
@@ -128,7 +130,8 @@ fn validate_ephemeral<'a>(
             errors.not_found(child_path(&path, "targetContainerName"), target);
         }
         for field in FORBIDDEN_IN_EPHEMERAL {
-            let empty = container[field].as_object().is_some_and(serde_json::Map::is_empty);
+            let empty = field == "resources"
+                && container[field].as_object().is_some_and(serde_json::Map::is_empty);
             if !container[field].is_null() && !empty {
                 errors.forbidden(child_path(&path, field), detail);
             }
@@ -300,8 +303,16 @@ fn validate_devices<'a>(
         if !name.is_empty() && !names.insert(name) {
             errors.invalid_text(child_path(&path, "name"), name, "must be unique");
         }
-        if !name.is_empty() && !pod.volumes.contains(name) {
+        if !name.is_empty() && !pod.volumes.contains_key(name) {
             errors.not_found(child_path(&path, "name"), name);
+        }
+        if let Some(volume) = pod.volumes.get(name)
+            && volume["persistentVolumeClaim"].is_null()
+            && volume["ephemeral"].is_null()
+        {
+            let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral \
+                for block mode";
+            errors.invalid_text(child_path(&path, "name"), name, detail);
         }
         if device_path.is_empty() {
             errors.required(child_path(&path, "devicePath"), "");
@@ -325,7 +336,7 @@ fn validate_mounts(
         let name = text(mount, "name");
         if name.is_empty() {
             errors.required(child_path(&path, "name"), "");
-        } else if !pod.volumes.contains(name) {
+        } else if !pod.volumes.contains_key(name) {
             errors.not_found(child_path(&path, "name"), name);
         }
         let mount_path = text(mount, "mountPath");
@@ -413,11 +424,11 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
         let path = format!("{path}.claims[{index}]");
         let name = text(claim, "name");
         if name.is_empty() {
-            errors.required(child_path(&path, "name"), "");
+            errors.required(path, "");
         } else if !seen.insert((name, text(claim, "request"))) {
             errors.duplicate(path, &name.into());
         } else if !pod.claims.contains(name) {
-            errors.not_found(child_path(&path, "name"), name);
+            errors.not_found(path, name);
         }
     }
 }

@@ -117,7 +117,8 @@ fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
         ["configMapKeyRef", "secretKeyRef"].into_iter().filter(|source| from[*source].is_object())
     {
         let path = child_path(&path, source);
-        require_text(&from[source], "name", &path, errors);
+        let name = text(&from[source], "name");
+        invalid_each(&child_path(&path, "name"), name, names::subdomain(name), errors);
         let key = require_text(&from[source], "key", &path, errors);
         if !key.is_empty() {
             invalid_each(&child_path(&path, "key"), key, names::config_key(key), errors);

@@ -35,6 +35,13 @@ const LINUX_CONTAINER: [&str; 10] = [
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let mut owners = CONTAINERS.iter().flat_map(|list| items(spec, list)).chain([spec]);
+    if owners.any(|one| one["securityContext"]["windowsOptions"]["hostProcess"] == true)
+        && spec["hostNetwork"] != true
+    {
+        let detail = "hostNetwork must be true if pod contains any hostProcess containers";
+        errors.invalid(child_path(path, "hostNetwork"), &false.into(), detail);
+    }
     let detail = match text(&spec["os"], "name") {
         "windows" => "cannot be set for a windows pod",
         "linux" => "windows options cannot be set for a linux pod",

@@ -2,8 +2,9 @@
 //! permitted.
 use crate::kinds::core::pod::volumes;
 use crate::unstructured::{items, text};
-use crate::validation::checks::{child_path, optional_one_of};
+use crate::validation::checks::{child_path, optional_name, optional_one_of};
 use crate::validation::errors::FieldErrors;
+use crate::validation::names;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -31,12 +32,25 @@ pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
     optional_one_of(context, "supplementalGroupsPolicy", &path, &["Merge", "Strict"], errors);
     optional_one_of(context, "seLinuxChangePolicy", &path, &["MountOption", "Recursive"], errors);
     validate_profiles(context, &path, errors);
+    validate_windows_options(context, &path, errors);
     validate_sysctls(spec, context, &child_path(&path, "sysctls"), errors);
 }
 
 fn validate_id(id: &Value, path: String, errors: &mut FieldErrors) {
     if id.as_i64().is_some_and(|number| !(0..=i64::from(i32::MAX)).contains(&number)) {
         errors.invalid(path, id, ID_RANGE);
+    }
+}
+
+fn validate_windows_options(context: &Value, path: &str, errors: &mut FieldErrors) {
+    let Some(options) = context.get("windowsOptions") else { return };
+    let path = child_path(path, "windowsOptions");
+    optional_name(options, "gmsaCredentialSpecName", &path, names::subdomain, errors);
+    for field in ["gmsaCredentialSpec", "runAsUserName"] {
+        if options[field] == "" {
+            let detail = format!("{field} cannot be an empty string");
+            errors.invalid_text(child_path(&path, field), "", &detail);
+        }
     }
 }
 
@@ -123,6 +137,7 @@ pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut Field
     }
     optional_one_of(context, "procMount", path, &["Default", "Unmasked"], errors);
     validate_profiles(context, path, errors);
+    validate_windows_options(context, path, errors);
     if context["allowPrivilegeEscalation"] == false {
         if context["privileged"] == true {
             let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";

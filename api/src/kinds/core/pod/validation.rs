@@ -2,7 +2,7 @@
 use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
 use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, one_of, optional_name, optional_one_of, require_text, texts,
+    child_path, invalid_each, one_of, optional_name, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names, resources};
@@ -98,11 +98,11 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
             invalid_each(&child_path(&path, "hostnames"), host, names::subdomain(host), errors);
         }
     }
-    optional_one_of(spec, "preemptionPolicy", path, &["PreemptLowerPriority", "Never"], errors);
+    nonempty_one_of(spec, "preemptionPolicy", path, &["PreemptLowerPriority", "Never"], errors);
     for (name, amount) in spec["overhead"].as_object().into_iter().flatten() {
         resources::validate_quantity(name, amount, &format!("{path}.overhead[{name}]"), errors);
     }
-    optional_one_of(&spec["os"], "name", &child_path(path, "os"), &["linux", "windows"], errors);
+    nonempty_one_of(&spec["os"], "name", &child_path(path, "os"), &["linux", "windows"], errors);
     os::validate(spec, path, errors);
     validate_scheduling_gates(spec, path, errors);
     if spec["schedulingGroup"].is_object() {
@@ -224,5 +224,19 @@ fn validate_scheduling_gates(spec: &Value, path: &str, errors: &mut FieldErrors)
         if !seen.insert(name) {
             errors.duplicate(path, &gate["name"]);
         }
+    }
+}
+
+fn nonempty_one_of(
+    value: &Value,
+    field: &str,
+    path: &str,
+    known: &[&str],
+    errors: &mut FieldErrors,
+) {
+    match value[field].as_str() {
+        Some("") => errors.required(child_path(path, field), ""),
+        Some(found) => one_of(&child_path(path, field), found, known, errors),
+        None => {}
     }
 }

@@ -4,12 +4,13 @@ use crate::kinds::core::pod::environment;
 use crate::quantity::Quantity;
 use crate::unstructured::{items, text};
 use crate::validation::checks::{
-    child_path, invalid_each, number, optional_one_of, require_text, validate_driver_name,
+    child_path, invalid_each, number, optional_one_of, require_name, require_text,
+    validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The volume sources with their required fields, in the order in which Kubernetes checks them.
 const SOURCES: [(&str, &[&str]); 30] = [
@@ -137,7 +138,7 @@ fn validate_source(
                 );
             }
         }
-        "csi" => validate_driver_name(text(source, "driver"), &child_path(path, "driver"), errors),
+        "csi" => validate_csi(source, path, errors),
         "image" => optional_one_of(
             source,
             "pullPolicy",
@@ -147,6 +148,22 @@ fn validate_source(
         ),
         _ => {}
     }
+}
+
+fn validate_csi(source: &Value, path: &str, errors: &mut FieldErrors) {
+    validate_driver_name(text(source, "driver"), &child_path(path, "driver"), errors);
+    for (path, secret) in csi_secrets(source, path) {
+        require_name(secret, "name", &path, names::subdomain, errors);
+    }
+}
+
+/// The references that Kubernetes validates, with their paths.
+fn csi_secrets<'a>(source: &'a Value, path: &str) -> impl Iterator<Item = (String, &'a Value)> {
+    let calls = ["controllerPublish", "controllerExpand", "nodePublish", "nodeExpand"];
+    calls.into_iter().filter_map(move |call| {
+        let field = format!("{call}SecretRef");
+        source.get(&field).map(|secret| (child_path(path, &field), secret))
+    })
 }
 
 fn validate_mode(value: &Value, path: String, errors: &mut FieldErrors) {
@@ -301,6 +318,9 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
         validate_source(source, &spec[*source], needed, &child_path(path, source), errors);
         if *source == "csi" {
             require_text(&spec["csi"], "volumeHandle", &child_path(path, "csi"), errors);
+            for (path, secret) in csi_secrets(&spec["csi"], &child_path(path, "csi")) {
+                require_name(secret, "namespace", &path, names::label, errors);
+            }
         }
     }
     let local = &spec["local"];
@@ -325,13 +345,13 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
     }
 }
 
-/// Validates a pod's volumes and returns their names, which must be unique.
+/// Validates a pod's volumes and returns them by their names, which must be unique.
 pub(crate) fn validate<'a>(
     spec: &'a Value,
     path: &str,
     errors: &mut FieldErrors,
-) -> BTreeSet<&'a str> {
-    let mut names = BTreeSet::new();
+) -> BTreeMap<&'a str, &'a Value> {
+    let mut names = BTreeMap::new();
     for (index, volume) in items(spec, "volumes").iter().enumerate() {
         let path = format!("{path}.volumes[{index}]");
         let name = text(volume, "name");
@@ -339,7 +359,7 @@ pub(crate) fn validate<'a>(
             errors.required(child_path(&path, "name"), "");
         } else {
             invalid_each(&child_path(&path, "name"), name, names::label(name), errors);
-            if !names.insert(name) {
+            if names.insert(name, volume).is_some() {
                 errors.duplicate(child_path(&path, "name"), &volume["name"]);
             }
         }

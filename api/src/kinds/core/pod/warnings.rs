@@ -28,6 +28,12 @@ pub fn on_write(kind: &Kind, old: Option<&Value>, new: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     check_selectors(spec, &path, &mut warnings);
     check_pull_secrets(spec, &path, &mut warnings);
+    for volume in items(spec, "volumes") {
+        let name = text(volume, "name");
+        if items(&volume["projected"], "sources").contains(&serde_json::json!({})) {
+            warnings.push(format!("volume {name:?} (Projected) has no sources provided"));
+        }
+    }
     let mut ports = BTreeMap::new();
     for list in ["initContainers", "containers"] {
         for (index, container) in items(spec, list).iter().enumerate() {

@@ -213,6 +213,10 @@ fn validate_target_port(target: &Value, path: &str, errors: &mut FieldErrors) {
 /// Rejects node ports in a new ClusterIP Service. On a type change, they are removed before
 /// validation.
 pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
+    if spec["clusterIPs"].is_array() && text(spec, "clusterIP").is_empty() {
+        let detail = "must be empty when `clusterIP` is not specified";
+        errors.invalid("spec.clusterIPs", &spec["clusterIPs"], detail);
+    }
     if text(spec, "type") != "ClusterIP" {
         return;
     }

@@ -77,6 +77,9 @@ fn check_unsupported(
     if let (Some(detail), false) = (restrictions.no_default, schema["default"].is_null()) {
         errors.forbidden(format!("{path}.default"), &format!("must not be set {detail}"));
     }
+    if !schema["$schema"].is_null() {
+        errors.invalid_text(path, "", "OpenAPIV3Schema 'schema' is not supported");
+    }
     for field in
         ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"]
     {

@@ -66,7 +66,10 @@ async fn mount_disk(
         check(&run(&format!("mkfs.{kind}"), &[], &[disk]).await?)?;
     }
 
-    let options: Vec<_> = ["nodev"].into_iter().chain(volume.spec().mount_options()).collect();
+    // Other machines may read such a disk too. A reader of any other may be followed by a writer.
+    let only_readers = volume.spec().access_modes().iter().all(|mode| mode == "ReadOnlyMany");
+    let own = if read_only && only_readers { "nodev,ro" } else { "nodev" };
+    let options: Vec<_> = [own].into_iter().chain(volume.spec().mount_options()).collect();
     check(&run("mount", &["-t", kind, "-o", &options.join(",")], &[disk, target]).await?)
 }
 

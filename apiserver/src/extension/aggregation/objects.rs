@@ -1,7 +1,7 @@
-//! Reads and writes objects as the garbage collector, on an aggregated API server or on this one.
-use super::super::calls;
-use super::super::namespaces::SEGMENT;
-use super::super::routes::RemoteApi;
+//! Reads and writes objects as a controller, on an aggregated API server or on this one.
+use super::calls;
+use super::namespaces::SEGMENT;
+use super::routes::RemoteApi;
 use crate::extension::client::ExtensionRequest;
 use crate::http::request::{JSON, Request};
 use crate::limits::{AGGREGATED_OBJECTS_MAX, AGGREGATED_PAGE_ITEMS};
@@ -12,6 +12,7 @@ use api::typed::AnyObject;
 use api::typed::meta_v1::{ObjectMeta, OwnerReference};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
+use model::object::Object;
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -25,10 +26,10 @@ const ONLY_METADATA: &str =
 
 /// A resource of an aggregated API server.
 pub(super) struct Collection {
-    api: Arc<RemoteApi>,
+    pub(super) api: Arc<RemoteApi>,
     kind: String,
-    plural: String,
-    namespaced: bool,
+    pub(super) plural: String,
+    pub(super) namespaced: bool,
 }
 
 pub(super) struct Item {
@@ -208,8 +209,7 @@ impl Item {
     ) -> Result<(), Status> {
         let mut metadata = self.preconditions();
         metadata[field] = list;
-        let media = HeaderValue::from_static("application/merge-patch+json");
-        self.write(server, Method::PATCH, media, json!({"metadata": metadata})).await
+        self.write(server, Method::PATCH, &json!({"metadata": metadata})).await
     }
 
     /// The object's own finalizer `orphan` keeps its dependents.
@@ -222,42 +222,62 @@ impl Item {
             "Background"
         };
         let options = json!({"propagationPolicy": policy, "preconditions": self.preconditions()});
-        self.write(server, Method::DELETE, JSON, options).await
+        self.write(server, Method::DELETE, &options).await
     }
 
     fn preconditions(&self) -> Value {
         json!({"uid": self.metadata().uid(), "resourceVersion": self.metadata().resource_version()})
     }
 
-    async fn write(
-        &self,
-        server: &ApiServer,
-        method: Method,
-        media: HeaderValue,
-        body: Value,
-    ) -> Result<(), Status> {
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, media)]);
-        let body = body.to_string().into();
-        if let Some(api) = &self.api {
-            let request = ExtensionRequest {
-                method,
-                path: self.path.clone(),
-                headers,
-                body,
-                ..Default::default()
-            };
-            return calls::send_as(server.state(), api, CONTROLLER, request).await.map(drop);
-        }
-        let uri = self.path.parse().map_err(|_| Status::internal("the path is too long"))?;
-        let user = Some(calls::account(CONTROLLER));
-        let code =
-            server.handle(Request { method, uri, headers, body, user, from: None }).await.code;
-        let refused = || Status::new(code.as_u16(), "", format!("{}: {code}", self.path));
-        code.is_success().then_some(()).ok_or_else(refused)
+    async fn write(&self, server: &ApiServer, method: Method, body: &Value) -> Result<(), Status> {
+        write(server, self.api.as_deref(), CONTROLLER, method, &self.path, body).await
     }
 }
 
-fn path(root: &str, namespace: &str, plural: &str, name: &str) -> String {
+/// Writes to `api`, or to this server. A patch is a merge patch.
+pub(super) async fn write(
+    server: &ApiServer,
+    api: Option<&RemoteApi>,
+    controller: &str,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> Result<(), Status> {
+    let merge = HeaderValue::from_static("application/merge-patch+json");
+    let media = if method == Method::PATCH { merge } else { JSON };
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, media)]);
+    let body = body.to_string().into();
+    if let Some(api) = api {
+        let request =
+            ExtensionRequest { method, path: path.into(), headers, body, ..Default::default() };
+        return calls::send_as(server.state(), api, controller, request).await.map(drop);
+    }
+    let uri = path.parse().map_err(|_| Status::internal("the path is too long"))?;
+    let user = Some(calls::account(controller));
+    let code = server.handle(Request { method, uri, headers, body, user, from: None }).await.code;
+    let refused = || Status::new(code.as_u16(), "", format!("{path}: {code}"));
+    code.is_success().then_some(()).ok_or_else(refused)
+}
+
+/// Writes the status and the annotations of an object of the log, if they differ. After a conflict,
+/// the next pass tries again.
+pub(super) async fn update_status(
+    server: &ApiServer,
+    controller: &str,
+    root: &str,
+    old: &Object,
+    new: &Value,
+) {
+    let plural = old.key.resource.split('.').next().unwrap_or_default();
+    let path = path(root, &old.key.namespace, plural, &old.key.name) + "/status";
+    if *new != old.value()
+        && let Err(status) = write(server, None, controller, Method::PUT, &path, new).await
+    {
+        tracing::debug!(error = status.message, "cannot write a status; will retry");
+    }
+}
+
+pub(super) fn path(root: &str, namespace: &str, plural: &str, name: &str) -> String {
     let scope = if namespace.is_empty() { "" } else { "namespaces" };
     let segments = [scope, namespace, plural, name].into_iter().filter(|one| !one.is_empty());
     segments.fold(root.into(), |path, one| format!("{path}/{}", utf8_percent_encode(one, SEGMENT)))
