@@ -61,8 +61,7 @@ pub struct Strategy {
     pub update_unmanaged_fields: fn(&Value, &mut Value),
     /// Returns the reasons why a name is invalid.
     pub validate_name: fn(&Kind, &str) -> Vec<String>,
-    /// Whether any finalizer may lack a `domain/` prefix. Otherwise only the standard finalizers
-    /// may.
+    /// Whether a finalizer's name may lack a domain.
     pub unqualified_finalizers: bool,
     /// Runs on create, and on an update that changes more than metadata and status.
     pub validate: Validate,

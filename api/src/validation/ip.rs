@@ -1,5 +1,6 @@
 //! Parses and validates IP addresses and CIDRs. As in Kubernetes, legacy fields accept leading
 //! zeros, and newer fields require the canonical form.
+use crate::validation::checks::invalid_each;
 use crate::validation::errors::FieldErrors;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -31,11 +32,24 @@ pub(crate) fn parse_cidr(text: &str) -> Option<(IpAddr, u8)> {
     Some((address, bits))
 }
 
-/// Validates an IP address in a legacy field.
+/// Validates an address that need not be canonical, but has only one meaning (KEP-4858).
 pub(crate) fn validate_legacy(text: &str, path: &str, errors: &mut FieldErrors) {
-    if parse(text).is_none() {
-        errors.invalid_text(path, text, INVALID_IP);
+    if !text.parse::<IpAddr>().is_ok_and(|address| address == address.to_canonical()) {
+        invalid_each(path, text, check_canonical(text), errors);
     }
+}
+
+/// The same for a range. Returns the range if it can be parsed.
+pub(crate) fn validate_legacy_cidr(
+    text: &str,
+    path: &str,
+    errors: &mut FieldErrors,
+) -> Option<(IpAddr, u8)> {
+    let range = parse_cidr(text);
+    if range.is_none_or(|(first, bits)| first.is_ipv4() || network_address(first, bits) != first) {
+        invalid_each(path, text, check_canonical_cidr(text), errors);
+    }
+    range
 }
 
 /// Validates an IP address that must be in canonical form.

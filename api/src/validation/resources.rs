@@ -47,10 +47,36 @@ pub(crate) fn validate_quantity(
     if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {
         errors.invalid_text(path, amount, NOT_NEGATIVE);
     }
-    let extended = resource.contains('/') && !resource.contains("kubernetes.io/");
+    let extended = resource.contains('/')
+        && !resource.starts_with("requests.")
+        && !resource.contains("kubernetes.io/");
     let counted =
         INTEGER_RESOURCES.contains(&resource) || resource.starts_with("count/") || extended;
     if counted && thousandths(amount) % 1_000 != 0 {
         errors.invalid_text(path, amount, "must be an integer");
     }
+}
+
+/// Whether two values are equal, apart from the units of their requests and limits.
+pub(crate) fn equivalent(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| equivalent(old, new))
+        }
+        _ => same_fields(old, new, |name, old, new| match name {
+            "requests" | "limits" => same_fields(old, new, |_, old, new| same_amount(old, new)),
+            _ => equivalent(old, new),
+        }),
+    }
+}
+
+fn same_fields(old: &Value, new: &Value, same: fn(&str, &Value, &Value) -> bool) -> bool {
+    let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return old == new };
+    old.len() == new.len()
+        && old.iter().all(|(name, old)| new.get(name).is_some_and(|new| same(name, old, new)))
+}
+
+fn same_amount(old: &Value, new: &Value) -> bool {
+    let parse = |amount: &Value| Quantity::parse(amount.as_str()?).ok();
+    old == new || parse(old).zip(parse(new)).is_some_and(|(old, new)| old.minus(new).is_zero())
 }

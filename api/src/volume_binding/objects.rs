@@ -1,6 +1,7 @@
 //! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the
 //! two.
 use crate::kinds::core::persistent_volume::{CLAIM_FIELD, RECLAIM_NODE, bound_claim};
+use crate::kinds::core::persistent_volume_claim::CLASS_BETA;
 use crate::kinds::storage::storage_class::{LOCAL_PATH_PROVISIONER, RANCHER_PROVISIONER};
 use crate::parts::{self, Choice, Part};
 use crate::quantity::Quantity;
@@ -28,7 +29,6 @@ pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// Marks a `claimRef` or `volumeName` that the user did not write.
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
-const CLASS_BETA: &str = "volume.beta.kubernetes.io/storage-class";
 /// Each topology label with its former name.
 const TOPOLOGY_LABELS: [[&str; 2]; 2] = [
     ["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"],

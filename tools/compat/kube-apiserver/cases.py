@@ -2,6 +2,7 @@
 servers get in the same order."""
 
 import copy
+import functools
 import json
 import os
 import re
@@ -242,6 +243,34 @@ def changes():
             body = identity | step["body"] if verb == "apply" else step["body"]
             requests.append(request(f"step {number}", verb, whole, body, options))
         yield f"change:{case['name']}", [*requests, request("delete", "delete", whole)]
+
+
+def merged(value, patch):
+    """The result of a merge patch."""
+    if not isinstance(value, dict) or not isinstance(patch, dict):
+        return patch
+    value = value | {name: merged(value.get(name), inner) for name, inner in patch.items()}
+    return {name: inner for name, inner in value.items() if inner is not None}
+
+
+def rules():
+    """Yields the cases of rules.yaml."""
+    # The comparison ignores the fields of this manager.
+    options = "dryRun=All&fieldManager=other"
+    for number, case in enumerate(yaml.safe_load((HERE / "rules.yaml").read_text())):
+        whole, path = named(case["object"], f"rule {number}"), case.get("at", [])
+        requests = []
+        for label, patch in case.get("creates", {}).items():
+            part = merged(at(whole, path), patch)
+            other = with_value(whole, path, part) if path else part
+            requests.append(request(f"create {label}", "create", other, options=options))
+        if "updates" in case:
+            requests.append(request("store", "apply", whole, options="fieldManager=other"))
+            for label, patch in case["updates"].items():
+                body = functools.reduce(lambda inner, step: {step: inner}, reversed(path), patch)
+                requests.append(request(f"update {label}", "merge", whole, body, options))
+            requests.append(request("delete", "delete", whole))
+        yield f"rule:{whole['kind']}", requests
 
 
 def manifest_texts():

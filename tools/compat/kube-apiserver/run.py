@@ -154,12 +154,12 @@ def select(arguments):
     varied = list(cases.fields())
     if not arguments.all and not arguments.only:
         varied = [case for case in varied if zlib.crc32(case[0].encode()) % SAMPLE == 0]
-    every = [*cases.changes(), *cases.manifests(), *varied]
+    every = [*cases.changes(), *cases.rules(), *cases.manifests(), *varied]
     return [case for case in every if re.search(arguments.only or "", case[0])]
 
 
 def main():
-    """Reports a step for each kind, for the changes and for the manifests."""
+    """Reports a step for each kind, and for the changes, the rules and the manifests."""
     parser = argparse.ArgumentParser(description=__doc__)
     everything = bool(os.environ.get("COMPARE_ALL"))
     parser.add_argument("--all", action="store_true", default=everything, help="vary every field")

@@ -103,9 +103,11 @@ struct VersionedCheck(u32, u32, Check);
 
 const UNBOUNDED: u32 = u32::MAX;
 
-// Since 1.35, Kubernetes lets pods with `hostUsers: false` run as root and see all of `/proc`.
-// Rutter does not: its nodes give pods no user namespace, so root in the pod would be root on the
-// host.
+/// From version 1.35, some checks do not apply to a pod with `hostUsers: false`. Every runtime
+/// gives such a pod a user namespace or refuses it, so its root is never the host's.
+fn unless_own_users(pod: PodParts<'_>, check: Check) -> Option<Violation> {
+    if pod.spec["hostUsers"] == false { None } else { check(pod) }
+}
 
 /// The baseline checks in reporting order, each with the version from which a `restricted` check
 /// replaces it.
@@ -117,7 +119,13 @@ const BASELINE: [(u32, &[VersionedCheck]); 12] = [
     (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::host_ports)]),
     (UNBOUNDED, &[VersionedCheck(34, UNBOUNDED, baseline::host_probes)]),
     (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::privileged)]),
-    (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::proc_mount)]),
+    (
+        35,
+        &[
+            VersionedCheck(0, 35, baseline::proc_mount),
+            VersionedCheck(35, UNBOUNDED, |pod| unless_own_users(pod, baseline::proc_mount)),
+        ],
+    ),
     (
         UNBOUNDED,
         &[
@@ -145,7 +153,7 @@ const BASELINE: [(u32, &[VersionedCheck]); 12] = [
 ];
 
 /// The additional checks of `restricted`, in reporting order.
-const RESTRICTED: [&[VersionedCheck]; 6] = [
+const RESTRICTED: [&[VersionedCheck]; 7] = [
     &[
         VersionedCheck(8, 25, restricted::privilege_escalation),
         VersionedCheck(25, UNBOUNDED, restricted::privilege_escalation_1_25),
@@ -154,9 +162,16 @@ const RESTRICTED: [&[VersionedCheck]; 6] = [
         VersionedCheck(22, 25, restricted::capabilities),
         VersionedCheck(25, UNBOUNDED, restricted::capabilities_1_25),
     ],
+    &[VersionedCheck(35, UNBOUNDED, baseline::proc_mount)],
     &[VersionedCheck(0, UNBOUNDED, restricted::volumes)],
-    &[VersionedCheck(0, UNBOUNDED, restricted::non_root)],
-    &[VersionedCheck(23, UNBOUNDED, restricted::root_user)],
+    &[
+        VersionedCheck(0, 35, restricted::non_root),
+        VersionedCheck(35, UNBOUNDED, |pod| unless_own_users(pod, restricted::non_root)),
+    ],
+    &[
+        VersionedCheck(23, 35, restricted::root_user),
+        VersionedCheck(35, UNBOUNDED, |pod| unless_own_users(pod, restricted::root_user)),
+    ],
     &[
         VersionedCheck(19, 25, restricted::seccomp),
         VersionedCheck(25, UNBOUNDED, restricted::seccomp_1_25),

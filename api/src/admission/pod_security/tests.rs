@@ -175,11 +175,11 @@ fn restricted_requires_hardened_containers() {
     ];
     assert_eq!(messages(SecurityLevel::Restricted, None, &Value::Null, &spec), want);
     spec["hostUsers"] = false.into();
-    assert_eq!(
-        messages(SecurityLevel::Restricted, None, &Value::Null, &spec),
-        want,
-        "no node gives it users of its own"
-    );
+    assert_eq!(messages(SecurityLevel::Restricted, Some(34), &Value::Null, &spec), want);
+    assert_eq!(messages(SecurityLevel::Restricted, Some(35), &Value::Null, &spec), want[..1]);
+    spec["containers"][0]["securityContext"]["procMount"] = "Unmasked".into();
+    let found = messages(SecurityLevel::Restricted, None, &Value::Null, &spec);
+    assert!(found[0].starts_with("procMount"), "{found:?}");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn checks_depend_on_the_policy_version() {
         (SecurityLevel::Baseline, 30, &engine, 1),
         (SecurityLevel::Baseline, 31, &engine, 0),
         (SecurityLevel::Baseline, 34, &unmasked, 1),
-        (SecurityLevel::Baseline, 35, &unmasked, 1),
+        (SecurityLevel::Baseline, 35, &unmasked, 0),
         (SecurityLevel::Restricted, 24, &windows, 3),
         (SecurityLevel::Restricted, 25, &windows, 0),
         (SecurityLevel::Restricted, 999, &windows, 0),

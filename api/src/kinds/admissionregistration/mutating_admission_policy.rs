@@ -37,6 +37,7 @@ pub const STRATEGY: Strategy = Strategy {
     ],
     generation: true,
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 
@@ -50,6 +51,7 @@ pub const BINDING_STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     generation: true,
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

@@ -34,6 +34,7 @@ pub const STRATEGY: Strategy = Strategy {
     generation: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

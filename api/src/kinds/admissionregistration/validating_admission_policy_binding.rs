@@ -29,6 +29,7 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     generation: true,
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

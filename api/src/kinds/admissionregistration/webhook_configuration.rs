@@ -24,6 +24,7 @@ pub const MUTATING_STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     generation: true,
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

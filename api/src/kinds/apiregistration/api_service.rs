@@ -70,6 +70,7 @@ pub const STRATEGY: Strategy = Strategy {
     status_on_create: true,
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

@@ -5,19 +5,22 @@ use crate::kinds::core::pod;
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::column::Column;
-use crate::unstructured::{items, text};
-use crate::validation::checks::{not_negative, one_of};
+use crate::unstructured::{items, text, unset};
+use crate::validation::checks::{name_or_empty, not_negative, one_of};
 use crate::validation::errors::FieldErrors;
-use crate::validation::labels;
+use crate::validation::{labels, names, resources};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "statefulsets.apps",
     default: |_, object| default(object_mut(object, "spec")),
     default_status: |_| json!({"availableReplicas": 0, "replicas": 0}),
+    validate_name: |_, name| names::label(name),
     validate: |_, object, errors| validate(&object["spec"], errors),
     // The templates are immutable, so an update of an older set could not mend them.
     validate_create: |_, object, errors| {
+        name_or_empty(&object["spec"], "serviceName", "spec", names::label, errors);
         for (index, template) in items(&object["spec"], "volumeClaimTemplates").iter().enumerate() {
             validate_template(template, &format!("spec.volumeClaimTemplates[{index}]"), errors);
         }
@@ -126,13 +129,27 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["replicas", "minReadySeconds"], errors);
     not_negative(&spec["ordinals"], "spec.ordinals", &["start"], errors);
     let selector = labels::validate_workload_selector(spec, "statefulset", errors);
-    // Volume mounts may name claim templates instead of volumes, so Kubernetes does not validate
-    // the whole pod spec.
     workload::validate_template_labels(spec, selector.as_ref(), errors);
-    let meta = &spec["template"]["metadata"];
-    labels::validate(meta, "labels", "spec.template.labels", errors);
-    labels::validate_annotations(meta, "spec.template.annotations", errors);
+    pod::validation::validate_template(&completed_template(spec), workload::TEMPLATE_PATH, errors);
     workload::validate_long_running(spec, "StatefulSet", errors);
+}
+
+/// The template with the volumes that the controller adds, and without the fields that it replaces.
+fn completed_template(spec: &Value) -> Value {
+    let claims = items(spec, "volumeClaimTemplates").iter();
+    let names: BTreeSet<_> = claims.map(|claim| text(&claim["metadata"], "name")).collect();
+    let added = names
+        .iter()
+        .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+    let own = items(&spec["template"]["spec"], "volumes").iter();
+    let kept = own.filter(|volume| !names.contains(text(volume, "name"))).cloned();
+
+    let mut template = spec["template"].clone();
+    let pod = object_mut(&mut template, "spec");
+    pod["volumes"] = added.chain(kept).collect();
+    unset(pod, &["hostname"]);
+    unset(pod, &["subdomain"]);
+    template
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
@@ -148,7 +165,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         }
         spec
     };
-    if kept(old) != kept(new) {
+    if !resources::equivalent(&kept(old), &kept(new)) {
         errors.forbidden(
             "spec",
             "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \

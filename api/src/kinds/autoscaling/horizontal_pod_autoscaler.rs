@@ -15,7 +15,7 @@ use crate::validation::checks::{
     child_path, not_negative, number, one_of, optional_one_of, require_name,
 };
 use crate::validation::errors::FieldErrors;
-use crate::validation::{labels, names};
+use crate::validation::names;
 use serde_json::{Value, json};
 
 pub const RESOURCE: &str = "horizontalpodautoscalers.autoscaling";
@@ -275,13 +275,6 @@ fn validate_metric_source(field_name: &str, source: &Value, path: &str, errors: 
             names::path_segment,
             errors,
         );
-        if source["metric"]["selector"].is_object() {
-            labels::validate_selector(
-                &source["metric"]["selector"],
-                &format!("{path}.metric.selector"),
-                errors,
-            );
-        }
     }
     if matches!(field_name, "resource" | "containerResource") && text(source, "name").is_empty() {
         errors.required(child_path(path, "name"), "must specify a resource name");

@@ -12,6 +12,7 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     create_on_update: true,
     unconditional_update: false,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

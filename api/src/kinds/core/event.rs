@@ -36,6 +36,7 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     quota: QuotaEvaluator::Exempt,
     create_on_update: true,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

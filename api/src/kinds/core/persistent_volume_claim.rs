@@ -7,8 +7,10 @@ use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::quota::scope::Scope;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::unstructured::{elements, items, text};
-use crate::validation::checks::{child_path, immutable, name_or_empty, one_of, require_text};
+use crate::unstructured::{annotation, elements, items, text, unset};
+use crate::validation::checks::{
+    IMMUTABLE, child_path, immutable, name_or_empty, one_of, require_text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names, resources};
 use serde_json::{Value, json};
@@ -24,6 +26,11 @@ pub const STRATEGY: Strategy = Strategy {
         ..SubresourceStrategy::STATUS
     }],
     internal_fields: &[SelectableField::at("spec.volumeName"), SelectableField::at("status.phase")],
+    prepare: |request, claim| {
+        let old = request.old.unwrap_or(&Value::Null);
+        align_data_sources(&old["spec"], object_mut(claim, "spec"));
+        Ok(())
+    },
     columns: COLUMNS,
     quota: QuotaEvaluator::Usage(&UsageEvaluator {
         tracks: |name| {
@@ -75,6 +82,8 @@ const COLUMNS: &[Column] = &[
 
 const ACCESS_MODES: [&str; 4] =
     ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+/// The older form of `spec.storageClassName`, which it overrides.
+pub(crate) const CLASS_BETA: &str = "volume.beta.kubernetes.io/storage-class";
 const RESOURCE: &str = "persistentvolumeclaims";
 /// Follows the name of a StorageClass in a quota's resource name.
 const STORAGE_CLASS_SUFFIX: &str = ".storageclass.storage.k8s.io/";
@@ -108,6 +117,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             errors.invalid_text(path, text(reference, "kind"), detail);
         }
     }
+    let differs = |field: &&str| spec["dataSource"][*field] != data_source(spec)[*field];
+    if spec["dataSource"].is_object() && ["apiGroup", "kind", "name"].iter().any(differs) {
+        errors.invalid("spec", &spec["dataSource"], "must match dataSourceRef");
+    }
 }
 
 /// Validates the template at `path`, from which a controller creates claims.
@@ -127,7 +140,9 @@ pub(crate) fn validate_access_modes(spec: &Value, detail: &str, errors: &mut Fie
     for mode in modes {
         one_of("spec.accessModes", mode.as_str().unwrap_or_default(), &ACCESS_MODES, errors);
     }
-    if modes.len() > 1 && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
+    if modes.iter().any(|mode| mode != "ReadWriteOncePod")
+        && modes.iter().any(|mode| mode == "ReadWriteOncePod")
+    {
         errors
             .forbidden("spec.accessModes", "may not use ReadWriteOncePod with other access modes");
     }
@@ -157,7 +172,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         if let Some(fields) = spec.as_object_mut() {
             fields.retain(|name, value| {
                 let first_set = matches!(name.as_str(), "volumeName" | "storageClassName")
-                    && is_unset(&before[name.as_str()]);
+                    && before[name.as_str()].is_null();
                 !matches!(
                     name.as_str(),
                     "volumeAttributesClassName" | "dataSource" | "dataSourceRef"
@@ -173,7 +188,9 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         }
         spec
     };
-    if kept(before) != kept(after) {
+    if !resources::equivalent(&kept(before), &kept(after))
+        || data_source(before) != data_source(after)
+    {
         let detail = "spec is immutable after creation except resources.requests and \
             volumeAttributesClassName for bound claims";
         errors.forbidden("spec", detail);
@@ -186,10 +203,32 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         errors.forbidden(field, "field can not be less than status.capacity");
     }
     immutable(&before["volumeMode"], &after["volumeMode"], "volumeMode", errors);
+    let class = annotation(new, CLASS_BETA);
+    if class != annotation(old, CLASS_BETA)
+        && !(class.is_empty() && after["storageClassName"] == annotation(old, CLASS_BETA))
+    {
+        errors.invalid_text(format!("metadata.annotations.{CLASS_BETA}"), class, IMMUTABLE);
+    }
 }
 
-fn is_unset(value: &Value) -> bool {
-    value.is_null() || value == ""
+fn data_source(spec: &Value) -> &Value {
+    spec.get("dataSourceRef").unwrap_or(&spec["dataSource"])
+}
+
+/// Gives `dataSource` and `dataSourceRef` the same value, because provisioners read either. Alone,
+/// a new `dataSource` is dropped unless it names a claim or a snapshot (KEP-1495).
+fn align_data_sources(old: &Value, spec: &mut Value) {
+    let source = data_source(spec).clone();
+    let known = matches!(
+        (text(&source, "apiGroup"), text(&source, "kind")),
+        ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+    );
+    if !known && spec["dataSourceRef"].is_null() && data_source(old).is_null() {
+        unset(spec, &["dataSource"]);
+    } else if source.is_object() && source["namespace"].is_null() {
+        set(spec, "dataSource", source.clone());
+        set(spec, "dataSourceRef", source);
+    }
 }
 
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
@@ -208,7 +247,7 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
 
 fn quota_usage(value: &Value, total: &mut Amounts) {
     total.insert(RESOURCE.into(), Quantity::of(1));
-    let class = value["spec"]["storageClassName"].as_str().unwrap_or_default();
+    let class = crate::volume_binding::objects::class_name(value);
     let storage = amounts(&value["spec"]["resources"]["requests"]).get("storage").copied();
     total.extend(storage.map(|storage| ("requests.storage".to_owned(), storage)));
     if !class.is_empty() {

@@ -1,6 +1,7 @@
 //! Pod: containers that run together on one node. The modules below also serve the pod templates of
 //! other kinds.
 pub(crate) mod affinity;
+mod app_armor;
 pub mod binding;
 mod columns;
 pub mod conditions;
@@ -40,8 +41,12 @@ pub const STRATEGY: Strategy = Strategy {
     validate_create: |_, pod, errors| {
         validation::validate_create(&pod["spec"], errors);
         affinity::validate_create(pod, errors);
+        app_armor::validate(pod, "metadata", errors);
     },
-    validate_update: |_, old, new, errors| update::validate(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| {
+        app_armor::validate_update(old, new, errors);
+        update::validate(&old["spec"], &new["spec"], errors);
+    },
     subresources: &[
         SubresourceStrategy {
             validate_update: |_, old, new, errors| status::validate_update(old, new, errors),
@@ -100,6 +105,7 @@ const GRACE_SECONDS_MAX: u64 = 3_155_760_000;
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     validation::validate_spec(spec, "spec", errors);
+    containers::validate_pod_images(spec, errors);
 }
 
 /// A negative grace period becomes one second.

@@ -118,7 +118,7 @@ fn validate_hints(hints: &Value, list: &str, path: &str, errors: &mut FieldError
 fn validate_address(text: &str, kind: &str, path: &str, errors: &mut FieldErrors) {
     let found = ip::parse(text);
     match kind {
-        "IPv4" | "IPv6" if found.is_none() => errors.invalid_text(path, text, ip::INVALID_IP),
+        "IPv4" | "IPv6" if found.is_none() => {}
         "IPv4" if !matches!(found, Some(IpAddr::V4(_))) => {
             errors.invalid_text(path, text, "must be an IPv4 address");
         }
@@ -129,6 +129,7 @@ fn validate_address(text: &str, kind: &str, path: &str, errors: &mut FieldErrors
         _ => {}
     }
     if matches!(kind, "IPv4" | "IPv6") {
+        ip::validate_legacy(text, path, errors);
         ip::validate_not_special(text, path, errors);
     }
 }

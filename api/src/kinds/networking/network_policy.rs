@@ -124,14 +124,13 @@ fn validate_ip_block(block: &Value, path: &str, errors: &mut FieldErrors) {
     if cidr.is_empty() {
         return;
     }
-    let Some((first, bits)) = ip::parse_cidr(cidr) else {
-        errors.invalid_text(format!("{path}.cidr"), cidr, ip::INVALID_CIDR);
+    let Some((first, bits)) = ip::validate_legacy_cidr(cidr, &format!("{path}.cidr"), errors)
+    else {
         return;
     };
     for (index, except) in texts(block, "except").into_iter().enumerate() {
         let field = format!("{path}.except[{index}]");
-        let Some((inner, narrower)) = ip::parse_cidr(except) else {
-            errors.invalid_text(field, except, ip::INVALID_CIDR);
+        let Some((inner, narrower)) = ip::validate_legacy_cidr(except, &field, errors) else {
             continue;
         };
         let inside = first.is_ipv4() == inner.is_ipv4()

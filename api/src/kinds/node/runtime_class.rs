@@ -16,6 +16,7 @@ pub const STRATEGY: Strategy = Strategy {
     columns: COLUMNS,
     unconditional_update: false,
     create_on_update: true,
+    unqualified_finalizers: true,
     ..Strategy::NONE
 };
 

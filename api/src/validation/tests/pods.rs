@@ -214,7 +214,7 @@ fn container_resources_ports_and_policies_are_validated() {
         ),
         (
             json!({"resources": {"claims": [{"name": "x"}]}}),
-            &["spec.containers[0].resources.claims[0].name"],
+            &["spec.containers[0].resources.claims[0]"],
         ),
         (
             json!({"securityContext": {"privileged": true, "allowPrivilegeEscalation": false}}),

@@ -167,3 +167,18 @@ fn certificate_approval_and_status_updates_are_validated() {
         ["status.certificate"]
     );
 }
+
+#[test]
+fn a_terminated_container_may_run_again_if_a_rule_restarts_all() {
+    let rule = json!({"action": "RestartAllContainers"});
+    for (rules, valid) in [(json!([rule]), true), (json!([]), false)] {
+        let containers = json!([{"name": "a"}, {"name": "b", "restartPolicyRules": rules}]);
+        let [old, new] = ["terminated", "running"].map(|state| {
+            json!({
+                "spec": {"restartPolicy": "Never", "containers": containers},
+                "status": {"containerStatuses": [{"name": "a", "state": {state: {}}}]},
+            })
+        });
+        assert_eq!(update(kind("Pod"), &old, &new, "status").is_ok(), valid);
+    }
+}

@@ -58,7 +58,15 @@ pub(crate) fn validate_node_selector(selector: &Value, path: &str, errors: &mut 
         return;
     }
     for (index, term) in terms.iter().enumerate() {
-        validate_node_term(term, &format!("{path}[{index}]"), errors);
+        let path = format!("{path}[{index}]");
+        validate_node_term(term, &path, errors);
+        // Only a preferred term may have other values than those of labels.
+        for (index, requirement) in items(term, "matchExpressions").iter().enumerate() {
+            for (at, value) in texts(requirement, "values").into_iter().enumerate() {
+                let field = format!("{path}.matchExpressions[{index}].values[{at}]");
+                invalid_each(&field, value, names::label_value(value), errors);
+            }
+        }
     }
 }
 
@@ -90,14 +98,6 @@ fn validate_node_term(term: &Value, path: &str, errors: &mut FieldErrors) {
             ),
         }
         invalid_each(&child_path(&path, "key"), key, names::qualified(key), errors);
-        for (index, value) in values.into_iter().enumerate() {
-            invalid_each(
-                &format!("{path}.values[{index}]"),
-                value,
-                names::label_value(value),
-                errors,
-            );
-        }
     }
     for (index, requirement) in items(term, "matchFields").iter().enumerate() {
         validate_node_field(requirement, &format!("{path}.matchFields[{index}]"), errors);

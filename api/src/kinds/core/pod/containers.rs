@@ -1,4 +1,7 @@
 //! Validates the containers of a pod.
+use crate::kinds::core::pod::resources::{
+    aggregate_containers, amounts, container_limits, is_supported_at_pod_level,
+};
 use crate::kinds::core::pod::{environment, probes, security_context, volumes};
 use crate::quantity::thousandths;
 use crate::unstructured::{items, text};
@@ -10,6 +13,8 @@ use crate::validation::{ip, names, resources};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) const LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+pub(super) const OWN_USERS: &str = "when `hostUsers` is false";
 /// The maximum number of restart rules of a container, and of exit codes in a rule.
 const RESTART_RULES_MAX: u64 = 20;
 const EXIT_CODES_MAX: u64 = 255;
@@ -27,8 +32,9 @@ const FORBIDDEN_IN_EPHEMERAL: [&str; 9] = [
     "startupProbe",
 ];
 
-/// The names in a pod spec that its containers may refer to.
+/// A pod spec, and the names in it that its containers may refer to.
 pub(crate) struct PodScope<'a> {
+    pub spec: &'a Value,
     pub volumes: BTreeMap<&'a str, &'a Value>,
     /// The names in `spec.resourceClaims`.
     pub claims: BTreeSet<&'a str>,
@@ -46,7 +52,7 @@ pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut Fi
         validate_container(container, &path, pod, errors);
         validate_unique_name(container, &path, &mut names, errors);
         validate_restart_policy(container, &path, errors);
-        probes::validate(container, &path, errors);
+        probes::validate(spec, container, &path, errors);
     }
     for (index, container) in items(spec, "initContainers").iter().enumerate() {
         let path = format!("{path}.initContainers[{index}]");
@@ -54,7 +60,7 @@ pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut Fi
         validate_unique_name(container, &path, &mut names, errors);
         validate_restart_policy(container, &path, errors);
         if text(container, "restartPolicy") == "Always" {
-            probes::validate(container, &path, errors);
+            probes::validate(spec, container, &path, errors);
         } else {
             for field in ["lifecycle"].into_iter().chain(probes::PROBES) {
                 if container[field].is_object() {
@@ -66,6 +72,61 @@ pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut Fi
     }
     validate_host_ports(spec, path, errors);
     validate_ephemeral(spec, path, pod, &mut names, errors);
+    if spec["resources"].is_object() {
+        validate_pod_resources(pod, &child_path(path, "resources"), errors);
+    }
+}
+
+/// A template may have a blank image, which a controller or a webhook replaces. A pod may not.
+pub(super) fn validate_pod_images(spec: &Value, errors: &mut FieldErrors) {
+    for list in LISTS {
+        for (index, container) in items(spec, list).iter().enumerate() {
+            let image = text(container, "image");
+            if image.trim() != image {
+                let detail = "must not have leading or trailing whitespace";
+                errors.invalid_text(format!("spec.{list}[{index}].image"), image, detail);
+            }
+        }
+    }
+}
+
+/// The resources of the whole pod must cover those of its containers.
+fn validate_pod_resources(pod: &PodScope, path: &str, errors: &mut FieldErrors) {
+    let whole = &pod.spec["resources"];
+    validate_resources(whole, path, pod, errors);
+    for part in ["limits", "requests"] {
+        for (name, _) in entries(whole, part).filter(|(name, _)| !is_supported_at_pod_level(name)) {
+            let known = ["cpu", "hugepages-", "memory"];
+            errors.unsupported(format!("{path}.{part}[{name}]"), &name.into(), &known);
+        }
+    }
+
+    let needed = aggregate_containers(pod.spec, |container| {
+        let mut requests = amounts(&container["resources"]["requests"]);
+        requests.retain(|name, _| matches!(name.as_str(), "cpu" | "memory"));
+        requests
+    });
+    for (name, request) in amounts(&whole["requests"]) {
+        if let Some(sum) = needed.get(&name).filter(|sum| sum.exceeds(&request)) {
+            let detail = format!(
+                "must be greater than or equal to aggregate container requests of {}",
+                sum.canonical()
+            );
+            errors.invalid_text(format!("{path}.requests[{name}]"), &request.canonical(), &detail);
+        }
+    }
+
+    let limits = amounts(&whole["limits"]);
+    for (index, container) in items(pod.spec, "containers").iter().enumerate() {
+        for (name, limit) in container_limits(container) {
+            if let Some(max) = limits.get(&name).filter(|max| limit.exceeds(max)) {
+                let field = format!("{path}.containers[{index}][{name}].limits");
+                let detail =
+                    format!("must be less than or equal to pod limits of {}", max.canonical());
+                errors.invalid_text(field, &limit.canonical(), &detail);
+            }
+        }
+    }
 }
 
 /// Validates a container's own restart policy.
@@ -150,28 +211,20 @@ fn validate_ephemeral<'a>(
 /// Host ports must be unique. With `hostNetwork`, a host port must equal its container port.
 fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let mut used = BTreeSet::new();
-    for list in ["containers", "initContainers"] {
-        for (index, container) in items(spec, list).iter().enumerate() {
-            for (port_index, port) in items(container, "ports").iter().enumerate() {
-                let field = format!("{path}.{list}[{index}].ports[{port_index}]");
-                let port_number = number(port, "containerPort");
-                let host = number(port, "hostPort");
-                if spec["hostNetwork"] == true && host != 0 && host != port_number {
-                    let detail = "must match `hostPort` when `hostNetwork` is true";
-                    errors.invalid(
-                        child_path(&field, "containerPort"),
-                        &port_number.into(),
-                        detail,
-                    );
-                }
-                if host == 0 || list == "initContainers" {
-                    continue;
-                }
-                let host_port =
-                    format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
-                if !used.insert(host_port.clone()) {
-                    errors.duplicate(child_path(&field, "hostPort"), &host_port.into());
-                }
+    for (index, container) in items(spec, "containers").iter().enumerate() {
+        for (at, port) in items(container, "ports").iter().enumerate() {
+            let host = number(port, "hostPort");
+            if host == 0 {
+                continue;
+            }
+            let field = format!("{path}.containers[{index}].ports[{at}].hostPort");
+            if spec["hostNetwork"] == true && host != number(port, "containerPort") {
+                let detail = "must match `containerPort` when `hostNetwork` is true";
+                errors.invalid(&field, &host.into(), detail);
+            }
+            let host_port = format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
+            if !used.insert(host_port.clone()) {
+                errors.duplicate(field, &host_port.into());
             }
         }
     }
@@ -199,12 +252,6 @@ fn validate_container(container: &Value, path: &str, pod: &PodScope, errors: &mu
     }
     if image.is_empty() {
         errors.required(child_path(path, "image"), "");
-    } else if image.trim() != image {
-        errors.invalid_text(
-            child_path(path, "image"),
-            image,
-            "must not have leading or trailing whitespace",
-        );
     }
     optional_one_of(
         container,
@@ -222,20 +269,34 @@ fn validate_container(container: &Value, path: &str, pod: &PodScope, errors: &mu
     );
     validate_ports(container, path, errors);
     environment::validate(container, path, errors);
-    let devices = validate_devices(container, path, pod, errors);
-    validate_mounts(container, path, pod, &devices, errors);
+    validate_devices(container, path, pod, errors);
+    validate_mounts(container, path, pod, errors);
+    if !items(container, "volumeDevices").is_empty() {
+        let mounts = ("volumeMounts", "mountPath");
+        let devices = ("volumeDevices", "devicePath");
+        validate_disjoint(container, path, mounts, devices, errors);
+        validate_disjoint(container, path, devices, mounts, errors);
+        if pod.spec["hostUsers"] == false {
+            errors.forbidden(child_path(path, "volumeDevices"), OWN_USERS);
+        }
+    }
     validate_resources(&container["resources"], &child_path(path, "resources"), pod, errors);
-    validate_resize_policy(container, path, errors);
+    validate_resize_policy(container, path, pod, errors);
     security_context::validate_container(
+        pod.spec,
         &container["securityContext"],
         &child_path(path, "securityContext"),
         errors,
     );
 }
 
-fn validate_resize_policy(container: &Value, path: &str, errors: &mut FieldErrors) {
+fn validate_resize_policy(container: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, policy) in items(container, "resizePolicy").iter().enumerate() {
+        if pod.spec["restartPolicy"] == "Never" && policy["restartPolicy"] == "RestartContainer" {
+            let detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'";
+            errors.invalid(child_path(path, "resizePolicy"), &policy["restartPolicy"], detail);
+        }
         let path = format!("{path}.resizePolicy[{index}]");
         let name = text(policy, "resourceName");
         if !seen.insert(name) {
@@ -287,13 +348,8 @@ fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Validates `volumeDevices`, which must name volumes of the pod. Returns the device paths.
-fn validate_devices<'a>(
-    container: &'a Value,
-    path: &str,
-    pod: &PodScope,
-    errors: &mut FieldErrors,
-) -> BTreeSet<&'a str> {
+/// Validates `volumeDevices`, which must name volumes of the pod.
+fn validate_devices(container: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     let mut paths = BTreeSet::new();
     for (index, device) in items(container, "volumeDevices").iter().enumerate() {
@@ -318,20 +374,38 @@ fn validate_devices<'a>(
             errors.required(child_path(&path, "devicePath"), "");
         } else if !paths.insert(device_path) {
             errors.invalid_text(child_path(&path, "devicePath"), device_path, "must be unique");
+        } else if device_path.split('/').any(|part| part == "..") {
+            let detail = "can not contain backsteps ('..')";
+            errors.invalid_text(child_path(&path, "devicePath"), device_path, detail);
         }
     }
-    paths
 }
 
-fn validate_mounts(
+/// No item of `list` may have the volume or the path of an item of `other`.
+fn validate_disjoint(
     container: &Value,
     path: &str,
-    pod: &PodScope,
-    devices: &BTreeSet<&str>,
+    (list, list_path): (&str, &str),
+    (other, other_path): (&str, &str),
     errors: &mut FieldErrors,
 ) {
+    for (field, other_field, role) in [("name", "name", ""), (list_path, other_path, " as a path")]
+    {
+        let used: BTreeSet<_> =
+            items(container, other).iter().map(|item| text(item, other_field)).collect();
+        for (index, item) in items(container, list).iter().enumerate() {
+            if used.contains(text(item, field)) {
+                let detail = format!("must not already exist{role} in {other}");
+                errors.invalid(format!("{path}.{list}[{index}].{field}"), &item[field], &detail);
+            }
+        }
+    }
+}
+
+fn validate_mounts(container: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     let mut paths = BTreeSet::new();
     for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
+        validate_recursive_read_only(mount, path, errors);
         let path = format!("{path}.volumeMounts[{index}]");
         let name = text(mount, "name");
         if name.is_empty() {
@@ -345,10 +419,7 @@ fn validate_mounts(
         } else if !paths.insert(mount_path) {
             errors.invalid_text(child_path(&path, "mountPath"), mount_path, "must be unique");
         }
-        if devices.contains(mount_path) {
-            let detail = "must not already exist as a path in volumeDevices";
-            errors.invalid_text(child_path(&path, "mountPath"), mount_path, detail);
-        }
+
         for field in ["subPath", "subPathExpr"] {
             volumes::validate_descending_path(
                 text(mount, field),
@@ -374,6 +445,21 @@ fn validate_mounts(
                 "Bidirectional mount propagation is available only to privileged containers";
             errors.forbidden(child_path(&path, "mountPropagation"), detail);
         }
+    }
+}
+
+/// `path` is the container's, because Kubernetes does not name the mount.
+fn validate_recursive_read_only(mount: &Value, path: &str, errors: &mut FieldErrors) {
+    if !matches!(text(mount, "recursiveReadOnly"), "Enabled" | "IfPossible") {
+        return;
+    }
+    let field = child_path(path, "volumeMounts.recursiveReadOnly");
+    if mount["readOnly"] != true {
+        errors.forbidden(&field, "may only be specified when readOnly is true");
+    }
+    if !matches!(text(mount, "mountPropagation"), "" | "None") {
+        let detail = "may only be specified when mountPropagation is None or not specified";
+        errors.forbidden(field, detail);
     }
 }
 

@@ -125,7 +125,7 @@ fn pull_policy(image: &Value) -> Value {
 
 /// Whether the image has no digest, and either no tag or the tag `latest`.
 fn is_latest(image: &str) -> bool {
-    if image.contains('@') {
+    if image.contains(['@', ' ']) {
         return false;
     }
     let name = image.rsplit('/').next().unwrap_or(image);

@@ -13,19 +13,26 @@ const HANDLERS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 pub(crate) const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 
 /// Validates all hooks and probes of a container.
-pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate(spec: &Value, container: &Value, path: &str, errors: &mut FieldErrors) {
     for hook in ["postStart", "preStop"] {
         let handler = &container["lifecycle"][hook];
-        let path = format!("{path}.lifecycle.{hook}");
         if handler.is_object() {
+            let path = format!("{path}.lifecycle.{hook}");
             validate_handler(handler, &path, errors);
+            let grace = number(spec, "terminationGracePeriodSeconds");
+            let seconds = number(&handler["sleep"], "seconds");
+            if handler["sleep"].is_object() && !(0..=grace).contains(&seconds) {
+                let detail = format!(
+                    "must be non-negative and less than terminationGracePeriodSeconds ({grace})"
+                );
+                errors.invalid(child_path(&path, "sleep"), &seconds.into(), &detail);
+            }
         }
     }
     for kind in PROBES {
         let probe = &container[kind];
-        let path = child_path(path, kind);
         if probe.is_object() {
-            validate_probe(kind, probe, &path, errors);
+            validate_probe(kind, probe, &child_path(path, kind), errors);
         }
     }
 }
@@ -75,10 +82,8 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
     let handler = &owner[first];
     let path = child_path(path, first);
     match first {
-        "exec" => {
-            if items(handler, "command").is_empty() {
-                errors.required(child_path(&path, "command"), "");
-            }
+        "exec" if items(handler, "command").is_empty() => {
+            errors.required(child_path(&path, "command"), "");
         }
         "httpGet" => {
             require_text(handler, "path", &path, errors);
@@ -96,13 +101,7 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
         }
         "tcpSocket" => validate_port(&handler["port"], &child_path(&path, "port"), errors),
         "grpc" => validate_port_number(&handler["port"], child_path(&path, "port"), errors),
-        _ => {
-            let seconds = number(handler, "seconds");
-            if seconds < 0 {
-                let detail = "must be non-negative and less than terminationGracePeriodSeconds";
-                errors.invalid(path, &seconds.into(), detail);
-            }
-        }
+        _ => {}
     }
 }
 

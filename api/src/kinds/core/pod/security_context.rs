@@ -71,6 +71,12 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
             "Localhost" if file.is_empty() => {
                 errors.required(field, &format!("must be set when {what} type is Localhost"));
             }
+            // An AppArmor profile is no file, and is often named after a program's path.
+            "Localhost" if field_name == "appArmorProfile" => {
+                if file.trim() != file {
+                    errors.invalid_text(field, file, "must not be padded with whitespace");
+                }
+            }
             "Localhost" => volumes::validate_descending_path(file, &field, errors),
             _ if !file.is_empty() => {
                 let detail = format!("can only be set when {what} type is Localhost");
@@ -128,7 +134,12 @@ fn is_sysctl_name(name: &str) -> bool {
 }
 
 /// Validates a container's security context.
-pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate_container(
+    spec: &Value,
+    context: &Value,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     if !context.is_object() {
         return;
     }
@@ -136,6 +147,10 @@ pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut Field
         validate_id(&context[field], child_path(path, field), errors);
     }
     optional_one_of(context, "procMount", path, &["Default", "Unmasked"], errors);
+    if context["procMount"] == "Unmasked" && spec["hostUsers"] != false {
+        let detail = "`hostUsers` must be false to use `Unmasked`";
+        errors.invalid_text(child_path(path, "procMount"), "Unmasked", detail);
+    }
     validate_profiles(context, path, errors);
     validate_windows_options(context, path, errors);
     if context["allowPrivilegeEscalation"] == false {

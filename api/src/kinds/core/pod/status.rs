@@ -1,4 +1,5 @@
 //! Validation of a pod's status.
+use super::containers::LISTS;
 use crate::unstructured::{items, text};
 use crate::validation::checks::{child_path, immutable, invalid_each, number};
 use crate::validation::errors::FieldErrors;
@@ -8,6 +9,7 @@ use std::collections::BTreeSet;
 
 /// Validates a status update. A terminated container that will not restart must remain terminated.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    super::app_armor::validate_update(old, new, errors);
     let before = &old["status"];
     let after = &new["status"];
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {
@@ -24,7 +26,7 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
             validate_ips(after, list, errors);
         }
     }
-    if text(&new["spec"], "restartPolicy") != "Always" {
+    if text(&new["spec"], "restartPolicy") != "Always" && !may_restart_all(&new["spec"]) {
         for list in ["containerStatuses", "initContainerStatuses"] {
             validate_container_state_transitions(new, before, after, list, errors);
         }
@@ -35,6 +37,12 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
             errors.duplicate(format!("status.conditions[{index}].type"), &condition["type"]);
         }
     }
+}
+
+fn may_restart_all(spec: &Value) -> bool {
+    let containers = LISTS.iter().flat_map(|list| items(spec, list));
+    let mut rules = containers.flat_map(|container| items(container, "restartPolicyRules"));
+    rules.any(|rule| rule["action"] == "RestartAllContainers")
 }
 
 fn validate_ips(status: &Value, list: &str, errors: &mut FieldErrors) {

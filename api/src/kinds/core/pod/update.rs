@@ -3,6 +3,7 @@ use crate::kinds::core::pod::qos;
 use crate::kinds::core::pod::references::is_mirror;
 use crate::unstructured::{items, text, unset};
 use crate::validation::errors::FieldErrors;
+use crate::validation::resources::equivalent;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -36,7 +37,7 @@ pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
         validate_narrowed_nodes(old, new, errors);
         [&mut before, &mut after].into_iter().for_each(remove_choice_of_nodes);
     }
-    if before != after {
+    if !equivalent(&before, &after) {
         errors.forbidden("spec", &format!("{MAY_CHANGE}\n{}", format_diff(&before, &after)));
     }
 }

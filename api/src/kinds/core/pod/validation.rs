@@ -1,5 +1,5 @@
 //! Validates pod specs and pod templates.
-use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
+use crate::kinds::core::pod::{affinity, app_armor, containers, os, security_context, volumes};
 use crate::unstructured::{items, text};
 use crate::validation::checks::{
     child_path, invalid_each, one_of, optional_name, require_text, texts,
@@ -19,6 +19,7 @@ pub(crate) fn validate_template(template: &Value, path: &str, errors: &mut Field
     let meta = &template["metadata"];
     labels::validate(meta, "labels", &format!("{path}.metadata.labels"), errors);
     labels::validate_annotations(meta, &format!("{path}.metadata.annotations"), errors);
+    app_armor::validate(template, path, errors);
     validate_spec(&template["spec"], &child_path(path, "spec"), errors);
     if !items(&template["spec"], "ephemeralContainers").is_empty() {
         let detail = "ephemeral containers not allowed in pod template";
@@ -42,7 +43,7 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
 pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let volumes = volumes::validate(spec, path, errors);
     let claims = validate_resource_claims(spec, path, errors);
-    containers::validate(spec, path, &containers::PodScope { volumes, claims }, errors);
+    containers::validate(spec, path, &containers::PodScope { spec, volumes, claims }, errors);
     super::environment::validate_file_volumes(spec, path, errors);
     one_of(
         &child_path(path, "restartPolicy"),
@@ -75,11 +76,11 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
         ("subdomain", names::label),
         ("priorityClassName", names::subdomain),
         ("runtimeClassName", names::subdomain),
-        ("schedulerName", names::qualified),
     ] {
         optional_name(spec, field, path, check, errors);
     }
     validate_hostname_override(spec, path, errors);
+    validate_host_users(spec, path, errors);
     let deadline = &spec["activeDeadlineSeconds"];
     if deadline.as_i64().is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds)) {
         errors.invalid(
@@ -111,6 +112,20 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
         match name.as_str() {
             Some(name) => invalid_each(&path, name, names::subdomain(name), errors),
             None => errors.invalid(path, name, "must specify one of: `podGroupName`"),
+        }
+    }
+}
+
+fn validate_host_users(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    if spec["hostUsers"] != false {
+        return;
+    }
+    // Kubernetes' messages have these capitals.
+    for (field, shown) in
+        [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")]
+    {
+        if spec[field] == true {
+            errors.forbidden(child_path(path, shown), containers::OWN_USERS);
         }
     }
 }
@@ -201,11 +216,15 @@ fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
         errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
     for (index, search) in searches.into_iter().enumerate() {
-        // A search path may end with a dot, be a single dot, or start with an underscore.
-        let search = search.strip_suffix('.').unwrap_or(search).replace('_', "-");
-        if !search.is_empty() && !search.starts_with('-') {
-            let details = names::subdomain(&search);
-            invalid_each(&format!("{path}.searches[{index}]"), &search, details, errors);
+        // A search path may be a single dot or end with one. Labels may have underscores.
+        if search != "." {
+            let name = search.strip_suffix('.').unwrap_or(search).replace('_', "a");
+            invalid_each(
+                &format!("{path}.searches[{index}]"),
+                search,
+                names::subdomain(&name),
+                errors,
+            );
         }
     }
     for (index, option) in items(config, "options").iter().enumerate() {

@@ -7,14 +7,14 @@ use crate::cluster_network::ClusterNetwork;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
 use crate::status::{Cause, Status};
-use crate::unstructured::unset;
+use crate::unstructured::{items, unset};
 use crate::validation::invalid::invalid;
 use core::net::Ipv4Addr;
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::reader::ObjectReader;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The resource that records allocated addresses, as in Kubernetes (KEP-1880).
 const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
@@ -167,16 +167,21 @@ fn keep_allocated(old: &Value, new: &mut Value) {
         }
         return;
     }
-    let known: Vec<Value> = old["ports"].as_array().cloned().unwrap_or_default();
-    for port in list_mut(new, "ports") {
-        let open = is_unset(&port["nodePort"]);
-        let same = |old_port: &&Value| {
-            old_port["port"] == port["port"] && protocol(old_port) == protocol(port)
-        };
-        if let (true, Some(old_port)) = (open, known.iter().find(same))
-            && old_port["nodePort"].as_u64().is_some()
+    keep_node_ports(old, new, "name");
+    keep_node_ports(old, new, "port");
+}
+
+/// A port without a node port gets that of the old port with the same `field`, if no other has it.
+fn keep_node_ports(old: &Value, new: &mut Value, field: &str) {
+    let key = |port: &Value, field: &str| format!("{}/{}", port[field], protocol(port));
+    let allocated = items(old, "ports").iter().filter(|port| !is_unset(&port["nodePort"]));
+    let known: BTreeMap<_, _> = allocated.map(|port| (key(port, field), port)).collect();
+    let used: BTreeSet<_> = items(new, "ports").iter().map(|port| key(port, "nodePort")).collect();
+    for port in list_mut(new, "ports").filter(|port| is_unset(&port["nodePort"])) {
+        if let Some(old) = known.get(&key(port, field))
+            && !used.contains(&key(old, "nodePort"))
         {
-            port["nodePort"] = old_port["nodePort"].clone();
+            port["nodePort"] = old["nodePort"].clone();
         }
     }
 }
@@ -420,4 +425,22 @@ fn needs_node_ports(spec: &Value) -> bool {
 /// Whether the Service has a `healthCheckNodePort`.
 pub(super) fn needs_health_check(spec: &Value) -> bool {
     spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_port_follows_its_name_unless_another_port_takes_it() {
+        let old =
+            json!({"type": "NodePort", "ports": [{"name": "a", "port": 1, "nodePort": 30001}]});
+        let kept = |ports| {
+            let mut new = json!({"type": "NodePort", "ports": ports});
+            keep_allocated(&old, &mut new);
+            new["ports"][0]["nodePort"].as_u64()
+        };
+        assert_eq!(kept(json!([{"name": "a", "port": 2}])), Some(30001));
+        assert_eq!(kept(json!([{"name": "a", "port": 1}, {"port": 2, "nodePort": 30001}])), None);
+    }
 }

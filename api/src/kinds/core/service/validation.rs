@@ -116,10 +116,8 @@ fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) 
     }
     optional_name(spec, "loadBalancerClass", "spec", names::qualified, errors);
     for (index, range) in texts(spec, "loadBalancerSourceRanges").into_iter().enumerate() {
-        if ip::parse_cidr(range.trim()).is_none() {
-            let field = format!("spec.loadBalancerSourceRanges[{index}]");
-            errors.invalid_text(field, range, ip::INVALID_CIDR);
-        }
+        let field = format!("spec.loadBalancerSourceRanges[{index}]");
+        ip::validate_legacy_cidr(range.trim(), &field, errors);
     }
     if !items(spec, "loadBalancerSourceRanges").is_empty() && !balanced {
         let detail = "may only be used when `type` is 'LoadBalancer'";
@@ -200,13 +198,7 @@ fn validate_target_port(target: &Value, path: &str, errors: &mut FieldErrors) {
         errors.invalid(path, target, OUT_OF_RANGE);
     }
     if let Some(name) = target.as_str() {
-        if name.len() > 15 {
-            errors.invalid_text(path, name, "must be no more than 15 characters");
-        }
-        if !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
-            let detail = "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)";
-            errors.invalid_text(path, name, detail);
-        }
+        invalid_each(path, name, names::port(name), errors);
     }
 }
 
@@ -217,6 +209,10 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
         let detail = "must be empty when `clusterIP` is not specified";
         errors.invalid("spec.clusterIPs", &spec["clusterIPs"], detail);
     }
+    validate_no_node_ports(spec, errors);
+}
+
+fn validate_no_node_ports(spec: &Value, errors: &mut FieldErrors) {
     if text(spec, "type") != "ClusterIP" {
         return;
     }
@@ -233,6 +229,12 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
 /// The cluster IP, the health check port and a load balancer's class are immutable. An omitted
 /// address or port is kept.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    // A change from these types releases the node ports.
+    if !matches!(text(old, "type"), "NodePort" | "LoadBalancer")
+        && (old["ports"] != new["ports"] || old["type"] != new["type"])
+    {
+        validate_no_node_ports(new, errors);
+    }
     let before = text(old, "clusterIP");
     let after = text(new, "clusterIP");
     let external = text(old, "type") == "ExternalName" || text(new, "type") == "ExternalName";
