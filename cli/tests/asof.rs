@@ -71,6 +71,9 @@ fn asof_runs_a_client_against_a_past_revision() {
         "{}",
         text(&token.stderr)
     );
+    let why = as_of(&cluster, &then, &[&own, "why", "configmap/was"]);
+    let printed = text(&why.stdout);
+    assert!(printed.contains("configmap/was") && !printed.contains("no longer exists"), "{why:?}");
     assert!(as_of(&cluster, &then, &[&own, "asof", "now", "--", "true"]).status.success());
     for (when, command, code, expected) in [
         ("999999999", "true", 1, "is in the future"),

@@ -61,8 +61,12 @@ pub fn is_review(method: &Method, target: &RequestInfo) -> bool {
 /// # Errors
 /// 405 for a request that would change the past.
 pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
-    let review = matches!(route, Route::Resource(target) if is_review(method, target));
-    if review || matches!(*method, Method::GET | Method::HEAD) {
+    let is_explanation = |target: &RequestInfo| {
+        *method == Method::POST && (&*target.group, &*target.resource) == (GROUP, "explanations")
+    };
+    let only_asks = matches!(route, Route::Resource(target)
+        if is_review(method, target) || is_explanation(target));
+    if only_asks || matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
     Err(Status::new(

@@ -15,6 +15,8 @@ pub struct Question {
     pub all_namespaces: bool,
     /// The last lines of `Explanation::container`. Suspects that they mention come first.
     pub output: Option<String>,
+    /// The moment to explain. Default: now.
+    pub at: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

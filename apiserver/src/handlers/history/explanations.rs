@@ -18,11 +18,14 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     let question = question.map_err(|error| {
         Status::bad_request(format!("spec: {error}; see `kubectl explain explanation.spec`"))
     })?;
+    let mut question = question.unwrap_or_default();
+    if let Some(past) = &request.past {
+        question.at.get_or_insert_with(|| past.revision().to_string());
+    }
 
     let namespace = request.target.namespace.clone();
-    let answering = with_past(request, move |past| {
-        debugger::why::explain(past, &namespace, &question.unwrap_or_default())
-    });
+    let answering =
+        with_past(request, move |past| debugger::why::explain(past, &namespace, &question));
     explanation["status"] = json!(answering.await?);
     if !explanation["metadata"].is_object() {
         explanation["metadata"] = json!({});
