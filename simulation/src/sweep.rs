@@ -5,7 +5,9 @@ use super::report::text;
 use super::run::{Capture, Run, run_scenario};
 use super::scenario::Scenario;
 use super::scenario::file::ScenarioFile;
+use super::scenario::size::Size;
 use crate::adapters::disk::Files;
+use crate::evidence::idle_period;
 use crate::evidence::log::Violation;
 use crate::invariants::DETERMINISM;
 use crate::world::clock::Nanos;
@@ -188,15 +190,13 @@ pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
 /// Like `in_fresh_thread`, with periodic status messages.
 fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) -> Run {
     let seed = scenario.seed;
+    let size = scenario.size;
     let scenario = scenario.clone();
     let checks = Cell::new(0_u32);
     let report_status = |time: Nanos| {
         checks.set(checks.get() + 1);
         if checks.get().is_multiple_of(CHECKS_PER_STATUS) {
-            progress(Progress::Status(&format!(
-                "seed {seed}: {} virtual s so far",
-                time / 1_000_000_000
-            )));
+            progress(Progress::Status(&format_status(seed, size, time)));
         }
     };
     run_with_progress(seed, move || run_scenario(&scenario, capture), &report_status)
@@ -217,6 +217,9 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
         );
         if options.save_artifacts {
             keep_artifacts(&kept, &scenario, &run, progress);
+        }
+        if options.seeds == 1 && run.violations.is_empty() {
+            progress(Progress::Line(&text::format_story(&scenario)));
         }
         progress(Progress::Line(&format_summary(seed, &run)));
         let failure = analyze_failure(&scenario, &run, options, progress);
@@ -251,6 +254,18 @@ fn keep_artifacts(
         Artifacts { seed, failed, disks: run.disks.clone(), marks: marks::of_run(scenario, run) };
     progress(Progress::Artifacts(&artifacts));
     *kept = Some(artifacts);
+}
+
+/// The total is a lower bound, because the length of the recovery is not known in advance.
+fn format_status(seed: u64, size: Size, time: Nanos) -> String {
+    let seconds = time / 1_000_000_000;
+    let faults = size.fault_phase_millis / 1_000;
+    let idle = idle_period(size).as_secs();
+    let total = seconds.max(faults + idle);
+    format!(
+        "seed {seed}: {seconds} of at least {total} virtual s ({faults} s of faults, the recovery, \
+         {idle} s idle)"
+    )
 }
 
 fn format_summary(seed: u64, run: &Run) -> String {
@@ -392,6 +407,14 @@ mod tests {
             Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")),
             scenario
         );
+    }
+
+    #[test]
+    fn the_status_has_a_total() {
+        let size = Size { members: 1, nodes: 1, fault_phase_millis: 3_000 };
+        let total = 3 + idle_period(size).as_secs();
+        let status = format_status(7, size, 2_000_000_000);
+        assert!(status.starts_with(&format!("seed 7: 2 of at least {total} ")), "{status}");
     }
 
     #[test]

@@ -68,3 +68,21 @@ fn format_entry(record: &Record) -> String {
     }
     text
 }
+
+/// Lists the clients, the faults and the invariants of a run that has passed.
+pub(crate) fn format_story(scenario: &Scenario) -> String {
+    let crate::Size { members, nodes, .. } = scenario.size;
+    let mut lines = vec![format!("members: {members}, nodes: {nodes}")];
+    let clients =
+        scenario.client_groups.iter().map(|group| format!("{} {}", group.count, group.workload));
+    lines.push(format!("clients: {}", clients.collect::<Vec<_>>().join(", ")));
+
+    let plan = crate::faults::permanent::with_durations(&scenario.plan);
+    lines.push(if plan.is_empty() { "faults: none" } else { "faults:" }.into());
+    lines.extend(plan.iter().map(|step| format!("  {step}: {}", step.fault.description)));
+
+    let names: Vec<_> = crate::invariants::ALL.iter().map(|invariant| invariant.name).collect();
+    lines.push(format!("{} invariants held, as far as these clients exercise them:", names.len()));
+    lines.extend(names.chunks(4).map(|row| format!("  {}", row.join(" "))));
+    lines.join("\n")
+}
