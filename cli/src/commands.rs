@@ -19,7 +19,7 @@ pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod purge;
 pub(crate) mod recover;
-pub mod replay;
+pub(crate) mod replay;
 pub(crate) mod secrets;
 pub(crate) mod simulate;
 pub(crate) mod status;

@@ -19,6 +19,7 @@ pub enum Output {
     #[default]
     Text,
     Json,
+    Yaml,
 }
 
 /// A failed command. `next` always tells the user what to do.
@@ -49,8 +50,9 @@ impl Failure {
         let text = error.to_string();
         let what = text.split("Usage:").next().unwrap_or_default().replace("error: ", "");
         let what = what.split("For more information").next().unwrap_or_default();
+        let parts: Vec<_> = what.split("  tip: ").map(str::trim).collect();
         Self::new(
-            what,
+            parts.join("; "),
             command.map_or_else(
                 || format!("see `{program} help`"),
                 |command| format!("see `{program} help {command}`"),
@@ -61,7 +63,7 @@ impl Failure {
     /// Prints it to standard error: one line of text, or one JSON object.
     pub(crate) fn print(&self, program: &str, output: Output) {
         match output {
-            Output::Text => eprintln!("{program}: {self}"),
+            Output::Text | Output::Yaml => eprintln!("{program}: {self}"),
             Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
         }
     }

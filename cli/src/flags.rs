@@ -4,6 +4,7 @@ pub mod audit;
 pub mod authentication;
 pub(crate) mod cloud;
 pub mod cluster;
+pub(crate) mod consent;
 pub mod election;
 pub(crate) mod images;
 pub(crate) mod join_token;

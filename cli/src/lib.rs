@@ -10,18 +10,20 @@ mod entry_text;
 mod escape;
 pub mod failure;
 pub mod flags;
+mod help;
 pub mod kubeconfig;
 mod listing;
 mod local_time;
+mod log_directory;
 mod manifests;
 pub mod operator;
 pub mod output;
 pub mod program;
+pub mod replay;
 mod stopped;
 
 use crate::commands::{
-    asof, control, image, log, manual, member, node, purge, replay, simulate, status, token, up,
-    why,
+    asof, control, image, log, manual, member, node, purge, simulate, status, token, up, why,
 };
 use crate::flags::{cluster, scope};
 use clap::{CommandFactory as _, Parser};
@@ -80,7 +82,7 @@ enum Command {
     /// Without an object, it finds what is unhealthy in the namespace. A name alone is that of a
     /// pod. With a revision, it follows that change back to a person.
     Why(why::Why),
-    /// Makes the decisions in a backup or a stopped member's log again, and lists those that this
+    /// Makes the decisions in the log of a cluster or a backup again, and lists those that this
     /// version would make differently.
     Verify(commands::verify::Verify),
     /// Says what a drain, a lost node, a scaling or a manifest would do, and changes nothing.
@@ -106,8 +108,8 @@ enum Command {
     Recover(commands::recover::Recover),
     /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
     Fork(commands::fork::Fork),
-    /// Replays the log of a stopped member and prints the resulting revision and state hash.
-    Replay(replay::Replay),
+    /// Replays the log of a cluster or a backup, and prints the resulting revision and state hash.
+    Replay(commands::replay::ReplayFlags),
     /// Runs deterministic simulations of clusters with injected faults.
     Simulate(simulate::Simulate),
     /// Creates a join token for a node or a member.
@@ -151,7 +153,7 @@ pub fn main() -> ExitCode {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
     let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
-    let definition = Cli::command().bin_name(name);
+    let definition = help::with_groups(Cli::command()).bin_name(name);
     let arguments = scope::move_behind_subcommands(&definition, &arguments);
     let cli: Cli = match program::parse(definition, &arguments) {
         Ok(cli) => cli,
@@ -183,7 +185,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
         Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
-        Command::Verify(verify) => commands::verify::run(verify, cli.output),
+        Command::Verify(verify) => commands::verify::run(verify, cli.output).await,
         Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,
         Command::Apply(apply) => commands::transaction::apply(apply, cli.output).await,
         Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
@@ -198,7 +200,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
         Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
         Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
-        Command::Replay(replay) => replay::run(replay, cli.output),
+        Command::Replay(replay) => commands::replay::run(replay, cli.output).await,
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Token(token) => token::run(token, cli.output).await,
         Command::Member(command) => member::run(command, cli.output).await,
@@ -209,7 +211,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Cli, scope};
+    use super::{Cli, help, scope};
     use clap::{CommandFactory as _, Parser as _};
 
     #[test]
@@ -223,6 +225,35 @@ mod tests {
         ] {
             let words: Vec<String> = line.split(' ').map(String::from).collect();
             assert_eq!(scope::move_behind_subcommands(&Cli::command(), &words).join(" "), want);
+        }
+    }
+
+    #[test]
+    fn the_help_has_each_command_in_one_group() {
+        let mut definition = help::with_groups(Cli::command());
+        let text = definition.render_help().to_string();
+        for command in Cli::command().get_subcommands() {
+            let row = format!("\n  {} ", command.get_name());
+            assert_eq!(text.matches(&row).count(), 1, "{row}");
+        }
+        let up = definition.find_subcommand_mut("up").expect("a command").render_help();
+        assert!(up.to_string().contains("\nAudit:\n"), "{up}");
+    }
+
+    #[test]
+    fn the_commands_share_their_flags() {
+        for line in [
+            "rutter status --context c -o yaml",
+            "rutter asof --context c 5m -- true",
+            "rutter backup --context c --to d",
+            "rutter token --context c",
+            "rutter log -f --from 5m",
+            "rutter replay --to 1m",
+            "rutter apply -f a --dry-run=server",
+            "rutter undo --dry-run 7",
+            "rutter undo 7 --yes --wait --timeout 1m",
+        ] {
+            Cli::try_parse_from(line.split(' ')).expect(line);
         }
     }
 

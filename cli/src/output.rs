@@ -1,4 +1,4 @@
-//! Prints the results of commands, as text or JSON.
+//! Prints the results of commands, as text, JSON or YAML.
 use crate::escape::{escape, escape_except};
 use crate::failure::{Failure, Output};
 use serde_json::Value;
@@ -30,10 +30,15 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Prints `value` as JSON, or as formatted by `text`.
+/// Prints `value` as a line of JSON, as a YAML document, or as formatted by `text`.
 pub fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
     match output {
         Output::Json => write(output, &format!("{value}\n")),
+        Output::Yaml => {
+            // JSON is YAML too.
+            let yaml = serde_saphyr::to_string(value).unwrap_or_else(|_| format!("{value}\n"));
+            write(output, &format!("---\n{yaml}"));
+        }
         Output::Text => write(output, &text(value)),
     }
 }

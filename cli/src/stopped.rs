@@ -1,9 +1,9 @@
 //! Lets a command read a directory in which no cluster runs: that of a stopped member, a backup or
 //! a simulated run. A read-only API server in this process answers its requests.
-use crate::commands::replay;
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::flags::passphrase;
+use crate::replay;
 use control::offline::{self, SecretKeys};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;

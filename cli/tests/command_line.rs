@@ -92,8 +92,12 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("bench api --http 3", 2, "--http"),
     ("asof 15m", 2, "COMMAND"),
     ("status --kubeconfig none", 1, "none"),
-    ("log --from 5 --to 3", 1, "--from"),
-    ("log --from x", 2, "rutter help log"),
+    ("log --entries --since 5 --until 3", 1, "--since"),
+    ("log --from 5x", 2, "invalid moment"),
+    ("replay --to 5x", 2, "invalid moment"),
+    ("log --zzz", 2, "found; to pass"),
+    ("undo --wait --dry-run", 2, "cannot be used with"),
+    ("simulate --scenario none", 1, "--list"),
     ("log --entries pod/a", 2, "cannot be used with"),
     ("log --field a[0]", 2, "is not a field"),
     ("blame", 2, "no object given"),
@@ -172,7 +176,7 @@ fn log_and_replay_read_the_logs_of_simulated_members() {
         all.iter().rev().find_map(|entry| entry["last"].as_u64()),
         replayed["revision"].as_u64()
     );
-    let some = lines("log --dir left/m1 --from 5 --to 9 --output json");
+    let some = lines("log --dir left/m1 --entries --since 4 --until 9 --output json");
     let expected = |entry: &&Value| {
         entry["last"].as_u64() >= Some(5) && entry["first"].as_u64().is_some_and(|at| at <= 9)
     };
@@ -277,6 +281,15 @@ fn keep_going_continues_after_a_failure_and_lists_every_failed_seed() {
 fn a_simulation_without_nodes_takes_the_same_flags() {
     let output = run("simulate --nodes 0 --runs 1 --for 1s --faults stop");
     assert!(output.status.success() && text(&output.stdout).contains("violations=0"), "{output:?}");
+    for part in ["\nfaults:", "invariants held", "log_matching"] {
+        assert!(text(&output.stdout).contains(part), "{output:?}");
+    }
     let scenario = text(&run("simulate --nodes 0 --for 1h --print").stdout).to_string();
     assert!(scenario.contains("nodes 0\nfor 3600s\n") && scenario.contains(" log\n"), "{scenario}");
+}
+
+#[test]
+fn the_scenarios_are_built_in() {
+    assert!(text(&run("simulate --list").stdout).contains("Nodes are drained"));
+    assert!(text(&run("simulate --scenario five-members --print").stdout).contains("members 5"));
 }

@@ -195,10 +195,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
         );
         let early =
             replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
-        assert!(
-            early.contains("the first revision that is kept is") && early.contains("--to"),
-            "{early}"
-        );
+        assert!(early.contains("the first revision that is kept is"), "{early}");
         std::fs::remove_dir_all(members.home(name).join("state"))
             .expect("the checkpoint is deleted");
     }
@@ -208,8 +205,6 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
     }
     for name in ["m1", "m2", "m4"] {
         members.await_ready(name);
-        let running = replay(&members.home(name), &[]).expect_err("the process runs");
-        assert!(running.contains("stop the member first"), "{running}");
     }
     let (_, after) = members.agree("m4", 3);
     assert_all_exist(&members, "m4", &acknowledged);
@@ -230,7 +225,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
 
 fn assert_oldest_entries_are_deleted(members: &Machines, name: &str) {
     testing::eventually(&format!("{name} has shortened its log"), || {
-        let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
+        let log = members.try_rutter(name, &["log", "--entries", "--since", "0", "--until", "2"]);
         let printed = cluster::text(&log.stderr);
         (!log.status.success())
             .then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))

@@ -154,6 +154,22 @@ fn check_reading(cluster: &Cluster, dir: &str) {
     expect(cluster, &secret, 0, &["aHVudGVyMg=="]);
 }
 
+fn check_running(cluster: &Cluster) {
+    let forked = expect(cluster, "fork --from home --to copy", 0, &["2 hollow nodes"]);
+    assert!(!forked.contains("key is missing"));
+    let copy = forked.split(' ').find(|word| word.contains("rutter-copy-")).expect("a path");
+    assert!(!Path::new(copy).exists());
+    expect(cluster, "replay --at now -o yaml", 0, &["---\n", "\nhash: "]);
+    expect(cluster, "verify --dir home --since now", 0, &["none differs"]);
+
+    expect(cluster, "log --entries --since 1h --until now", 0, &["having read revision"]);
+    expect(cluster, "diff 1h", 0, &["+ deployment/web"]);
+    expect(cluster, "log", 0, &["objects without a namespace changed too"]);
+    let context = cluster.kubectl(&["config", "current-context"]);
+    expect(cluster, &format!("token --context {}", context.trim()), 0, &[]);
+    expect(cluster, "status --context none", 1, &["get-contexts"]);
+}
+
 fn files(dir: &Path) -> String {
     let listing = Command::new("find").arg(dir).args(["-printf", "%p %s %T@\n"]).output();
     text(&listing.expect("find runs").stdout)
@@ -174,7 +190,7 @@ fn a_fork_of_a_backup_does_what_was_forecast_and_calls_no_webhook() {
     let revision = cluster.status()["revision"].clone();
     cluster.kubectl(&["create", "namespace", "later"]);
     expect(&cluster, "backup --to backup", 0, &[]);
-    expect(&cluster, "fork --from home --to copy", 1, &["stop the member first"]);
+    check_running(&cluster);
     cluster.stop();
     let unread = [files(&cluster.path("home/members")), files(&cluster.path("backup"))];
     for dir in ["backup", "home", "home/members/m1"] {

@@ -149,7 +149,8 @@ fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
     assert!(members.printed("m1").contains("old entries of the log cannot be read"));
 
     let log = eventually("the log goes on after a base snapshot", || {
-        Some(members.try_rutter("m1", &["log", "--from", "1"])).filter(|log| log.status.success())
+        Some(members.try_rutter("m1", &["log", "--entries", "--since", "0"]))
+            .filter(|log| log.status.success())
     });
     assert!(text(&log.stdout).contains("default/b-0") && text(&log.stderr).contains("damaged"));
     let (revision, hash) = members.agree("m1", 1);

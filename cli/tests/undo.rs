@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, rutter, text};
 use crate::helm::helm;
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use testing::eventually;
@@ -43,6 +43,7 @@ fn changes_a_helm_upgrade_and_a_namespace_are_taken_back() {
     let cluster = Cluster::start(18_471, &["--members", "1"]);
     apply_asks_first(&cluster);
     undo_a_field(&cluster);
+    wait_for_the_effect(&cluster);
     restore_a_namespace_with_its_data(&cluster);
     for minor in [35, 32] {
         undo_helm(&cluster, minor);
@@ -108,7 +109,10 @@ fn undo_a_field(cluster: &Cluster) {
         "Take back N, written by kubernetes-admin as bob with kubectl-N.N at N:
   conflict   configmap/web  data.LOG_LEVEL: debug -> trace by kubernetes-admin as carol at N \
 (revision N)
-rutter: nothing was written, because of the conflicts; add --force to overwrite these changes
+With --force, all of this would be written:
+  update     configmap/web  data.LOG_LEVEL: trace -> info
+  update     configmap/web  data.MODE: fast -> good
+rutter: nothing was written, because of the conflicts; add --force to write the whole plan
 "
     );
     assert_eq!(
@@ -120,6 +124,39 @@ Write this? [y/N] Written as revision N; `rutter undo N` takes it back.
     );
     let data = kubectl(cluster, "get -n shop cm web -o jsonpath={.data}");
     assert_eq!(data, r#"{"LOG_LEVEL":"trace","MODE":"good"}"#);
+}
+
+fn wait_for_the_effect(cluster: &Cluster) {
+    let set = |mode: &str| {
+        let bob = "--as=bob --as-group=system:masters";
+        kubectl(cluster, &format!("label -n lab cm web {bob} --overwrite mode={mode}"));
+    };
+    kubectl(cluster, "create namespace lab");
+    kubectl(cluster, "create -n lab configmap web");
+    set("good");
+    transcript(cluster, "mark -n default start", "");
+    set("bad");
+
+    let mut undo = Command::new(rutter());
+    undo.args("undo -n lab cm/web --yes --wait --settle 90s".split(' '));
+    undo.env("KUBECONFIG", cluster.kubeconfig()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut undo = undo.spawn().expect("rutter starts");
+    let mut lines = BufReader::new(undo.stdout.take().expect("a pipe")).lines();
+    assert!(lines.any(|line| line.expect("a line").contains("no problem now")));
+    set("bad");
+    let error = text(&undo.wait_with_output().expect("rutter ends").stderr);
+    assert!(error.contains("written again by kubernetes-admin as bob"), "{error}");
+
+    let nowhere = r#"--overrides={"spec":{"nodeSelector":{"disk":"none"}}}"#;
+    kubectl(cluster, &format!("run -n lab stuck --image=rutter.dev/hello {nowhere}"));
+    let innocent = transcript(cluster, "undo -n lab cm/web --yes --wait --timeout 0s", "");
+    assert!(innocent.contains("rutter: not healed: pod/stuck"), "{innocent}");
+
+    let all = transcript(cluster, "undo -n lab start..now --yes --wait --settle 0s -o json", "");
+    assert!(all.contains("pod/stuck") && all.contains(r#""result":"healed""#), "{all}");
+    kubectl(cluster, "delete -n lab configmap web");
+    let restored = transcript(cluster, "restore -n lab cm/web --yes --wait --settle 0s", "");
+    assert!(restored.ends_with("Healed.\n"), "{restored}");
 }
 
 fn restore_a_namespace_with_its_data(cluster: &Cluster) {

@@ -65,6 +65,9 @@ def command_sections(rutter, *words):
     yield f"\n{level} {' '.join(['rutter', *words])}\n\n```text\n{text}```\n"
 
     listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    if not words:
+        # The first help has a heading for each group of commands.
+        listed = text.partition("\nOptions:\n")[0]
     names = re.findall(r"^  (\S+)", listed, re.MULTILINE)
     assert names or words, "the help of rutter lists its commands"
     for name in names:

@@ -1,21 +1,16 @@
 //! `rutter asof WHEN -- COMMAND`: runs any Kubernetes client against a past state of the cluster.
 //! The moment is first resolved to one revision, so that all of the client's requests see the same
 //! state.
-use crate::client::ApiClient;
-use crate::failure::{EXIT_USAGE, Failure};
+use crate::failure::Failure;
 use crate::flags::cluster::ClusterFlags;
-use crate::flags::scope::refusal;
+use crate::flags::scope::ScopedConnection;
 use crate::flags::when::When;
 use crate::kubeconfig;
 use crate::stopped::TemporaryKubeconfig;
 use client::KubeconfigFiles;
-use debugger::moment::is_mark_name;
 use futures::future::{Either, select};
-use hyper::Method;
-use model::revision::Revision;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
 use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
 use std::process::ExitStatus;
@@ -29,7 +24,7 @@ pub(crate) struct AsOf {
     /// A revision (48123), an age (15m, 1h30m, 2d), a time (14:02, 2026-12-18T14:02:11Z), now,
     /// yesterday, or a mark.
     #[arg(allow_hyphen_values = true)]
-    when: String,
+    when: When,
     /// The client and its arguments. It runs with $KUBECONFIG pointing at the past state.
     #[arg(last = true, required = true)]
     command: Vec<String>,
@@ -47,7 +42,9 @@ pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
         Some(file) => KubeconfigFiles::named(&file.0),
         None => flags.cluster.files()?,
     };
-    let revision = resolve(&files, &flags.when).await?;
+    let mut present = kubeconfig::log_in(&files)?;
+    present.server = kubeconfig::without_as_of(&present.server).to_owned();
+    let revision = flags.when.resolve(&mut ScopedConnection::open(present).await?).await?;
     let config = kubeconfig::as_of(&files, &revision.to_string())?;
     drop(stopped);
     // Catch signals first, so that the temporary kubeconfig is always removed.
@@ -78,52 +75,6 @@ pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
     std::process::exit(
         status.code().unwrap_or_else(|| SIGNAL_EXIT_BASE + status.signal().unwrap_or(0)),
     );
-}
-
-/// Converts WHEN to the server's syntax, in which an age starts with a minus sign.
-fn normalize_moment(when: &str) -> Result<String, Failure> {
-    let parsed = when.parse().map(|When(moment)| moment);
-    parsed.map_err(|error| Failure::new(error, "see `rutter help asof`").with_code(EXIT_USAGE))
-}
-
-/// Parses WHEN where no server can resolve a mark.
-pub(crate) fn parse_moment(when: &str) -> Result<api::as_of::AsOf, Failure> {
-    api::as_of::AsOf::parse(&normalize_moment(when)?).ok_or_else(|| {
-        let next = "write a revision, an age like 15m, or a time like 2026-12-18T14:02:11Z";
-        Failure::new(format!("invalid moment {when:?}"), next).with_code(EXIT_USAGE)
-    })
-}
-
-/// The revision of WHEN, from the cluster of the current context.
-pub(crate) async fn resolve(files: &KubeconfigFiles, when: &str) -> Result<Revision, Failure> {
-    let moment = normalize_moment(when)?;
-    let mut config = kubeconfig::log_in(files)?;
-    config.server = kubeconfig::without_as_of(&config.server).to_owned();
-    let url =
-        format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);
-    let (status, body) =
-        ApiClient::of_cluster(&config)?.connect().await?.call(Method::GET, &url, None).await?;
-    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let revision = response["metadata"]["resourceVersion"].as_str();
-    if let (200, Some(Ok(revision))) = (status, revision.map(str::parse)) {
-        return Ok(Revision(revision));
-    }
-    let message =
-        response["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
-    Err(match status {
-        404 => Failure::new(
-            format!("{} does not serve history", config.server),
-            "use the kubeconfig of a Rutter cluster",
-        ),
-        400 if is_mark_name(&moment) => refusal(status, &body).with_code(EXIT_USAGE),
-        400 => Failure::new(message, "give an earlier moment"),
-        410 => Failure::new(message, "give a later moment"),
-        401 | 403 => Failure::new(
-            message,
-            "ask an administrator for this permission, or use another kubeconfig",
-        ),
-        _ => Failure::new(message, "try again in a moment, or see `rutter status`"),
-    })
 }
 
 /// Handlers for the signals that would terminate this process.

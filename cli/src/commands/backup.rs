@@ -15,7 +15,7 @@ use control::operator::request::OperatorRequest;
 use hyper::Method;
 use model::backoff::doubling;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The pause after a complete copy. The member then waits for the next entry.
@@ -39,7 +39,7 @@ pub(crate) struct BackupFlags {
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
     /// Keep copying until the command is stopped.
-    #[arg(long)]
+    #[arg(short, long)]
     follow: bool,
     /// From now on, `rutter status` fails when the newest backup is older than this, such as 26h.
     /// 0s ends that. Default: 3m with --follow, and otherwise no change.
@@ -80,21 +80,9 @@ fn failure(error: &BackupError) -> Failure {
 
 pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failure> {
     let passphrase = (!flags.no_keys).then(|| flags.passphrase.read()).transpose()?;
-    let kubeconfig = flags.cluster.files()?;
-    ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
-    let backup = Backup::open(&flags.to, passphrase.as_deref()).map_err(|error| failure(&error))?;
-
-    let has_connected = !backup.is_empty();
-    let reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
-    let mut client = Client {
-        backup,
-        reporter,
-        kubeconfig,
-        connection: None,
-        has_connected,
-        turn: 0,
-        timeouts: 0,
-    };
+    let mut client = Client::open(&flags.cluster, &flags.to, passphrase.as_deref())?;
+    client.reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
+    let mut printer = Printer { output, last: None };
     let stopped = async {
         crate::program::stopped().await;
         if flags.follow {
@@ -102,7 +90,15 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
         }
         Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
     };
-    let result = rt::race(stopped, client.copy(flags.follow, output)).await;
+    let result = rt::race(stopped, client.copy(flags.follow, Some(&mut printer))).await;
+    client.backup.close().await;
+    result
+}
+
+/// Copies the log without the keys. It prints nothing, and the cluster records no backup.
+pub(crate) async fn copy_log(cluster: &ClusterFlags, to: &Path) -> Result<(), Failure> {
+    let mut client = Client::open(cluster, to, None)?;
+    let result = client.copy(false, None).await;
     client.backup.close().await;
     result
 }
@@ -122,8 +118,26 @@ struct Client {
 }
 
 impl Client {
-    async fn copy(&mut self, follow: bool, output: Output) -> Result<(), Failure> {
-        let mut printer = Printer { output, last: None };
+    fn open(cluster: &ClusterFlags, to: &Path, passphrase: Option<&str>) -> Result<Self, Failure> {
+        let kubeconfig = cluster.files()?;
+        ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
+        let backup = Backup::open(to, passphrase).map_err(|error| failure(&error))?;
+        Ok(Self {
+            has_connected: !backup.is_empty(),
+            backup,
+            reporter: None,
+            kubeconfig,
+            connection: None,
+            turn: 0,
+            timeouts: 0,
+        })
+    }
+
+    async fn copy(
+        &mut self,
+        follow: bool,
+        mut printer: Option<&mut Printer>,
+    ) -> Result<(), Failure> {
         // Since the last success: attempts, those that were refused in a row, and its time.
         let mut attempts = 0;
         let mut refusals = 0;
@@ -133,7 +147,9 @@ impl Client {
             let setback = match self.step().await {
                 Ok(complete) => {
                     let behind = complete.then(|| rt::now().since(asked));
-                    printer.print(self.backup.progress(), behind, follow);
+                    if let Some(printer) = &mut printer {
+                        printer.print(self.backup.progress(), behind, follow);
+                    }
                     attempts = 0;
                     refusals = 0;
                     succeeded = rt::now();
@@ -179,7 +195,9 @@ impl Client {
                     "the backup is falling behind, will retry; if the members run, its certificate \
                      may be refused: copy admin.kubeconfig again"
                 );
-                printer.last = None;
+                if let Some(printer) = &mut printer {
+                    printer.last = None;
+                }
                 let round = u32::try_from(attempts / servers - 1).unwrap_or(u32::MAX);
                 rt::sleep(doubling(RETRY_PAUSES.0, round, RETRY_PAUSES.1)).await;
             }
@@ -200,7 +218,7 @@ impl Client {
 
         self.timeouts = 0;
         if let (Some(reporter), Some(connection)) = (&mut self.reporter, &self.connection)
-            && reporter.report(connection.target(), self.kubeconfig.first(), &header).await
+            && reporter.report(connection.target(), &self.kubeconfig, &header).await
         {
             // The report is an entry too, and the kubeconfig may have a new certificate.
             self.connection = None;
@@ -307,7 +325,7 @@ impl Printer {
         let every = match (complete, self.output) {
             (false, _) => PROGRESS_EVERY.0,
             (true, Output::Text) => PROGRESS_EVERY.1,
-            (true, Output::Json) => Duration::ZERO,
+            (true, Output::Json | Output::Yaml) => Duration::ZERO,
         };
         if let Some((last, at, was_complete)) = &self.last
             && (*was_complete || !complete)
@@ -326,7 +344,7 @@ impl Printer {
         match (complete, self.output) {
             (true, _) => output::print(self.output, &json!(progress), |_| format!("{text}{lag}\n")),
             (false, Output::Text) => eprintln!("{text}; catching up"),
-            (false, Output::Json) => {}
+            (false, Output::Json | Output::Yaml) => {}
         }
         self.last = Some((progress, rt::now(), complete));
     }

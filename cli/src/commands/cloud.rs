@@ -115,7 +115,8 @@ impl AddMachine {
             return Err(Failure::new(format!("machine {name} exists"), "choose another name"));
         }
         let own = self.kubeconfig.is_none().then(|| dir.0.clone());
-        let target = ClusterFlags { kubeconfig: self.kubeconfig.clone(), dir: own }.target()?;
+        let target = ClusterFlags { kubeconfig: self.kubeconfig.clone(), dir: own, context: None }
+            .target()?;
         add(&dir, &target, name, &self.zone).await?;
         Ok(dir)
     }

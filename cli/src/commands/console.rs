@@ -62,9 +62,9 @@ pub(crate) async fn run(flags: &ConsoleFlags, output: Output) -> Result<(), Fail
 
 /// Returns the cluster, and the content of `session.json`.
 async fn open_live(scope: &ScopeFlags) -> Result<(Arc<Upstream>, Value), Failure> {
-    let files = scope.kubeconfig()?;
-    let context = scope.context.clone().or_else(|| Some(files.select(None).ok()?.name));
-    let config = client::Kubeconfig::log_in(&files, scope.context.as_deref())?;
+    let files = scope.cluster.files()?;
+    let context = scope.cluster.context.clone().or_else(|| Some(files.select(None).ok()?.name));
+    let config = client::Kubeconfig::log_in(&files, scope.cluster.context.as_deref())?;
     let session = json!({
         "mode": "lent", "context": context, "dir": null, "marks": [],
         "namespace": scope.namespace.as_ref().unwrap_or(&config.namespace),

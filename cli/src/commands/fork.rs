@@ -1,12 +1,16 @@
 //! `rutter fork`: makes a directory for `rutter up` with a copy of a cluster at one moment.
 pub(crate) mod hollow_nodes;
 
-use crate::commands::{asof, replay, up};
+use crate::commands::up;
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
 use crate::flags::passphrase::PassphraseFlag;
-use crate::{output, stopped};
-use client::KubeconfigFiles;
+use crate::flags::scope::ScopedConnection;
+use crate::flags::when::When;
+use crate::log_directory::LogDirectory;
+use crate::{output, replay};
+use control::encryption::key_store::KEY_FILE;
 use control::offline::SecretKeys;
 use control::recovery::directory::RecoverError;
 use control::recovery::fork::{ForkReport, MEMBER};
@@ -17,17 +21,17 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fork {
-    /// A backup, the directory of a stopped member or of `rutter up`, or the logs of a simulated
-    /// run. It is only read.
-    #[arg(long, value_name = "DIR")]
+    /// A backup, the directory of a member or of `rutter up`, or the logs of a simulated run. It is
+    /// only read, and its cluster may be running.
+    #[arg(long, alias = "dir", value_name = "DIR")]
     from: PathBuf,
     /// An empty directory for the copy.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
     /// The moment to copy: a revision (48123), a time, a mark, or an age (15m), which counts from
-    /// the end of the log. Default: that end.
+    /// the end of a stopped log. Default: the end of the log.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
-    at: Option<String>,
+    at: Option<When>,
     /// Copy the whole history, and not only that since the last snapshot. This takes longer.
     #[arg(long)]
     all_history: bool,
@@ -39,15 +43,18 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
     if std::fs::read_dir(&flags.to).is_ok_and(|mut inside| inside.next().is_some()) {
         return Err(RecoverError::NotEmpty(flags.to.clone()).into());
     }
-    let (_, source) = replay::open_newest(&flags.from)?;
-    let keys = SecretKeys::read(&source, flags.passphrase.read_if_given()?.as_deref());
-    let keys = keys.map_err(RecoverError::from)?;
+    let cluster = ClusterFlags { dir: Some(flags.from.clone()), ..ClusterFlags::default() };
     let mut extent = Extent { all_history: flags.all_history, ..Extent::default() };
     if let Some(when) = &flags.at {
-        let kubeconfig = stopped::serve(&source).await?;
-        let files = KubeconfigFiles::named(&kubeconfig.0);
-        extent.until = Some(Moment::Revision(asof::resolve(&files, when).await?));
+        let mut server = ScopedConnection::of_cluster(&cluster).await?;
+        extent.until = Some(Moment::Revision(when.resolve(&mut server).await?));
     }
+    let directory = LogDirectory::open(&cluster, output).await?;
+    let (_, source) = replay::open_newest(&directory.path)?;
+    // The copy of a running cluster has no keys.
+    let home = if directory.path == flags.from { source.clone() } else { key_home(&flags.from) };
+    let keys = SecretKeys::read(&home, flags.passphrase.read_if_given()?.as_deref());
+    let keys = keys.map_err(RecoverError::from)?;
 
     let member_dir = flags.to.join("members").join(MEMBER);
     let written =
@@ -62,6 +69,13 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
     })?;
     output::print(output, &json!(report), |_| describe(&report, &flags.to));
     Ok(())
+}
+
+/// Returns the member of `rutter up` with the newest key file, or else `dir` itself.
+fn key_home(dir: &Path) -> PathBuf {
+    let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
+    let written = |member: &PathBuf| member.join(KEY_FILE).metadata().ok()?.modified().ok();
+    members.map(|member| member.path()).max_by_key(written).unwrap_or_else(|| dir.into())
 }
 
 fn describe(report: &ForkReport, dir: &Path) -> String {

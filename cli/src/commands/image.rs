@@ -190,7 +190,7 @@ fn progress(node: String, output: Output) -> Box<Progress> {
         }
         *shown = rt::now();
         match output {
-            Output::Json => eprintln!(
+            Output::Json | Output::Yaml => eprintln!(
                 "{}",
                 json!({"node": node, "step": step, "bytes": done, "totalBytes": total})
             ),

@@ -21,8 +21,13 @@ pub(crate) struct Export {
 }
 
 pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
-    let source = flags.cluster.named()?.map_or_else(cluster::local_kubeconfig, Ok)?;
-    let config = KubeconfigFiles::named(source).select(None)?.extract();
+    let files = match flags.cluster.context {
+        Some(_) => flags.cluster.files()?,
+        None => KubeconfigFiles::named(
+            flags.cluster.named()?.map_or_else(cluster::local_kubeconfig, Ok)?,
+        ),
+    };
+    let config = files.select(None)?.extract();
     if !flags.merge {
         output::print(output, &config, yaml);
         return Ok(());

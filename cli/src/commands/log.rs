@@ -1,13 +1,15 @@
 //! `rutter log`: prints who changed which fields, with the old and the new values.
 mod entries;
 
+use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::object::ObjectArgument;
-use crate::flags::scope::{ScopeFlags, SelectionFlags};
+use crate::flags::scope::{ScopeFlags, ScopedConnection, SelectionFlags};
 use crate::flags::when::When;
 use crate::listing::{Listed, Listing};
 use crate::{local_time, output};
 use api::server_side_apply::difference::FieldPath;
+use api::typed::core_v1::Namespace;
 use debugger::changes::log::Change;
 use debugger::changes::selection::Selection;
 use serde_json::json;
@@ -19,10 +21,11 @@ pub(crate) struct Log {
     #[command(flatten)]
     object: ObjectArgument,
     /// Only changes after this moment: a revision, 15m, 14:02, yesterday, or a mark.
-    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true, alias = "from")]
     since: Option<When>,
     /// Only changes up to this moment.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true, conflicts_with = "follow")]
+    #[arg(alias = "to")]
     until: Option<When>,
     /// Only changes by this user. `people` leaves out Rutter's components and service accounts.
     #[arg(long, value_name = "USER")]
@@ -40,22 +43,31 @@ pub(crate) struct Log {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
     /// Keep printing new changes.
-    #[arg(long)]
+    #[arg(short, long)]
     follow: bool,
     #[command(flatten)]
     objects: SelectionFlags,
     #[command(flatten)]
     scope: ScopeFlags,
-    #[command(flatten)]
-    entries: entries::EntryFlags,
+    /// Print the entries of the whole log instead: each command, its origin and its cause. Without
+    /// --since: the last 1000 revisions of a running cluster, or all of a stopped one.
+    #[arg(long, conflicts_with_all = [
+        "words", "by", "field", "deleted", "all", "limit", "all_namespaces", "selector",
+        "namespace",
+    ])]
+    entries: bool,
 }
 
 const LIMIT: usize = 50;
 const LIMIT_WITH_SINCE: usize = 1_000;
+/// The newest changes of the cluster that are searched for one without a namespace.
+const HINT_CHANGES_MAX: usize = 500;
 
 pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
-    if flags.entries.are_wanted() {
-        return entries::run(&flags.entries, &flags.scope.cluster, flags.follow, output).await;
+    if flags.entries {
+        let cluster = &flags.scope.cluster;
+        let range = entries::Range::resolve(cluster, flags.since.as_ref(), flags.until.as_ref());
+        return entries::run(&range.await?, cluster, flags.follow, output).await;
     }
     let mut listing =
         Listing { plural: "changes", selection: flags.selection(), objects: Some(&flags.objects) };
@@ -70,11 +82,14 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     let mut table = Table { flags, output, widest: Vec::new() };
     table.print(&listed.items);
     match omitted.or(listed.next) {
-        _ if output == Output::Json => {}
+        _ if output != Output::Text => {}
         Some(rest) => eprintln!("for earlier changes, add --until {rest}"),
         None if !listed.items.is_empty() || flags.follow => {}
         None if flags.all => eprintln!("no changes in the kept history match"),
         None => eprintln!("no changes match; --all adds the status and what controllers wrote"),
+    }
+    if output == Output::Text && flags.object.words.is_empty() && !flags.objects.all_namespaces {
+        hint_at_cluster_changes(flags, &mut server, listed.items.last()).await;
     }
     if !flags.follow {
         return Ok(());
@@ -92,6 +107,30 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
             }
         };
         table.print(&listed.items);
+    }
+}
+
+/// A taint or a webhook can break a namespace, but is not among its changes.
+async fn hint_at_cluster_changes(
+    flags: &Log,
+    server: &mut ScopedConnection,
+    oldest: Option<&Change>,
+) {
+    let mut selection = flags.selection();
+    if let (None, Some(oldest)) = (&flags.since, oldest) {
+        selection.since = Some(oldest.origin.revision.to_string());
+    }
+    let objects = SelectionFlags { all_namespaces: true, selector: flags.objects.selector.clone() };
+    let listing = Listing { plural: "changes", selection, objects: Some(&objects) };
+    // A tenant may not read them, and gets no hint.
+    let Ok(listed) = listing.read::<Change>(server, HINT_CHANGES_MAX).await else { return };
+
+    let mut changed = listed.items.iter().map(|change| &change.difference);
+    if let Some(last) =
+        changed.find(|one| one.namespace.is_none() && one.resource != Namespace::RESOURCE)
+    {
+        let object = escape(&last.object);
+        eprintln!("objects without a namespace changed too, such as {object}; -A adds them");
     }
 }
 
@@ -120,9 +159,11 @@ struct Table<'a> {
 impl Table<'_> {
     /// Prints the changes in reverse, so that the newest is nearest to the prompt.
     fn print(&mut self, changes: &[Change]) {
-        if self.output == Output::Json {
-            let lines = changes.iter().rev().map(|change| format!("{}\n", json!(change)));
-            return output::write(self.output, &lines.collect::<String>());
+        if self.output != Output::Text {
+            for change in changes.iter().rev() {
+                output::print(self.output, &json!(change), |_| String::new());
+            }
+            return;
         }
         let mut rows = vec![self.widest.clone()];
         if self.widest.is_empty() && !changes.is_empty() {

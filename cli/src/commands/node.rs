@@ -108,14 +108,13 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         Failure::new(error, "see `rutter help node`; tokens come from `rutter token --role node`")
     })?;
     let agent = &opened.agent;
+    let event = json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime});
     match output {
         Output::Text => {
             println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime)
         }
-        Output::Json => println!(
-            "{}",
-            json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})
-        ),
+        Output::Json => println!("{event}"),
+        Output::Yaml => println!("--- {event}"),
     }
     opened.run(crate::program::stopped()).await;
     Ok(())

@@ -2,10 +2,11 @@
 //! reads, says what is lost, asks, and only then changes a file.
 mod local_cluster;
 
-use crate::commands::asof::parse_moment;
 use crate::commands::up::layout::is_member_of_up;
-use crate::failure::{EXIT_USAGE, Failure, Output};
+use crate::failure::{Failure, Output};
+use crate::flags::consent::ConsentFlags;
 use crate::flags::passphrase::PassphraseFlag;
+use crate::flags::when::When;
 use crate::output;
 use api::as_of::AsOf;
 use control::recovery::directory::{Prepared, RecoverError, check_target};
@@ -29,8 +30,8 @@ pub(crate) struct Recover {
     to: Option<PathBuf>,
     /// The last moment to keep: a revision (48123), an age (15m) or a time (2026-12-18T14:02:11Z).
     /// Default: the end of the backup.
-    #[arg(long, value_name = "WHEN")]
-    at: Option<String>,
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    at: Option<When>,
     /// The name of the member. Default: that of the backup's first member. With --dir it is needed
     /// only if identity.json is lost.
     #[arg(long)]
@@ -41,12 +42,8 @@ pub(crate) struct Recover {
     all_history: bool,
     #[command(flatten)]
     passphrase: PassphraseFlag,
-    /// Do not ask.
-    #[arg(long, short)]
-    yes: bool,
-    /// Only read, and say what would be lost. The cluster may be running.
-    #[arg(long, conflicts_with = "yes")]
-    dry_run: bool,
+    #[command(flatten)]
+    consent: ConsentFlags,
 }
 
 /// The member that a recovery makes.
@@ -71,7 +68,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     };
     let report = prepared.report(&target.name);
     let mut losses = describe(&report, flags.from.is_some());
-    if let Some(Ok(AsOf::Revision(wanted))) = flags.at.as_deref().map(parse_moment)
+    if let Some(Ok(AsOf::Revision(wanted))) = flags.at.as_ref().map(When::without_mark)
         && wanted > report.revision
     {
         losses += &format!(
@@ -79,7 +76,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
              entries are not split.\n"
         );
     }
-    if flags.dry_run {
+    if flags.consent.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
         return Ok(());
     }
@@ -88,8 +85,9 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     if output == Output::Text {
         output::write(output, &losses);
     }
-    if !flags.yes {
-        confirm(output)?;
+    if !flags.consent.yes {
+        flags.consent.check(output)?;
+        output::confirm("Go on?")?;
         // A member may have started meanwhile.
         prepared.check_peers().await?;
     }
@@ -157,7 +155,7 @@ fn read_backup(
     to: &Path,
     output: Output,
 ) -> Result<(Prepared, Target), Failure> {
-    let until = flags.at.as_deref().map(parse_moment).transpose()?.map(|at| match at {
+    let until = flags.at.as_ref().map(When::without_mark).transpose()?.map(|at| match at {
         AsOf::Revision(revision) => Moment::Revision(Revision(revision)),
         AsOf::At(time) => Moment::Time(Millis(time)),
         AsOf::Ago(ago) => Moment::Time(Millis(rt::wall().0.saturating_sub(ago))),
@@ -283,12 +281,4 @@ fn describe_left_out(later: &LeftOut) -> Vec<String> {
         ));
     }
     lines
-}
-
-fn confirm(output: Output) -> Result<(), Failure> {
-    if output == Output::Json {
-        let failure = Failure::new("--output json cannot ask", "add --yes or --dry-run");
-        return Err(failure.with_code(EXIT_USAGE));
-    }
-    output::confirm("Go on?")
 }

@@ -1,8 +1,8 @@
 //! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run
 //! violates an invariant.
-use crate::commands::replay;
 use crate::failure::{Failure, Output};
 use crate::output;
+use crate::replay;
 use simulation::{Backup, Progress, Scenario, ScenarioFile, Size};
 use std::path::{Path, PathBuf};
 
@@ -25,10 +25,13 @@ pub(crate) struct Simulate {
     /// Length of the fault phase, in virtual time [default: 30s].
     #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_phase)]
     fault_phase_millis: Option<u64>,
-    /// A scenario file (see simulation/scenarios). The seed chooses the settings that the file
-    /// leaves open. Flags that change the size or the faults disable the file's `expect` lines.
-    #[arg(long)]
+    /// A built-in scenario such as drain, or a file. The seed chooses the settings that it leaves
+    /// open. Flags that change the size or the faults disable its `expect` lines.
+    #[arg(long, value_name = "NAME|FILE")]
     scenario: Option<PathBuf>,
+    /// List the built-in scenarios and exit.
+    #[arg(long)]
+    list: bool,
     /// Start from a real cluster's log: the directory of a stopped member, or a copy of it. The
     /// simulated nodes get the names of the real ones.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
@@ -64,6 +67,30 @@ pub(crate) const MARKS_FILE: &str = "marks.json";
 /// More threads bring no benefit, and the kernel may refuse them.
 const THREADS_MAX: i64 = 1_024;
 
+/// The name and the text of each file in `simulation/scenarios`.
+const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
+
+/// A file takes precedence over a built-in scenario of the same name.
+fn read_scenario(path: &Path) -> Result<String, Failure> {
+    std::fs::read_to_string(path).or_else(|error| {
+        let built_in = SCENARIOS.iter().find(|(name, _)| path == Path::new(name));
+        built_in.map(|(_, text)| (*text).to_owned()).ok_or_else(|| {
+            let next = "name a file, or a scenario of `rutter simulate --list`";
+            Failure::new(format!("{}: {error}", path.display()), next)
+        })
+    })
+}
+
+fn list_scenarios(output: Output) {
+    let width = SCENARIOS.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    for (name, text) in SCENARIOS {
+        let comment: Vec<_> = text.lines().map_while(|line| line.strip_prefix("# ")).collect();
+        let description = comment.join(" ");
+        let scenario = serde_json::json!({"name": name, "description": description});
+        output::print(output, &scenario, |_| format!("{name:width$}  {description}\n"));
+    }
+}
+
 /// Quotes a path for the shell, if necessary.
 fn shell_quote(word: &Path) -> String {
     let text = word.display().to_string();
@@ -87,12 +114,7 @@ impl Simulate {
         let mut settings = match &self.scenario {
             None => ScenarioFile::default(),
             Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
-                    Failure::new(
-                        format!("{}: {error}", path.display()),
-                        "name a scenario file, such as one of simulation/scenarios",
-                    )
-                })?;
+                let text = read_scenario(path)?;
                 let wrong = |error| {
                     Failure::new(format!("{}: {error}", path.display()), "correct that line")
                 };
@@ -158,6 +180,10 @@ impl Simulate {
 }
 
 pub(crate) fn run(flags: &Simulate, output: Output) -> Result<(), Failure> {
+    if flags.list {
+        list_scenarios(output);
+        return Ok(());
+    }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = flags.threads.map_or(cores, usize::from);
     let settings = flags.load_scenario()?;

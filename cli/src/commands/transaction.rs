@@ -1,8 +1,10 @@
 //! `rutter apply`, `rutter undo` and `rutter restore`: show what would be written, ask, and write
 //! it as one change.
 mod preview;
+mod wait;
 
 use crate::failure::{EXIT_USAGE, Failure, Output};
+use crate::flags::consent::ConsentFlags;
 use crate::flags::object::ObjectArgument;
 use crate::flags::scope::{ScopeFlags, ScopedConnection};
 use crate::flags::when::When;
@@ -10,9 +12,12 @@ use crate::manifests::ManifestFlags;
 use crate::output;
 use api::history::API_VERSION;
 use api::server_side_apply::difference::FieldPath;
-use debugger::undo::messages::{RestoreSpec, TransactionSpec, TransactionStatus, UndoSpec};
+use debugger::undo::messages::{RestoreSpec, Topic, TransactionSpec, TransactionStatus, UndoSpec};
 use hyper::Method;
 use serde_json::{Value, json};
+use wait::{Wait, WaitFlags};
+
+const DRY_RUN: &str = "?dryRun=All";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
@@ -30,8 +35,8 @@ pub(crate) struct Apply {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Undo {
-    /// A revision, a range such as 120..140, or an object such as configmap/web for its last
-    /// change. Default: your last operation.
+    /// A revision, a range such as 120..140 or 5m..now, or an object such as configmap/web for its
+    /// last change. Default: your last operation.
     #[arg(value_name = "REVISION|OBJECT", num_args = 0..=3)]
     words: Vec<String>,
     /// Take back the whole operation, such as a Helm upgrade, that the change belongs to.
@@ -43,6 +48,8 @@ pub(crate) struct Undo {
     /// Overwrite the fields that were changed since.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     writing: WritingFlags,
 }
@@ -62,23 +69,24 @@ pub(crate) struct Restore {
     #[arg(long)]
     into_new_namespace: bool,
     #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
     writing: WritingFlags,
 }
 
 #[derive(Debug, clap::Args)]
 struct WritingFlags {
-    /// Write without asking.
-    #[arg(short, long, conflicts_with = "dry_run")]
-    yes: bool,
-    /// Only show what would be written.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    consent: ConsentFlags,
     #[command(flatten)]
     scope: ScopeFlags,
 }
 
 pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> {
-    if flags.manifests.reads_standard_input() && !flags.writing.yes && !flags.writing.dry_run {
+    if flags.manifests.reads_standard_input()
+        && !flags.writing.consent.yes
+        && !flags.writing.consent.dry_run
+    {
         let what = "standard input has the objects, so it cannot answer a question";
         return Err(Failure::new(what, "add --yes or --dry-run").with_code(EXIT_USAGE));
     }
@@ -95,13 +103,17 @@ pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> 
 }
 
 pub(crate) async fn undo(flags: &Undo, output: Output) -> Result<(), Failure> {
-    let undo = Some(flags.selection());
-    let mut spec = TransactionSpec { undo, force: flags.force, ..TransactionSpec::default() };
     let mut session = Session::open(&flags.writing, "Transaction", output).await?;
-    let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
-    spec.expect = session.expectation(&shown);
-    spec.undo = shown.undo;
-    session.write(json!(spec)).await.map(drop)
+    let undo = Some(flags.selection(&mut session.connection).await?);
+    let mut spec = TransactionSpec { undo, force: flags.force, ..TransactionSpec::default() };
+    let shown = session.ask(json!(spec)).await?;
+    let mut wait = Wait::begin(&flags.waiting, &flags.writing.scope, shown.as_ref()).await;
+    if let Some(shown) = shown {
+        spec.expect = session.expectation(&shown);
+        spec.undo = shown.undo;
+        wait.record(session.write(json!(spec)).await?);
+    }
+    wait.finish(output).await
 }
 
 pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failure> {
@@ -113,7 +125,9 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         expect: None,
     };
     let mut session = Session::open(&flags.writing, "Restore", output).await?;
-    let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
+    let shown = session.ask(json!(spec)).await?;
+    let mut wait = Wait::begin(&flags.waiting, &flags.writing.scope, shown.as_ref()).await;
+    let Some(shown) = shown else { return wait.finish(output).await };
     spec.expect = session.expectation(&shown);
     // An age means a later moment each time.
     spec.at = spec.at.and(shown.at.map(|at| at.to_string()));
@@ -127,26 +141,54 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         }
         remaining = written.remaining;
         spec.expect = None;
+        wait.record(written);
     }
-    Ok(())
+    wait.finish(output).await
 }
 
 impl Undo {
-    fn selection(&self) -> UndoSpec {
+    async fn selection(&self, server: &mut ScopedConnection) -> Result<UndoSpec, Failure> {
         let first = self.words.first().map_or("", String::as_str);
         let (revision, through) = match first.split_once("..") {
-            Some((first, last)) => first.parse().ok().zip(last.parse().ok()).unzip(),
-            None => (first.parse().ok(), None),
+            Some((since, until)) if !first.contains('/') => {
+                Some(resolve_range(server, since, until).await?).unzip()
+            }
+            _ => (first.parse().ok(), None),
         };
         let object = &self.words[usize::from(revision.is_some())..];
-        UndoSpec {
+        Ok(UndoSpec {
             revision,
             through,
             operation: self.operation,
             object: (!object.is_empty()).then(|| object.join("/")),
             field: self.field.clone(),
-        }
+        })
     }
+}
+
+/// Returns the first and the last revision. A revision at the start is included. Any other moment
+/// names a state, so the range begins after it.
+async fn resolve_range(
+    server: &mut ScopedConnection,
+    since: &str,
+    until: &str,
+) -> Result<(u64, u64), Failure> {
+    let invalid = |error| Failure::new(error, "see `rutter help undo`").with_code(EXIT_USAGE);
+    let start: When = since.parse().map_err(invalid)?;
+    let end: When = until.parse().map_err(invalid)?;
+    let first = match start.revision() {
+        Some(revision) => revision.0,
+        None => start.resolve(server).await?.0 + 1,
+    };
+    let last = match end.revision() {
+        Some(revision) => revision.0,
+        None => end.resolve(server).await?.0,
+    };
+    if first > last {
+        let what = format!("nothing was changed from {since} to {until}");
+        return Err(Failure::new(what, "start the range at an earlier moment"));
+    }
+    Ok((first, last))
 }
 
 struct Session<'a> {
@@ -162,12 +204,9 @@ impl<'a> Session<'a> {
         kind: &'static str,
         output: Output,
     ) -> Result<Self, Failure> {
-        if output == Output::Json && !flags.yes && !flags.dry_run {
-            let failure = Failure::new("--output json cannot ask", "add --yes or --dry-run");
-            return Err(failure.with_code(EXIT_USAGE));
-        }
+        flags.consent.check(output)?;
         let connection = flags.scope.connect().await?;
-        if !flags.dry_run && flags.scope.cluster.stopped_dir().is_some() {
+        if !flags.consent.dry_run && flags.scope.cluster.stopped_dir().is_some() {
             let what = "nothing was written, because no cluster runs in this directory";
             return Err(Failure::new(what, "start it, or try the change in a fork"));
         }
@@ -176,24 +215,25 @@ impl<'a> Session<'a> {
 
     /// Shows the result of a dry run, and returns it if it is to be written.
     async fn ask(&mut self, spec: Value) -> Result<Option<TransactionStatus>, Failure> {
-        let shown = self.send(spec, "?dryRun=All").await?;
-        let is_final = self.flags.dry_run || shown.objects.is_empty();
-        match self.output {
-            Output::Text => {
-                output::write(self.output, &preview::of(&shown, &self.connection.namespace))
-            }
-            Output::Json if is_final => output::write(self.output, &format!("{}\n", json!(shown))),
-            Output::Json => {}
+        let mut shown = self.send(spec.clone(), DRY_RUN).await?;
+        let is_final = self.flags.consent.dry_run || shown.objects.is_empty();
+        if !shown.conflicts.is_empty() {
+            self.add_forced_plan(spec, &mut shown).await;
+        }
+        if self.output == Output::Text || is_final {
+            output::print(self.output, &json!(shown), |_| {
+                preview::of(&shown, &self.connection.namespace)
+            });
         }
         if !shown.conflicts.is_empty() {
-            let next = "add --force to overwrite these changes";
+            let next = "add --force to write the whole plan";
             return Err(Failure::new("nothing was written, because of the conflicts", next));
         }
         if is_final {
             return Ok(None);
         }
 
-        if !self.flags.yes {
+        if !self.flags.consent.yes {
             output::confirm(&preview::question(&shown))?;
             // The server closes an idle connection.
             self.connection = self.flags.scope.connect().await?;
@@ -201,9 +241,22 @@ impl<'a> Session<'a> {
         Ok(Some(shown))
     }
 
+    /// An answer with conflicts has no objects, but --force would write more than the conflicts.
+    async fn add_forced_plan(&mut self, mut spec: Value, shown: &mut TransactionStatus) {
+        spec["force"] = true.into();
+        match self.send(spec, DRY_RUN).await {
+            Ok(forced) => {
+                shown.objects = forced.objects;
+                shown.remarks = forced.remarks;
+                shown.remarks.retain(|remark| remark.topic != Topic::Overwritten);
+            }
+            Err(error) => shown.remark(Topic::Note, format!("--force would fail: {}", error.what)),
+        }
+    }
+
     /// Only what a person has agreed to must be written exactly.
     fn expectation(&self, shown: &TransactionStatus) -> Option<String> {
-        (!self.flags.yes).then(|| shown.digest.clone())
+        (!self.flags.consent.yes).then(|| shown.digest.clone())
     }
 
     async fn write(&mut self, spec: Value) -> Result<TransactionStatus, Failure> {

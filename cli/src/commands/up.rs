@@ -132,6 +132,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     let _registration = Registration::new(&dir);
     let report = |what: &str, text: String| match output {
         Output::Text => println!("{text}"),
+        Output::Yaml => println!("--- {}", json!({"event": what, "text": text})),
         Output::Json => println!("{}", json!({"event": what, "text": text})),
     };
     let address = SocketAddr::from(([127, 0, 0, 1], up.api_port));

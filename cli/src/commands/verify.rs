@@ -1,8 +1,10 @@
 //! `rutter verify`: makes the decisions in a log again with this program. It reads the files
 //! itself, because a server would decide with its own version.
-use crate::commands::replay;
 use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
 use crate::flags::when::When;
+use crate::log_directory::LogDirectory;
+use crate::replay;
 use crate::{local_time, output};
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
@@ -10,36 +12,35 @@ use debugger::past::FullAccess;
 use debugger::past::{Past, unreadable};
 use debugger::verify::{Verification, verify};
 use serde_json::json;
-use std::path::PathBuf;
 use store::history::History;
 use store::log::Log;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
-    /// A backup, or the directory of a stopped member or `rutter up`. For a running cluster, make a
-    /// backup first: `rutter backup --no-keys --to DIR`.
-    #[arg(long)]
-    dir: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterFlags,
     /// Only later decisions: a revision, an age like 7d, a time or a mark. An age counts from the
     /// end of the log.
-    #[arg(long, value_name = "WHEN")]
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     since: Option<When>,
 }
 
-pub(crate) fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
-    let (log, shown) = replay::open(&flags.dir)?;
+pub(crate) async fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
+    let directory = LogDirectory::open(&flags.cluster, output).await?;
+    let (log, shown) = replay::open(&directory.path)?;
     let next = "check --since, or use another member's log";
     let result = verify_log(&log, flags.since.as_ref())
         .map_err(|error| Failure::new(format!("{shown}: {}", error.message), next))?;
 
     output::print(output, &json!(result), |_| text(&result));
     let Some(first) = result.differences.first() else { return Ok(()) };
+    let dir = flags.cluster.dir.as_ref().map(|dir| format!(" --dir {}", dir.display()));
     Err(Failure::new(
         "this version decides differently",
         format!(
-            "`rutter why {} --dir {}` shows what led to the first",
+            "`rutter why {}{}` shows what led to the first",
             first.revision,
-            flags.dir.display()
+            dir.unwrap_or_default()
         ),
     ))
 }

@@ -1,10 +1,10 @@
 //! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
 //! this machine.
 use crate::client::ApiClient;
-use crate::commands::replay;
 use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
+use crate::replay;
 use crate::stopped::{self, TemporaryKubeconfig};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -18,7 +18,7 @@ const MEMBER_SERVICE_DIR: &str = "/var/lib/rutter-member";
 const NODE_SERVICE_DIR: &str = "/var/lib/rutter-node";
 
 /// The flags that select a cluster.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct ClusterFlags {
     /// Kubeconfig of the cluster. Default: $KUBECONFIG, or else the cluster that runs on this
     /// machine.
@@ -28,6 +28,9 @@ pub struct ClusterFlags {
     /// stopped one, a backup, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub dir: Option<PathBuf>,
+    /// The context of the kubeconfig. Default: the current one.
+    #[arg(long, conflicts_with = "dir")]
+    pub context: Option<String>,
 }
 
 impl ClusterFlags {
@@ -38,11 +41,16 @@ impl ClusterFlags {
 
     /// The kubeconfigs of the cluster. They may not exist.
     pub fn files(&self) -> Result<KubeconfigFiles, Failure> {
+        Ok(self.find_files()?.with_context(self.context.clone()))
+    }
+
+    fn find_files(&self) -> Result<KubeconfigFiles, Failure> {
         let named = self.named()?.map(KubeconfigFiles::named);
         if let Some(files) = named.or_else(kubeconfig::from_environment) {
             return Ok(files);
         }
-        if is_kubectl_plugin()
+        // A context is one of kubectl's.
+        if (is_kubectl_plugin() || self.context.is_some())
             && let Some(own) = kubeconfig::path_in_home()
         {
             return Ok(KubeconfigFiles::optional(own));
@@ -219,7 +227,7 @@ mod tests {
     #[test]
     fn the_kubeconfig_of_a_directory_may_not_run_a_program_or_send_a_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        let flags = ClusterFlags { kubeconfig: None, dir: Some(dir.path().into()) };
+        let flags = ClusterFlags { dir: Some(dir.path().into()), ..ClusterFlags::default() };
         for (user, trusted) in
             [("{token: t}", true), ("{exec: {command: id}}", false), ("{tokenFile: /key}", false)]
         {

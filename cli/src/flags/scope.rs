@@ -5,7 +5,7 @@ use crate::flags::cluster::ClusterFlags;
 use crate::{kubeconfig, local_time};
 use api::history::API_VERSION;
 use api::validation::names;
-use client::{Kubeconfig, KubeconfigFiles};
+use client::Kubeconfig;
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -15,9 +15,6 @@ pub(crate) struct ScopeFlags {
     /// The namespace. Default: that of the kubeconfig's context.
     #[arg(short, long, value_parser = valid_name)]
     pub(crate) namespace: Option<String>,
-    /// The context of the kubeconfig. Default: the current one.
-    #[arg(long, conflicts_with = "dir")]
-    pub(crate) context: Option<String>,
     #[command(flatten)]
     pub(crate) cluster: ClusterFlags,
 }
@@ -41,29 +38,27 @@ pub(crate) struct ScopedConnection {
 
 impl ScopeFlags {
     pub(crate) async fn connect(&self) -> Result<ScopedConnection, Failure> {
-        let config = match self.cluster.serve_if_stopped().await? {
-            Some(file) => kubeconfig::read(&file.0)?,
-            None => Kubeconfig::log_in(&self.kubeconfig()?, self.context.as_deref())?,
-        };
-        let connection = ApiClient::of_cluster(&config)?.connect().await?;
-        let namespace = self.namespace.clone().unwrap_or(config.namespace);
-        Ok(ScopedConnection { connection, namespace })
-    }
-
-    /// A context is one of kubectl's, unless a flag names another file.
-    pub(crate) fn kubeconfig(&self) -> Result<KubeconfigFiles, Failure> {
-        if self.context.is_some()
-            && self.cluster.kubeconfig.is_none()
-            && let Some(files) = kubeconfig::from_environment()
-                .or_else(|| kubeconfig::path_in_home().map(KubeconfigFiles::named))
-        {
-            return Ok(files);
-        }
-        self.cluster.files()
+        let mut server = ScopedConnection::of_cluster(&self.cluster).await?;
+        server.namespace = self.namespace.clone().unwrap_or(server.namespace);
+        Ok(server)
     }
 }
 
 impl ScopedConnection {
+    /// Connects to a running cluster, or serves a stopped one.
+    pub(crate) async fn of_cluster(cluster: &ClusterFlags) -> Result<Self, Failure> {
+        let config = match cluster.serve_if_stopped().await? {
+            Some(file) => kubeconfig::read(&file.0)?,
+            None => kubeconfig::log_in(&cluster.files()?)?,
+        };
+        Self::open(config).await
+    }
+
+    pub(crate) async fn open(config: Kubeconfig) -> Result<Self, Failure> {
+        let connection = ApiClient::of_cluster(&config)?.connect().await?;
+        Ok(Self { connection, namespace: config.namespace })
+    }
+
     /// Creates an object of `history.rutter.dev` in the namespace, and returns the answer.
     pub(crate) async fn create<T: DeserializeOwned>(
         &mut self,

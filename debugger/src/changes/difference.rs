@@ -73,7 +73,13 @@ impl Position {
             return Self::parse(token).ok_or_else(invalid_token);
         }
         let until = request.until(past)?;
-        let resolve = |since| moment::resolve(past, request.home(), since);
+        let resolve = |since| match moment::oldest(past) {
+            // No history is missing, so an earlier moment is before the cluster began.
+            first @ Revision(1) => {
+                Ok(moment::resolve_retained(past, request.home(), since)?.unwrap_or(first))
+            }
+            _ => moment::resolve(past, request.home(), since),
+        };
         let since = request.selection.since.as_deref().map_or(Ok(until), resolve)?;
         Ok(Self { since, until, after: None })
     }

@@ -14,6 +14,8 @@ pub struct KubeconfigFiles {
     paths: Vec<PathBuf>,
     /// If none of the files exists, a pod uses its ServiceAccount.
     is_optional: bool,
+    /// Replaces the current context.
+    context: Option<String>,
 }
 
 /// A context with its cluster and user. Its paths are absolute.
@@ -89,13 +91,13 @@ pub(crate) struct User {
 impl KubeconfigFiles {
     /// A file that must exist, as with `--kubeconfig`.
     pub fn named(path: impl Into<PathBuf>) -> Self {
-        Self { paths: vec![path.into()], is_optional: false }
+        Self { paths: vec![path.into()], is_optional: false, context: None }
     }
 
     /// A default file, which a pod does not need.
     #[must_use]
     pub fn optional(path: PathBuf) -> Self {
-        Self { paths: vec![path], is_optional: true }
+        Self { paths: vec![path], is_optional: true, context: None }
     }
 
     /// The files of a list such as `$KUBECONFIG`; `None` if it is empty.
@@ -103,7 +105,13 @@ impl KubeconfigFiles {
     pub fn from_list(list: &std::ffi::OsStr) -> Option<Self> {
         let mut paths: Vec<_> = std::env::split_paths(list).collect();
         paths.retain(|path| !path.as_os_str().is_empty());
-        if paths.is_empty() { None } else { Some(Self { paths, is_optional: true }) }
+        if paths.is_empty() { None } else { Some(Self { paths, is_optional: true, context: None }) }
+    }
+
+    /// Makes `context` the current one, as `--context` does.
+    #[must_use]
+    pub fn with_context(self, context: Option<String>) -> Self {
+        Self { context, ..self }
     }
 
     /// The first file that exists, or else the first. kubectl adds new entries to it.
@@ -119,6 +127,7 @@ impl KubeconfigFiles {
     pub fn select(&self, chosen: Option<&str>) -> Result<SelectedContext, ConfigError> {
         let merged = self.merge()?;
         let files = self.to_string();
+        let chosen = chosen.or(self.context.as_deref());
         let name = chosen.map(str::to_owned).or(merged.current_context).unwrap_or_default();
         let Some(context) = find(merged.contexts, &name) else {
             return Err(match chosen {
@@ -147,7 +156,9 @@ impl KubeconfigFiles {
     }
 
     pub(crate) fn are_absent(&self) -> bool {
-        self.is_optional && self.paths.iter().all(|path| matches!(path.try_exists(), Ok(false)))
+        self.is_optional
+            && self.context.is_none()
+            && self.paths.iter().all(|path| matches!(path.try_exists(), Ok(false)))
     }
 
     fn merge(&self) -> Result<Document, ConfigError> {

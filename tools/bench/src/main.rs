@@ -25,9 +25,9 @@ mod user;
 mod watch;
 
 use clap::CommandFactory as _;
-use cli::commands::replay::{self, Replay};
 use cli::commands::up::layout::base_port;
 use cli::failure::{Failure, Output};
+use cli::replay::{self, Replay};
 use cli::{output, program};
 use cluster::Cluster;
 use futures::future::{Either, select};

@@ -88,6 +88,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
+    ("cli/src/commands/log.rs", "Namespace", "the changes of other namespaces deserve no hint"),
+    ("cli/src/help.rs", "Secret", "the command `rutter secrets`, not the kind"),
     ("consensus/src/state/sizes/priority.rs", "Event Lease Node", "ranks the writes of any author \
         when space is short"),
     ("consensus/src/state/sizes.rs", "Node", "forgets the budget of a deleted node"),

@@ -2,11 +2,11 @@
 use super::credential;
 use crate::client::ApiClient;
 use crate::failure::Failure;
+use client::KubeconfigFiles;
 use control::backup::{BackupCompletion, Header};
 use control::limits::BACKUP_RECORD_INTERVAL;
 use control::operator::request::OperatorRequest;
 use model::backoff::doubling;
-use std::path::Path;
 use std::time::Duration;
 
 /// A backup that follows the cluster may fail to report for this many intervals.
@@ -33,7 +33,7 @@ impl Reporter {
     pub(super) async fn report(
         &mut self,
         member: &ApiClient,
-        kubeconfig: &Path,
+        kubeconfig: &KubeconfigFiles,
         header: &Header,
     ) -> bool {
         let step = header.authority.as_ref().map(|(_, step)| *step);

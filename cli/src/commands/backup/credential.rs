@@ -9,21 +9,21 @@ use hyper::Method;
 use pki::authority::Key;
 use pki::renewal::{is_signed_by, validity};
 use rt::durable::{self, Readers};
-use std::path::Path;
 
 /// Rewrites the file if its certificate ends soon, or is not of the first CA in `authority` (PEM).
 /// Leaves other kinds of credentials alone, and the files that a member renews.
 pub(super) async fn renew(
     connection: &mut Connection,
-    path: &Path,
+    files: &kubeconfig::KubeconfigFiles,
     authority: &str,
 ) -> Result<(), Failure> {
+    let path = files.first();
     let failure = |error: &dyn std::fmt::Display| {
         let what = format!("cannot renew {}: {error}", path.display());
         Failure::new(what, "make its directory writable, or copy admin.kubeconfig again")
     };
     let path = &path.canonicalize().map_err(|error| failure(&error))?;
-    let config = kubeconfig::read(path)?;
+    let config = kubeconfig::log_in(files)?;
     let old = std::fs::read_to_string(path).map_err(|error| failure(&error))?;
     let embedded = |pem: Option<Vec<u8>>| {
         String::from_utf8(pem.filter(|pem| old.contains(&base64::encode(pem)))?).ok()

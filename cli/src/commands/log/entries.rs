@@ -1,54 +1,56 @@
 //! `rutter log --entries`: prints log entries with their authors, causes and changes.
 use crate::client::ApiClient;
-use crate::commands::replay;
 use crate::entry_text;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
+use crate::flags::when::When;
 use crate::output::{self, field};
+use crate::replay;
 use control::operator::request::OperatorRequest;
 use hyper::Method;
+use model::revision::Revision;
 use serde_json::Value;
 use std::time::Duration;
 
-#[derive(Debug, clap::Args)]
-#[group(multiple = true, conflicts_with_all = [
-    "words", "since", "until", "by", "field", "deleted", "all", "limit", "all_namespaces",
-    "selector", "namespace", "context",
-])]
-pub(super) struct EntryFlags {
-    /// Print the entries of the whole log instead: each command, its origin and its cause.
-    #[arg(long)]
-    entries: bool,
-    /// The first revision of the entries. Default: the last 1000 revisions of a running cluster, or
-    /// the whole log of a stopped one.
-    #[arg(long)]
+/// The first and the last revision to print.
+pub(super) struct Range {
     from: Option<u64>,
-    /// The last revision of the entries.
-    #[arg(long, conflicts_with = "follow")]
     to: Option<u64>,
 }
 
 /// Polling interval of `--follow`.
 pub(super) const FOLLOW_POLL: Duration = Duration::from_millis(300);
 
-impl EntryFlags {
-    pub(super) fn are_wanted(&self) -> bool {
-        self.entries || self.from.is_some() || self.to.is_some()
+impl Range {
+    pub(super) async fn resolve(
+        cluster: &ClusterFlags,
+        since: Option<&When>,
+        until: Option<&When>,
+    ) -> Result<Self, Failure> {
+        let mut range = Self { from: None, to: None };
+        if let Some(since) = since {
+            let after = since.resolve_in(cluster, Some(Revision(0))).await?;
+            range.from = Some(after.0.saturating_add(1));
+        }
+        if let Some(until) = until {
+            range.to = Some(until.resolve_in(cluster, None).await?.0);
+        }
+        Ok(range)
     }
 }
 
 pub(super) async fn run(
-    flags: &EntryFlags,
+    range: &Range,
     cluster: &ClusterFlags,
     follow: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    if let (Some(from), Some(to)) = (flags.from, flags.to)
+    if let (Some(from), Some(to)) = (range.from, range.to)
         && from > to
     {
         return Err(Failure::new(
             format!("revision {from} comes after {to}"),
-            "--from must not be greater than --to",
+            "--since must be before --until",
         ));
     }
     if let Some(dir) = cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
@@ -59,7 +61,7 @@ pub(super) async fn run(
             ));
         }
         let mut shown = false;
-        replay::entries(dir, flags.from, flags.to, &mut |entry| {
+        replay::entries(dir, range.from, range.to, &mut |entry| {
             report_skipped(entry);
             output::print(output, entry, entry_text::format_entry);
             shown = true;
@@ -73,19 +75,19 @@ pub(super) async fn run(
         return Ok(());
     }
     let mut target = cluster.target()?;
-    let mut from = flags.from;
+    let mut from = range.from;
     let mut after = None;
     let mut shown = 0_u64;
     loop {
-        let mut page = fetch_page(&target, from, flags.to, after).await;
+        let mut page = fetch_page(&target, from, range.to, after).await;
         if page.is_err() && follow {
             // The token of a credential plug-in or of a token file may have expired.
             target = cluster.target()?;
-            page = fetch_page(&target, from, flags.to, after).await;
+            page = fetch_page(&target, from, range.to, after).await;
         }
         let page = page?;
         for entry in &page {
-            if shown == 0 && flags.from.is_none() {
+            if shown == 0 && range.from.is_none() {
                 hint_at_earlier_entries(entry, output);
             }
             report_skipped(entry);
@@ -118,7 +120,7 @@ async fn fetch_page(
     let (status, body) = target.connect().await?.call(Method::GET, &path, None).await?;
     if status >= 300 {
         let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-        return Err(Failure::new(field(&response, "message"), "give a newer revision with --from"));
+        return Err(Failure::new(field(&response, "message"), "give a later moment with --since"));
     }
     let lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     Ok(lines.filter_map(model::json::value).collect())
@@ -130,7 +132,7 @@ fn hint_at_earlier_entries(entry: &Value, output: Output) {
         (entry["first"].as_u64().filter(|first| *first > 1), output)
     {
         eprintln!(
-            "starting at revision {first}; for earlier entries: rutter log --entries --from 1"
+            "starting at revision {first}; for earlier entries: rutter log --entries --since 0"
         );
     }
 }

@@ -13,6 +13,9 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
     for conflict in &status.conflicts {
         lines.push(labelled("conflict", &localize(&conflict.message)));
     }
+    if !status.conflicts.is_empty() && !status.objects.is_empty() {
+        lines.push("With --force, all of this would be written:".into());
+    }
     for (action, label) in [(ObjectAction::Create, "create"), (ObjectAction::Delete, "delete")] {
         let objects: Vec<_> = status.objects.iter().filter(|one| one.action == action).collect();
         if objects.len() > NAMED_OBJECTS_MAX {
